@@ -145,9 +145,10 @@ async fn measure(program: &OsString, n_peers: usize, duration: Duration) -> [f64
             // Restore the default, which `init_program` shortens for tests.
             config["cluster"]["monitor_ping_interval"] = "15s".into();
         });
-        match addresses.is_empty() {
-            true => peer.spawn(&[]),
-            false => peer.spawn(&["--bootstrap", &addresses.join(",")]),
+        if addresses.is_empty() {
+            peer.spawn(&[])
+        } else {
+            peer.spawn(&["--bootstrap", &addresses.join(",")])
         }
         wait_until_ready(&peer).await;
         let responds = async || {

@@ -38,13 +38,15 @@ impl Block {
             None => format!("block {cid} has an unknown hash function"),
         })?;
         let mut links = Vec::new();
-        ipld::each_nested_link(&cid, data, &mut |link| match link.is_inline() {
-            true => Ok(()),
-            false => link
-                .cid
-                .write_bytes(&mut links)
-                .map(drop)
-                .map_err(|cause| cause.to_string()),
+        ipld::each_nested_link(&cid, data, &mut |link| {
+            if link.is_inline() {
+                Ok(())
+            } else {
+                link.cid
+                    .write_bytes(&mut links)
+                    .map(drop)
+                    .map_err(|cause| cause.to_string())
+            }
         })
         .map_err(|cause| format!("block {cid} cannot be decoded: {cause}"))?;
         Ok(Self {

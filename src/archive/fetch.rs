@@ -193,9 +193,10 @@ impl<S: Source> Fetcher<'_, S> {
                         .map_or(Ok(None), |_| Err("the response has ended early".to_owned()));
                 };
                 let block = Block::verify_in_background(section).await?;
-                match wanted.is_none_or(|cid| block.is(cid)) {
-                    true => Ok(Some(block)),
-                    false => Err(format!("the peer sent block {} instead", block.cid)),
+                if wanted.is_none_or(|cid| block.is(cid)) {
+                    Ok(Some(block))
+                } else {
+                    Err(format!("the peer sent block {} instead", block.cid))
                 }
             };
             match in_time(next.map_err(failure)).await {

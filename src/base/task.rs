@@ -29,9 +29,10 @@ pub type Blocking<R> = Either<JoinHandle<R>, Ready<Result<R, JoinError>>>;
 /// Starts `job` on a blocking thread. A simulation runs it in place instead, because another thread would make the order
 /// of events depend on more than the seed. So the job must not wait for a task.
 pub fn spawn_blocking<R: Send + 'static>(job: impl FnOnce() -> R + Send + 'static) -> Blocking<R> {
-    match wake_order::is_seeded() {
-        true => Either::Right(future::ready(Ok(job()))),
-        false => Either::Left(tokio::task::spawn_blocking(job)),
+    if wake_order::is_seeded() {
+        Either::Right(future::ready(Ok(job())))
+    } else {
+        Either::Left(tokio::task::spawn_blocking(job))
     }
 }
 

@@ -294,12 +294,13 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
     while let Some(number) = heads.iter().flatten().map(|(header, _)| header.stamp).min() {
         let mut record = None;
         for (head, copy) in heads.iter_mut().zip(&mut copies) {
-            match head
+            if head
                 .as_ref()
                 .is_some_and(|(header, _)| header.stamp == number)
             {
-                true => record = record.or(std::mem::replace(head, copy.next())),
-                false => differ = true,
+                record = record.or(std::mem::replace(head, copy.next()));
+            } else {
+                differ = true;
             }
         }
         let Some((header, value)) = record else { break };

@@ -125,9 +125,10 @@ impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
         for (cid, root) in self.links.drain(..) {
             let is_raw = cid.codec() == ipld::RAW;
             let (found, is_node) =
-                match inline_block(&cid).is_some() || (is_raw && !self.looks_up_raw_blocks) {
-                    true => (Found::Present, !is_raw),
-                    false => match self.repo.lookup(&cid)? {
+                if inline_block(&cid).is_some() || (is_raw && !self.looks_up_raw_blocks) {
+                    (Found::Present, !is_raw)
+                } else {
+                    match self.repo.lookup(&cid)? {
                         Lookup::Present(entry) => (Found::Present, !entry.is_leaf(cid.codec())),
                         Lookup::Lost(entry) => (
                             Found::Missing {
@@ -143,7 +144,7 @@ impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
                             },
                             false,
                         ),
-                    },
+                    }
                 };
             (self.visit)(&cid, &root, found);
             if is_node

@@ -216,11 +216,14 @@ impl Lsm {
         }
         // A tombstone in the oldest run hides nothing.
         let rows = rows.filter(|row| !(is_oldest && matches!(row, Ok((_, None)))));
-        let written = Run::write(file, id, rows).and_then(|run| match self.is_temporary {
-            true => Ok(run),
-            false => files::sync(run.file())
-                .and_then(|()| files::sync_parent(&path))
-                .map(|()| run),
+        let written = Run::write(file, id, rows).and_then(|run| {
+            if self.is_temporary {
+                Ok(run)
+            } else {
+                files::sync(run.file())
+                    .and_then(|()| files::sync_parent(&path))
+                    .map(|()| run)
+            }
         });
         written
             .map(Arc::new)

@@ -251,12 +251,12 @@ impl State {
     /// delivered `new` bytes of unmerged DAG nodes.
     fn on_streamed(&mut self, requested: u64, new: u64) {
         let was_useful = new >= requested / 2;
-        self.stream_bytes = match was_useful {
-            true => self
-                .stream_bytes
+        self.stream_bytes = if was_useful {
+            self.stream_bytes
                 .max(requested.saturating_mul(STREAM_GROWTH))
-                .min(MAX_STREAM_BYTES),
-            false => MIN_STREAM_BYTES,
+                .min(MAX_STREAM_BYTES)
+        } else {
+            MIN_STREAM_BYTES
         };
     }
 

@@ -427,15 +427,14 @@ impl Consensus for Crdt {
     }
 
     async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
-        match self.is_batching {
-            true => {
-                self.command(|respond_to| Cmd::Flush {
-                    key: Some(key::of_cid(cid)),
-                    respond_to,
-                })
-                .await
-            }
-            false => Ok(()),
+        if self.is_batching {
+            self.command(|respond_to| Cmd::Flush {
+                key: Some(key::of_cid(cid)),
+                respond_to,
+            })
+            .await
+        } else {
+            Ok(())
         }
     }
 
@@ -552,11 +551,12 @@ impl Consensus for Crdt {
             respond_to,
         })
         .await?;
-        match self.is_caught_up().await {
-            true => Ok(()),
-            false => Err(Error::Message(
+        if self.is_caught_up().await {
+            Ok(())
+        } else {
+            Err(Error::Message(
                 "it is still fetching changes from other peers".into(),
-            )),
+            ))
         }
     }
 

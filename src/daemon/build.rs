@@ -75,9 +75,10 @@ pub(super) struct RunningPeer {
 
 /// Builds and starts a peer. Port conflicts are checked first, before anything listens or writes to disk.
 pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
-    match args.follows {
-        true => ports::check_follower(&args.config)?,
-        false => ports::check(&args.config)?,
+    if args.follows {
+        ports::check_follower(&args.config)?
+    } else {
+        ports::check(&args.config)?
     }
     takeover::start::run(&args)
         .await

@@ -32,12 +32,13 @@ pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, St
         sink,
     };
     let value = reader.value(0)?;
-    match text[reader.at..]
+    if text[reader.at..]
         .iter()
         .all(|byte| b" \t\r\n\0".contains(byte))
     {
-        true => Ok(value),
-        false => Err("unexpected content after end of json object".into()),
+        Ok(value)
+    } else {
+        Err("unexpected content after end of json object".into())
     }
 }
 

@@ -53,9 +53,10 @@ impl Client {
             "&offline=true"
         };
         let is_unixfs = matches!(cid.codec(), ipld::RAW | ipld::DAG_PB);
-        let command = match is_unixfs {
-            true => format!("files/stat?arg=/ipfs/{cid}{offline}"),
-            false => format!("dag/stat?arg={cid}&progress=false{offline}"),
+        let command = if is_unixfs {
+            format!("files/stat?arg=/ipfs/{cid}{offline}")
+        } else {
+            format!("dag/stat?arg={cid}&progress=false{offline}")
         };
         let body = self
             .inner

@@ -77,9 +77,10 @@ const TRIES_PER_WARNING: u64 = 10;
 
 /// Formats a daemon's error as Go does, except that a lack of space is not shown beside the status of success.
 fn daemon_error_text(path: &str, status: u16, message: &str) -> String {
-    match status == 200 && cluster_compat::api::is_no_space(message) {
-        true => format!("IPFS error ({path}). Message: {message}"),
-        false => format!("IPFS error ({path}). Code: {status}. Message: {message}"),
+    if status == 200 && cluster_compat::api::is_no_space(message) {
+        format!("IPFS error ({path}). Message: {message}")
+    } else {
+        format!("IPFS error ({path}). Code: {status}. Message: {message}")
     }
 }
 

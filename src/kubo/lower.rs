@@ -81,9 +81,10 @@ impl GoCluster {
     pub(super) fn set_observed(&self, cid: &Cid, is_whole: bool) {
         let mut observed = self.observed.lock();
         let hash = self.hasher.hash_one(cid);
-        match is_whole {
-            true => observed.insert(hash),
-            false => observed.remove(&hash),
+        if is_whole {
+            observed.insert(hash)
+        } else {
+            observed.remove(&hash)
         };
     }
 

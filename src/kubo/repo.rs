@@ -28,9 +28,10 @@ struct GcResult {
 
 impl GcResult {
     fn push(&mut self, key: RepoGcKey) {
-        let (count, max) = match key.error.is_empty() {
-            true => (&mut self.n_removed, MAX_LISTED_BLOCKS),
-            false => (&mut self.n_errors, MAX_LISTED_ERRORS),
+        let (count, max) = if key.error.is_empty() {
+            (&mut self.n_removed, MAX_LISTED_BLOCKS)
+        } else {
+            (&mut self.n_errors, MAX_LISTED_ERRORS)
         };
         *count += 1;
         if *count <= max {

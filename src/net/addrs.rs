@@ -101,11 +101,12 @@ pub(super) fn from_observation(
         .iter()
         .filter(same_family)
         .filter(|own| !is_loopback(own));
-    match is_dialled {
-        true => exposed
+    if is_dialled {
+        exposed
             .filter_map(|own| own.replace(0, |_| Some(seen.into())))
-            .collect(),
-        false => vec![observed],
+            .collect()
+    } else {
+        vec![observed]
     }
 }
 

@@ -295,9 +295,10 @@ impl Handshake {
                     // A Rust listener sends its nonce, but does not respond to a greeting that it cannot read.
                     Greeting::Nothing => has_secret && role == Endpoint::Dialer,
                 };
-                return Err(match is_mismatch {
-                    true => HandshakeError::SecretMismatch(self.mismatch_explanation),
-                    false => failure.err().unwrap_or(HandshakeError::Interrupted),
+                return Err(if is_mismatch {
+                    HandshakeError::SecretMismatch(self.mismatch_explanation)
+                } else {
+                    failure.err().unwrap_or(HandshakeError::Interrupted)
                 });
             }
         };

@@ -425,9 +425,10 @@ impl Names {
     async fn latest(&self, name: &PeerId, is_offline: bool) -> Result<Option<Record>, Error> {
         let stored = self.local_record(name).await?;
         let may_have_another = stored.is_none() || self.imported.lock().contains(name);
-        let found = match may_have_another && !is_offline && !self.swarm.connections().is_empty() {
-            true => self.start_lookup(name, UNIX_EPOCH).await?.finish().await,
-            false => None,
+        let found = if may_have_another && !is_offline && !self.swarm.connections().is_empty() {
+            self.start_lookup(name, UNIX_EPOCH).await?.finish().await
+        } else {
+            None
         };
         let others = found
             .into_iter()

@@ -137,12 +137,13 @@ impl LeaderClient {
 
     /// Waits until the committed entry at `index` is applied to the local pinset.
     pub(super) async fn wait_applied(&self, index: u64) -> Result<(), String> {
-        match self.local.is_applied(index, self.wait_for_leader).await {
-            true => Ok(()),
-            false => Err(format!(
+        if self.local.is_applied(index, self.wait_for_leader).await {
+            Ok(())
+        } else {
+            Err(format!(
                 "this peer is behind the others and has not applied entry {index} within {:?}",
                 self.wait_for_leader
-            )),
+            ))
         }
     }
 

@@ -321,9 +321,10 @@ async fn propose(
                 if holds.len() == writes.len() && holds.contains(&false) =>
             {
                 for (write, holds) in std::mem::take(writes).into_iter().zip(holds) {
-                    match holds {
-                        true => writes.push(write),
-                        false => drop(write.respond_to.send(Ok(None))),
+                    if holds {
+                        writes.push(write)
+                    } else {
+                        drop(write.respond_to.send(Ok(None)))
                     }
                 }
                 if writes.is_empty() {

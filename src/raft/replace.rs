@@ -186,9 +186,10 @@ impl RaftNode {
         }
         if batch.is_empty() {
             // A deposed leader may have compared against a stale pinset.
-            return match self.leader() == Some(self.peer) {
-                true => Reply::Replaced(replaced),
-                false => Reply::NotLeader(None),
+            return if self.leader() == Some(self.peer) {
+                Reply::Replaced(replaced)
+            } else {
+                Reply::NotLeader(None)
             };
         }
         match self.write(batch.finish(&rng::bytes(), last)).await {

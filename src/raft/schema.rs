@@ -232,9 +232,10 @@ pub(super) fn put_installing(t: &mut dyn KvWrite, header: Option<&[u8]>) -> Resu
 
 /// Writes or deletes the large temporary row that tests whether the disk accepts writes.
 pub(super) fn put_test_write(t: &mut dyn KvWrite, is_on_disk: bool) -> Result<(), Error> {
-    match is_on_disk {
-        true => t.put(Table::RaftState, TEST_WRITE, &vec![0; TEST_WRITE_BYTES]),
-        false => t.delete(Table::RaftState, TEST_WRITE).map(drop),
+    if is_on_disk {
+        t.put(Table::RaftState, TEST_WRITE, &vec![0; TEST_WRITE_BYTES])
+    } else {
+        t.delete(Table::RaftState, TEST_WRITE).map(drop)
     }
 }
 

@@ -65,9 +65,10 @@ fn is_needed(view: &dyn KvRead, key: &[u8]) -> Result<bool, Error> {
 
 /// Deletes the record of a CID, unless it is pinned or can be restored.
 pub fn remove_unneeded(t: &mut dyn KvWrite, cid: &Cid) -> Result<(), Error> {
-    match is_needed(t.as_read(), key::of_cid(cid).as_bytes())? {
-        true => Ok(()),
-        false => update(t, cid, |record| *record = FileRecord::default()),
+    if is_needed(t.as_read(), key::of_cid(cid).as_bytes())? {
+        Ok(())
+    } else {
+        update(t, cid, |record| *record = FileRecord::default())
     }
 }
 

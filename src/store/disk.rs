@@ -284,16 +284,17 @@ impl Db {
         let refused = |found: &[u8]| {
             let found = String::from_utf8_lossy(found).into_owned();
             // Every release writes a version number before any other row, so anything else is damage.
-            match found.starts_with(|c| matches!(c, '1'..='9')) {
-                true => Error::Format {
+            if found.starts_with(|c| matches!(c, '1'..='9')) {
+                Error::Format {
                     folder: inner.dir.clone(),
                     found,
-                },
-                false => Error::damaged_row(
+                }
+            } else {
+                Error::damaged_row(
                     &inner.dir,
                     Table::Meta.name(),
                     format!("the format is {found:?}"),
-                ),
+                )
             }
         };
         kv::write(self, |transaction| {

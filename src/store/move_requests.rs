@@ -92,9 +92,10 @@ pub fn note_surplus(
     has_surplus: bool,
 ) -> Result<(), Error> {
     let key = [meta::DRAIN_SURPLUS_PREFIX, &peer.to_bytes()].concat();
-    match has_surplus {
-        true => transaction.put(Table::Meta, &key, b""),
-        false => transaction.delete(Table::Meta, &key).map(drop),
+    if has_surplus {
+        transaction.put(Table::Meta, &key, b"")
+    } else {
+        transaction.delete(Table::Meta, &key).map(drop)
     }
 }
 

@@ -116,9 +116,10 @@ impl Tracker {
 
     /// Returns whether the daemon has confirmed the latest change of a pin by pinning it.
     pub fn has_pinned(&self, pin: &Pin) -> bool {
-        match pin.is_remote(&self.shared.peer) {
-            true => self.shared.lock().retained.get(&pin.cid).is_some(),
-            false => matches!(self.shared.outbox.get(&pin.cid), Ok(None)),
+        if pin.is_remote(&self.shared.peer) {
+            self.shared.lock().retained.get(&pin.cid).is_some()
+        } else {
+            matches!(self.shared.outbox.get(&pin.cid), Ok(None))
         }
     }
 

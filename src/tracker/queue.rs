@@ -128,9 +128,10 @@ impl Queue {
     pub(super) fn pop(&mut self, priority: Priority) -> Option<(OpId, Slot)> {
         let waiting = self.at(priority);
         let is_from_new_end = waiting.serves_new_end;
-        let popped = match is_from_new_end {
-            true => waiting.by_number.pop_last(),
-            false => waiting.by_number.pop_first(),
+        let popped = if is_from_new_end {
+            waiting.by_number.pop_last()
+        } else {
+            waiting.by_number.pop_first()
         };
         let (number, id) = popped?;
         if waiting.by_number.is_empty() {

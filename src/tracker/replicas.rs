@@ -158,12 +158,13 @@ impl Tracker {
             .collect();
         let holds_batch = batch.len() > 1 && shared.holds_all(&batch).await;
         let replicas = stream::iter(lookups).map(|lookup| async move {
-            match holds_batch && is_batched(&lookup) {
-                true => Evidence::new(Replica::Confirmed, TrackerStatus::PINNED),
-                false => shared
+            if holds_batch && is_batched(&lookup) {
+                Evidence::new(Replica::Confirmed, TrackerStatus::PINNED)
+            } else {
+                shared
                     .ask_daemon(lookup)
                     .await
-                    .unwrap_or_else(Evidence::unknown),
+                    .unwrap_or_else(Evidence::unknown)
             }
         });
         replicas.buffered(MAX_CONCURRENT_QUERIES).collect().await

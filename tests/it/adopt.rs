@@ -188,9 +188,12 @@ impl Lab {
 }
 
 fn files_below(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let read = |path: PathBuf| match path.is_dir() {
-        true => files_below(&path),
-        false => [(path.clone(), fs::read(path).unwrap())].into(),
+    let read = |path: PathBuf| {
+        if path.is_dir() {
+            files_below(&path)
+        } else {
+            [(path.clone(), fs::read(path).unwrap())].into()
+        }
     };
     fs::read_dir(dir)
         .unwrap()

@@ -316,14 +316,13 @@ impl Run {
             for entry in std::fs::read_dir(at).into_iter().flatten() {
                 let path = entry.unwrap().path();
                 let name = path.strip_prefix(top).unwrap().display().to_string();
-                match path.is_dir() {
-                    false => found.push(name),
-                    true => {
-                        if with_dirs {
-                            found.push(format!("{name}/"));
-                        }
-                        walk(top, &path, with_dirs, found);
+                if path.is_dir() {
+                    if with_dirs {
+                        found.push(format!("{name}/"));
                     }
+                    walk(top, &path, with_dirs, found);
+                } else {
+                    found.push(name)
                 }
             }
         }
@@ -445,9 +444,12 @@ fn comparable(result: &Value, step: &Value) -> Vec<String> {
             Value::Object(body) => body["text"].as_str().unwrap().to_owned(),
             other => other.to_string(),
         };
-        let time = |found: &Captures<'_>| match found[1].starts_with("0001-01-01T") {
-            true => found[0].to_owned(),
-            false => format!("<time>{}", &found[3]),
+        let time = |found: &Captures<'_>| {
+            if found[1].starts_with("0001-01-01T") {
+                found[0].to_owned()
+            } else {
+                format!("<time>{}", &found[3])
+            }
         };
         let mut text = TIMES.replace_all(&text, time).into_owned();
         for (pattern, name) in &masks {

@@ -127,15 +127,14 @@ impl<'a> Comparison<'a> {
             (method, target, join_all(responses).await, started.elapsed())
         });
         // If any request modifies state, the requests are sent one after another.
-        let mut rows: Vec<_> = match requests.iter().any(|(method, _)| *method == "POST") {
-            false => join_all(rows).await,
-            true => {
-                let mut responses = Vec::new();
-                for row in rows {
-                    responses.push(row.await);
-                }
-                responses
+        let mut rows: Vec<_> = if requests.iter().any(|(method, _)| *method == "POST") {
+            let mut responses = Vec::new();
+            for row in rows {
+                responses.push(row.await);
             }
+            responses
+        } else {
+            join_all(rows).await
         };
         for (method, target, responses, took) in &mut rows {
             let is_same = responses.windows(2).all(|pair| pair[0] == pair[1]);

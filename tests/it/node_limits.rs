@@ -194,9 +194,10 @@ impl NodeProcess {
     /// Reads the first 100 kB of a response. A target with a leading slash goes to the gateway, any other to the RPC
     /// API.
     async fn read_start(&self, target: &str) {
-        let request = match target.starts_with('/') {
-            true => reqwest::Client::new().get(format!("{}{target}", self.gateway)),
-            false => self.client.post(format!("http://node/api/v0/{target}")),
+        let request = if target.starts_with('/') {
+            reqwest::Client::new().get(format!("{}{target}", self.gateway))
+        } else {
+            self.client.post(format!("http://node/api/v0/{target}"))
         };
         let mut response = request.send().await.unwrap();
         assert_eq!(response.status(), 200, "{target:.100}");

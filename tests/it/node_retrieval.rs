@@ -67,9 +67,10 @@ impl Server {
         let records = addrs.iter().map(record).collect::<String>();
         let known = format!("/routing/v1/providers/{cid}?");
         Self::start(move |path| {
-            std::future::ready(match path.starts_with(&known) {
-                true => ("200 OK".to_owned(), records.clone().into_bytes()),
-                false => ("404 Not Found".to_owned(), Vec::new()),
+            std::future::ready(if path.starts_with(&known) {
+                ("200 OK".to_owned(), records.clone().into_bytes())
+            } else {
+                ("404 Not Found".to_owned(), Vec::new())
             })
         })
         .await
@@ -378,12 +379,13 @@ async fn failing_gateway(
             path.contains(&failing) && n_requests.fetch_add(1, Ordering::Relaxed) < n_failures;
         let request = client.get(format!("http://127.0.0.1:{port}{path}")).send();
         async move {
-            match fails {
-                true => (status.to_owned(), Vec::new()),
-                false => (
+            if fails {
+                (status.to_owned(), Vec::new())
+            } else {
+                (
                     "200 OK".to_owned(),
                     request.await.unwrap().bytes().await.unwrap().to_vec(),
-                ),
+                )
             }
         }
     })

@@ -288,12 +288,13 @@ async fn metrics_and_traces_match_those_of_a_go_peer() {
     let exported = families(&text);
     let go_families = recorded();
     for (name, family) in &go_families {
-        match is_served(name) {
-            true => assert_eq!(exported.get(name), Some(family), "{name}"),
-            false => assert!(
+        if is_served(name) {
+            assert_eq!(exported.get(name), Some(family), "{name}")
+        } else {
+            assert!(
                 !exported.contains_key(name),
                 "{name} is served but listed as not served"
-            ),
+            )
         }
     }
     let counts = [

@@ -132,9 +132,12 @@ impl Endpoint {
         };
         let socket = endpoint(&with_port)
             .map_err(|_| format!("{address} is not a valid address for HTTP"))?;
-        let as_written = |authority: String| match has_port {
-            true => authority,
-            false => authority.trim_end_matches(&format!(":{port}")).to_owned(),
+        let as_written = |authority: String| {
+            if has_port {
+                authority
+            } else {
+                authority.trim_end_matches(&format!(":{port}")).to_owned()
+            }
         };
         let (scheme, authority, target) = match (socket, &transports.tls) {
             (socket @ dial::Endpoint::Unix(_), _) => {

@@ -104,13 +104,14 @@ fn is_stored(wait: &Wait, count: &ReplicaCount) -> Result<bool, WaitError> {
     {
         return Ok(false);
     }
-    Err(match has_untrusted || !count.error.is_empty() {
-        true => Error {
+    Err(if has_untrusted || !count.error.is_empty() {
+        Error {
             code: 500,
             message: format!("{} is not stored; {}", count.cid, count.reason()),
         }
-        .into(),
-        false => WaitError::Failed(wait.target),
+        .into()
+    } else {
+        WaitError::Failed(wait.target)
     })
 }
 

@@ -563,12 +563,13 @@ impl Config {
                 .1
                 .push((component.key(), component.shape()));
         }
-        let sections = sections
-            .into_iter()
-            .map(|(name, components)| match components.is_empty() {
-                true => (name, Shape::Any),
-                false => (name, Shape::Components(components)),
-            });
+        let sections = sections.into_iter().map(|(name, components)| {
+            if components.is_empty() {
+                (name, Shape::Any)
+            } else {
+                (name, Shape::Components(components))
+            }
+        });
         let cluster = section::shape_of(&mut self.cluster.to_table(false));
         Shape::Keys(
             [("source", Shape::Any), ("cluster", cluster)]

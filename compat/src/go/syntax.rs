@@ -111,9 +111,10 @@ pub(crate) fn parse_first(text: &str) -> Result<Json<'_>, String> {
 /// the text must be exactly one value. Otherwise anything after the first value is ignored.
 pub fn error_of(text: &[u8], is_alone: bool) -> Option<String> {
     let text = String::from_utf8_lossy(text);
-    match is_alone {
-        true => parse(&text).err().map(|error| error.reason),
-        false => parse_first(&text).err(),
+    if is_alone {
+        parse(&text).err().map(|error| error.reason)
+    } else {
+        parse_first(&text).err()
     }
 }
 

@@ -306,9 +306,10 @@ fn set_reason_phrase(response: &mut Response) {
 fn remove_injected_te(headers: &mut HeaderMap) {
     let mut values = headers.get_all(TE).iter();
     let is_alone = values.next().is_some() && values.next().is_none();
-    let own: Vec<HeaderValue> = match is_alone {
-        true => Vec::new(),
-        false => headers.get_all(TE).iter().skip(1).cloned().collect(),
+    let own: Vec<HeaderValue> = if is_alone {
+        Vec::new()
+    } else {
+        headers.get_all(TE).iter().skip(1).cloned().collect()
     };
     headers.remove(TE);
     for value in own {

@@ -126,11 +126,10 @@ async fn body(request: Request) -> Result<Body, Failure> {
     {
         Ok(body) => body.to_bytes(),
         Err(error) => {
-            let cause = match error.is::<LengthLimitError>() {
-                true => {
-                    format!("length limit exceeded: the limit is {MAX_BODY_BYTES} bytes (1 MiB)")
-                }
-                false => body_error(&*error),
+            let cause = if error.is::<LengthLimitError>() {
+                format!("length limit exceeded: the limit is {MAX_BODY_BYTES} bytes (1 MiB)")
+            } else {
+                body_error(&*error)
             };
             let mut response = failed(cause).into_response();
             response

@@ -48,9 +48,10 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         }
         Err(message) => return error::internal(&format!("error reading request: {message}")),
     };
-    let parsed = match is_kubo_mode {
-        true => parse_like_kubo(&context).await,
-        false => parse_like_go(&context.query),
+    let parsed = if is_kubo_mode {
+        parse_like_kubo(&context).await
+    } else {
+        parse_like_go(&context.query)
     };
     let (
         AddRequest {
@@ -95,11 +96,12 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
     let provide = (!import.only_hash).then_some(provide);
     let can_be_pinned = PinOptions::can_be_stored(&context.query)
         && !context.query.is_altered(|key| key == "pin-name");
-    let events = match can_be_pinned {
-        true => context
+    let events = if can_be_pinned {
+        context
             .api
-            .merge_import(params, import, local, Box::new(upload)),
-        false => api::import_unpinnable(&*context.api, params, import, Box::new(upload)),
+            .merge_import(params, import, local, Box::new(upload))
+    } else {
+        api::import_unpinnable(&*context.api, params, import, Box::new(upload))
     };
     let events = api::space::explained_items(std::sync::Arc::clone(&context.api), events);
     let errors = output.clone();
@@ -249,9 +251,10 @@ impl Held {
         while self.n_bytes > limit {
             let (line, is_root) = self.lines.pop_front()?;
             self.n_bytes -= line.len();
-            match is_root {
-                true => self.roots.push(line),
-                false => return Some(line),
+            if is_root {
+                self.roots.push(line)
+            } else {
+                return Some(line);
             }
         }
         None
@@ -416,11 +419,12 @@ async fn collected(lines: Items<Bytes>) -> Response {
     let list = lines.try_fold(Vec::new(), |mut list, line| {
         list.push(if list.is_empty() { b'[' } else { b',' });
         list.extend_from_slice(line.trim_ascii_end());
-        future::ready(match list.len() > MAX_COLLECTED_BYTES {
-            true => Err(Error::bad_request(respond::too_large_to_collect(
+        future::ready(if list.len() > MAX_COLLECTED_BYTES {
+            Err(Error::bad_request(respond::too_large_to_collect(
                 MAX_COLLECTED_BYTES,
-            ))),
-            false => Ok(list),
+            )))
+        } else {
+            Ok(list)
         })
     });
     no_cache(match list.await {

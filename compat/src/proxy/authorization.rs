@@ -210,9 +210,10 @@ impl VerdictCache {
         if self.allowed.len() >= MAX_CACHED_VERDICTS {
             self.allowed.clear();
         }
-        match is_allowed {
-            true => self.allowed.insert(access.digest()),
-            false => self.allowed.remove(&access.digest()),
+        if is_allowed {
+            self.allowed.insert(access.digest())
+        } else {
+            self.allowed.remove(&access.digest())
         };
     }
 

@@ -75,9 +75,10 @@ impl ReverseProxy {
             Ok(outgoing) => outgoing,
             Err(e) => return Ok(bad_gateway(&e.to_string())),
         };
-        let sent = match request.headers().contains_key(UPGRADE) {
-            false => self.daemon.send(request).await,
-            true => self.daemon.send_upgradable(request, &self.tunnels).await,
+        let sent = if request.headers().contains_key(UPGRADE) {
+            self.daemon.send_upgradable(request, &self.tunnels).await
+        } else {
+            self.daemon.send(request).await
         };
         let response = sent.map_err(|e| e.to_string())?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {

@@ -283,9 +283,10 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
     }
     let mut lines: Vec<Vec<u8>> = Vec::with_capacity(found.len());
     for pin in &found {
-        let line = match shows_statuses {
-            true => pin_ls_status::one(api, pin.cid, filter.reported_type(pin), query).await,
-            false => Ok(json::to_vec(&filter.line(pin))),
+        let line = if shows_statuses {
+            pin_ls_status::one(api, pin.cid, filter.reported_type(pin), query).await
+        } else {
+            Ok(json::to_vec(&filter.line(pin)))
         };
         match line {
             Ok(line) => lines.push(line),

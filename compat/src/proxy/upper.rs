@@ -41,9 +41,10 @@ pub(super) fn requester(headers: &HeaderMap) -> Requester {
     let content_type = headers.get(CONTENT_TYPE).map(|value| value.as_bytes());
     let is_peer = content_type
         .is_some_and(|value| value.is_empty() || value.ends_with(ROOTS_BOUNDARY.as_bytes()));
-    match is_go_client && is_peer || headers.contains_key(FROM_CLUSTER) {
-        true => Requester::UpperCluster,
-        false => Requester::User,
+    if is_go_client && is_peer || headers.contains_key(FROM_CLUSTER) {
+        Requester::UpperCluster
+    } else {
+        Requester::User
     }
 }
 

@@ -103,9 +103,10 @@ pub(super) async fn remove_orphans(call: Call) -> Answer {
 
 /// Rejects pin options that are not valid UTF-8, because they could not be stored unchanged.
 fn check_utf8(call: &Call) -> Result<(), api::Error> {
-    match PinOptions::can_be_stored(&call.query) {
-        true => Ok(()),
-        false => Err(api::Error::internal(NOT_UTF8)),
+    if PinOptions::can_be_stored(&call.query) {
+        Ok(())
+    } else {
+        Err(api::Error::internal(NOT_UTF8))
     }
 }
 

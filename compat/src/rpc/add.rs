@@ -207,9 +207,12 @@ impl Given {
                 params.options.name = name.to_owned();
             }
         }
-        let check_to_files = |name: &str| match self.flag(name) && self.text("to-files").is_some() {
-            true => Err(format!("{name} and to-files options are not compatible")),
-            false => Ok(()),
+        let check_to_files = |name: &str| {
+            if self.flag(name) && self.text("to-files").is_some() {
+                Err(format!("{name} and to-files options are not compatible"))
+            } else {
+                Ok(())
+            }
         };
         check_to_files("only-hash")?;
         if !pins && self.text("pin-name").is_some() {

@@ -140,9 +140,10 @@ impl AuditRow {
             row.peers.push(AuditPeer::reported(peer, short, missing));
         }
         let is_everywhere = pin.is_pin_everywhere();
-        let silent: Vec<PeerId> = match is_everywhere {
-            true => missing.iter().map(|offline| offline.id).collect(),
-            false => pin.allocations.clone().unwrap_or_default(),
+        let silent: Vec<PeerId> = if is_everywhere {
+            missing.iter().map(|offline| offline.id).collect()
+        } else {
+            pin.allocations.clone().unwrap_or_default()
         };
         for peer in silent
             .into_iter()
@@ -151,13 +152,12 @@ impl AuditRow {
             n_allocated += 1;
             row.peers.push(AuditPeer::silent(peer, missing));
         }
-        (row.min, row.max) = match is_everywhere {
-            true => (n_allocated, n_allocated),
-            false => {
-                let factor = |factor| u64::try_from(factor).unwrap_or(0);
-                let min = factor(pin.options.replication_factor_min);
-                (min, factor(pin.options.replication_factor_max).max(min))
-            }
+        (row.min, row.max) = if is_everywhere {
+            (n_allocated, n_allocated)
+        } else {
+            let factor = |factor| u64::try_from(factor).unwrap_or(0);
+            let min = factor(pin.options.replication_factor_min);
+            (min, factor(pin.options.replication_factor_max).max(min))
         };
         if !pin.awaits_removal_at(now) {
             row.missing = Replica::n_needed(n_allocated, row.min, row.max).saturating_sub(row.held);

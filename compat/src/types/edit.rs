@@ -99,9 +99,10 @@ impl PinEdit {
             name: query.contains("name").then(|| query.get("name").to_owned()),
             replication_factor_min: factor("replication-min")?,
             replication_factor_max: factor("replication-max")?,
-            expire_at: match query.contains("expire-at") || query.contains("expire-in") {
-                true => Some(expiry(query)?),
-                false => None,
+            expire_at: if query.contains("expire-at") || query.contains("expire-in") {
+                Some(expiry(query)?)
+            } else {
+                None
             },
             metadata,
             origins: if query.contains("origins") {

@@ -448,9 +448,10 @@ impl EventBatch {
 
     /// Encodes the events that have an ID greater than `after` and match `filter`. The result may be empty.
     pub fn encode(&self, form: EventForm, filter: &EventFilter, after: u64) -> Bytes {
-        match filter.is_empty() && self.events.first().is_none_or(|first| first.id > after) {
-            true => self.whole(form),
-            false => self.join(form, |event| event.id > after && filter.matches(event)),
+        if filter.is_empty() && self.events.first().is_none_or(|first| first.id > after) {
+            self.whole(form)
+        } else {
+            self.join(form, |event| event.id > after && filter.matches(event))
         }
     }
 

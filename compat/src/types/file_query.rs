@@ -68,12 +68,15 @@ impl FileQuery {
         if sort.is_some() {
             rest.set("sort", if field == order { "cid" } else { "-cid" });
         }
-        let name_all_orders = |cause: String| match cause.starts_with("invalid sort") {
-            true => cause.replace(
-                ", with an optional",
-                ", size, kind, file_name, with an optional",
-            ),
-            false => cause,
+        let name_all_orders = |cause: String| {
+            if cause.starts_with("invalid sort") {
+                cause.replace(
+                    ", with an optional",
+                    ", size, kind, file_name, with an optional",
+                )
+            } else {
+                cause
+            }
         };
         let size = |key: &str| match query.get(key) {
             "" => Ok(None),

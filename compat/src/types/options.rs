@@ -174,9 +174,10 @@ impl PinOptions {
 
     /// Fails if the expiry time is in the past.
     pub fn check_expiry(&self) -> Result<(), &'static str> {
-        match !self.expire_at.is_zero() && self.expire_at < Time::now() {
-            true => Err("pin.ExpireAt set before current time"),
-            false => Ok(()),
+        if !self.expire_at.is_zero() && self.expire_at < Time::now() {
+            Err("pin.ExpireAt set before current time")
+        } else {
+            Ok(())
         }
     }
 

@@ -215,9 +215,8 @@ fn bash(program: &str, levels: &[Level]) -> String {
             quoted(&format!(" {valued} "))
         ));
     }
-    let values = match levels.iter().any(|level| level.has_values) {
-        false => "    compopt -o default".to_owned(),
-        true => format!(
+    let values = if levels.iter().any(|level| level.has_values) {
+        format!(
             r#"    local line=${{COMP_LINE:0:COMP_POINT}} found word start=
     found=$("${{COMP_WORDS[0]/#\~/$HOME}}" completion {VALUES} "$line" 2>/dev/null) || {{
         compopt -o default
@@ -231,7 +230,9 @@ fn bash(program: &str, levels: &[Level]) -> String {
         word=${{word#"$start"}}
         [[ -n $word && $word == "$cur"* ]] && COMPREPLY+=("$word")
     done <<<"$found""#
-        ),
+        )
+    } else {
+        "    compopt -o default".to_owned()
     };
     format!(
         r#"# bash completion for {program}
@@ -318,9 +319,8 @@ fn zsh(program: &str, levels: &[Level]) -> String {
             flags.join(" ")
         ));
     }
-    let values = match levels.iter().any(|level| level.has_values) {
-        false => "    _files".to_owned(),
-        true => format!(
+    let values = if levels.iter().any(|level| level.has_values) {
+        format!(
             r#"    local line="${{(j: :)words[1,CURRENT-1]}} $PREFIX" text
     local -a found
     [[ $PREFIX == -*=* ]] && compset -P '*='
@@ -328,7 +328,9 @@ fn zsh(program: &str, levels: &[Level]) -> String {
     found=("${{(@f)text//:/\\:}}")
     found=("${{(@)found/$'\t'/:}}")
     [[ -n $text ]] && _describe value found"#
-        ),
+        )
+    } else {
+        "    _files".to_owned()
     };
     format!(
         r#"#compdef {program}
@@ -417,9 +419,8 @@ fn fish(program: &str, levels: &[Level]) -> String {
         }
     }
     let paths: Vec<String> = levels.iter().map(|level| quoted(&level.path)).collect();
-    let values = match levels.iter().any(|level| level.has_values) {
-        false => String::new(),
-        true => format!(
+    let values = if levels.iter().any(|level| level.has_values) {
+        format!(
             r"function {name}_values
     set -l tokens (commandline -opc)
     set -l found ($tokens[1] completion {VALUES} (commandline -cp | string collect) 2>/dev/null)
@@ -430,7 +431,9 @@ fn fish(program: &str, levels: &[Level]) -> String {
     string join \n -- $found
 end
 "
-        ),
+        )
+    } else {
+        String::new()
     };
     let is_named = levels.iter().any(|level| level.lister.is_some());
     let first = if is_named {

@@ -52,12 +52,13 @@ pub fn print(
             code: 1,
         });
     };
-    let lines = words
-        .into_iter()
-        .map(|(word, description)| match description.is_empty() {
-            true => format!("{word}\n"),
-            false => format!("{word}\t{description}\n"),
-        });
+    let lines = words.into_iter().map(|(word, description)| {
+        if description.is_empty() {
+            format!("{word}\n")
+        } else {
+            format!("{word}\t{description}\n")
+        }
+    });
     exit::print(&lines.collect::<String>());
     Ok(())
 }

@@ -398,12 +398,13 @@ fn no_space(store: &Blocks, job: &Job) -> NoSpace {
     };
     let is_at_limit = (0..store.disks.len())
         .all(|disk| store.used_on(disk) + n_bytes > store.disks[disk].max_bytes);
-    let remedy = match is_at_limit {
-        true => format!("raise {keys}"),
-        false => format!(
+    let remedy = if is_at_limit {
+        format!("raise {keys}")
+    } else {
+        format!(
             "free disk space, of which {} must stay free",
             size::ibytes(DISK_RESERVE_BYTES)
-        ),
+        )
     };
     let used = size::bytes(store.stat().n_bytes);
     let limit = size::bytes(store.max_bytes());

@@ -22,11 +22,12 @@ pub(super) struct Domain(String);
 
 impl Domain {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        match is_domain(text) {
-            true => Ok(Self(text.to_ascii_lowercase())),
-            false => Err(format!(
+        if is_domain(text) {
+            Ok(Self(text.to_ascii_lowercase()))
+        } else {
+            Err(format!(
                 "--domain {text:?} is not a host name; write it as ipfs.example.org, without a scheme or a port"
-            )),
+            ))
         }
     }
 

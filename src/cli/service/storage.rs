@@ -112,9 +112,10 @@ pub(super) fn describe(config: &Config) -> String {
             size::bytes(own)
         ),
     };
-    let garbage = match config.blockstore.auto_gc {
-        true => "Garbage is collected automatically.",
-        false => "Garbage is collected only by `ipfs-cluster-ctl ipfs gc`.",
+    let garbage = if config.blockstore.auto_gc {
+        "Garbage is collected automatically."
+    } else {
+        "Garbage is collected only by `ipfs-cluster-ctl ipfs gc`."
     };
     format!("The storage limit is {limit}. {garbage}")
 }

@@ -47,19 +47,20 @@ fn claims_of(pin: &Pin) -> Claims {
 /// Returns the versions that an add states or implies. `None` for a conditional add that states none.
 fn versions_of(add: &AddRef<'_>, claims: &Claims) -> Option<BTreeMap<String, u64>> {
     let stated = pin_pb::claim_versions(add.value).unwrap_or_default();
-    match stated.is_empty() {
-        false => Some(
-            stated
-                .into_iter()
-                .map(|stated| (stated.key, stated.version))
-                .collect(),
-        ),
-        true => add.stands_for.is_none().then(|| {
+    if stated.is_empty() {
+        add.stands_for.is_none().then(|| {
             claims
                 .keys()
                 .map(|key| (key.clone(), add.priority))
                 .collect()
-        }),
+        })
+    } else {
+        Some(
+            stated
+                .into_iter()
+                .map(|stated| (stated.key, stated.version))
+                .collect(),
+        )
     }
 }
 

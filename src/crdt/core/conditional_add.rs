@@ -83,15 +83,16 @@ impl State {
                 Vec::new()
             };
             writes.push(best(&adds).map(|add| {
-                let value = match claims::are_involved(&adds) || may_have_marks(item.value) {
-                    true => Merged::of(&adds)
+                let value = if claims::are_involved(&adds) || may_have_marks(item.value) {
+                    Merged::of(&adds)
                         .stamp(
                             item.read,
                             item.value,
                             self.heads.max_height().wrapping_add(1),
                         )
-                        .into(),
-                    false => Cow::from(item.value),
+                        .into()
+                } else {
+                    Cow::from(item.value)
                 };
                 (
                     item.key,

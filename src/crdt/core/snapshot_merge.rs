@@ -123,12 +123,12 @@ impl State {
         let mut failure = None;
         view.scan(Table::Merged, b"", None, &mut |node, row| {
             n_listed += 1;
-            match causal_context::is_merged_row(row, last_snapshot) {
-                true => {}
-                false => match view.has(Table::Blocks, node) {
+            if causal_context::is_merged_row(row, last_snapshot) {
+            } else {
+                match view.has(Table::Blocks, node) {
                     Ok(is_local) => n_new += u64::from(!is_local),
                     Err(cause) => failure = Some(cause),
-                },
+                }
             }
             ControlFlow::Continue(())
         })?;

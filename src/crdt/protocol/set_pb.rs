@@ -382,13 +382,14 @@ impl Entry {
                 _ => {}
             }
         }
-        match entry.key.is_empty() || entry.adds.is_empty() {
-            true => Err(malformed(format!(
+        if entry.key.is_empty() || entry.adds.is_empty() {
+            Err(malformed(format!(
                 "a row of key {:?} with {} adds",
                 entry.key,
                 entry.adds.len()
-            ))),
-            false => Ok(entry),
+            )))
+        } else {
+            Ok(entry)
         }
     }
 

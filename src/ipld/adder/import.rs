@@ -615,11 +615,11 @@ impl Importer {
 
     /// Reports a finished entry to the client.
     async fn report(&mut self, path: &[u8], root: &Root, subject: Imported, is_root: bool) {
-        match is_root {
-            true => self
-                .describer
-                .on_root(path, root.cid, root.kind, root.size, root.tsize),
-            false => self.describer.on_entry(path),
+        if is_root {
+            self.describer
+                .on_root(path, root.cid, root.kind, root.size, root.tsize)
+        } else {
+            self.describer.on_entry(path)
         }
         let output = AddedOutput {
             name: paths::text(path),

@@ -100,9 +100,10 @@ impl Sharded {
         if self.args.may_lack && !self.args.no_pin {
             self.current.completeness.add(&block.cid, &block.data)?;
         }
-        let link = match self.args.host.isolates_shards() && has_links(&block) {
-            true => Cid::new_v1(crate::RAW, *block.cid.hash()),
-            false => block.cid,
+        let link = if self.args.host.isolates_shards() && has_links(&block) {
+            Cid::new_v1(crate::RAW, *block.cid.hash())
+        } else {
+            block.cid
         };
         let len = block.data.len() as u64;
         loop {

@@ -247,14 +247,13 @@ impl FileReader {
         block: Bytes,
     ) -> Result<Bytes, Error> {
         let range = self.range.clone();
-        let (data, children) = match is_plain_leaf(&cid, &block) {
-            true => open(&cid, position, &block, &range)?,
-            false => {
-                self.walk
-                    .source
-                    .decode_loaded(block, move |block| open(&cid, position, &block, &range))
-                    .await?
-            }
+        let (data, children) = if is_plain_leaf(&cid, &block) {
+            open(&cid, position, &block, &range)?
+        } else {
+            self.walk
+                .source
+                .decode_loaded(block, move |block| open(&cid, position, &block, &range))
+                .await?
         };
         if !children.is_empty() {
             // Blocks that were prefetched for later siblings are dropped and read again later, because keeping them

@@ -61,9 +61,10 @@ impl<T: Send + 'static> Walk<T> {
         block: Bytes,
         open: impl FnOnce(Bytes) -> Result<(R, LinkList<T>), Error> + Send + 'static,
     ) -> Result<R, Error> {
-        let (result, links) = match is_plain_leaf(&cid, &block) {
-            true => open(block)?,
-            false => self.source.decode_loaded(block, open).await?,
+        let (result, links) = if is_plain_leaf(&cid, &block) {
+            open(block)?
+        } else {
+            self.source.decode_loaded(block, open).await?
         };
         self.pending.push_reversed(links)?;
         Ok(result)

@@ -195,12 +195,13 @@ async fn daemon_without_dag_import_gets_offline_pin_add() {
                 head.extend_from_slice(&byte);
             }
             let head = String::from_utf8(head).unwrap();
-            let (status, body) = match head.contains("dag/import") {
-                true => ("404 Not Found", "404 page not found\n"),
-                false => (
+            let (status, body) = if head.contains("dag/import") {
+                ("404 Not Found", "404 page not found\n")
+            } else {
+                (
                     "500 X",
                     "{\"Message\":\"pin: block was not found locally (offline)\"}",
-                ),
+                )
             };
             lines
                 .send(head.lines().next().unwrap_or_default().to_owned())

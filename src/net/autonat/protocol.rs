@@ -92,9 +92,10 @@ impl Client {
         let exchange = async {
             let opened = self.network.open_connected(server, protocols).await;
             let (mut stream, protocol) = opened.map_err(io::Error::other)?;
-            let outcome = match protocol == REQUESTS[0] {
-                true => self.request(&mut stream, addr, nonce).await?,
-                false => self.request_v1(&mut stream, addr).await?,
+            let outcome = if protocol == REQUESTS[0] {
+                self.request(&mut stream, addr, nonce).await?
+            } else {
+                self.request_v1(&mut stream, addr).await?
             };
             // The result is known, whether or not the stream closes in order.
             let _ = stream.close().await;

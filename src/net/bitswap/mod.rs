@@ -235,9 +235,10 @@ impl Network {
     pub fn check_verifiable(&self, cid: &Cid) -> Result<(), Error> {
         let code = cid.hash().code();
         let size = cid.hash().size();
-        match is_verifiable(self.shared.bitswap.digest, code, size) {
-            true => Ok(()),
-            false => Err(Error::Unverifiable { cid: *cid, code }),
+        if is_verifiable(self.shared.bitswap.digest, code, size) {
+            Ok(())
+        } else {
+            Err(Error::Unverifiable { cid: *cid, code })
         }
     }
 

@@ -170,13 +170,14 @@ impl Worker {
             .condition(PeerCondition::DisconnectedAndNotDialing)
             .addresses(addrs);
         // The caches of identify and the DHTs would bring back an address that another peer has taken.
-        let options = match self
+        let options = if self
             .dials
             .get(&peer)
             .is_none_or(|dial| dial.taken.is_empty())
         {
-            true => options.extend_addresses_through_behaviour().build(),
-            false => options.build(),
+            options.extend_addresses_through_behaviour().build()
+        } else {
+            options.build()
         };
         match self.swarm.dial(options) {
             Ok(()) | Err(DialError::DialPeerConditionFalse(_)) => Ok(()),

@@ -122,9 +122,10 @@ pub(crate) async fn walk(
         let Some(step) = steps.next().await.transpose()? else {
             return Ok(());
         };
-        match step.was_local {
-            true => has_lookup = false,
-            false => max_wants = MAX_WANTS,
+        if step.was_local {
+            has_lookup = false;
+        } else {
+            max_wants = MAX_WANTS;
         }
         let mut children = LinkList::with_limit(MAX_PIN_LINK_BYTES);
         for (cid, found) in step.blocks {

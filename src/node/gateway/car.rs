@@ -190,9 +190,10 @@ pub(super) async fn serve(
     resolved: &Resolved,
     request: &super::ContentRequest<'_>,
 ) -> Result<Response, GatewayError> {
-    let size = match request.car.needs_size() && listing::may_be_unixfs(&resolved.cid) {
-        true => unixfs::stat(&source, resolved.cid).await?.size,
-        false => u64::MAX,
+    let size = if request.car.needs_size() && listing::may_be_unixfs(&resolved.cid) {
+        unixfs::stat(&source, resolved.cid).await?.size
+    } else {
+        u64::MAX
     };
     let wanted = request.car.wanted(path_blocks, resolved.cid, size);
     respond(

@@ -42,17 +42,12 @@ pub(super) async fn serve(
         None if part.range.start > 0 => None,
         None => Some(type_of(source, entry).await?),
     };
-    let body = match request.is_head {
-        true => Body::empty(),
-        false => {
-            let pieces = unixfs::bytes_with_prefetch(
-                source.reader(),
-                entry.cid,
-                part.range.clone(),
-                prefetch,
-            );
-            prefetched_body(pieces, 1).await?
-        }
+    let body = if request.is_head {
+        Body::empty()
+    } else {
+        let pieces =
+            unixfs::bytes_with_prefetch(source.reader(), entry.cid, part.range.clone(), prefetch);
+        prefetched_body(pieces, 1).await?
     };
     let mut response = part.into_response(body);
     let headers = response.headers_mut();

@@ -377,9 +377,10 @@ async fn subdomain_url(
         // An invalid CID is not redirected to a subdomain, so that the client gets the path parser's precise error.
         None if namespace != "ipns" => return Ok(None),
         None => {
-            let domain = match is_inlined(root) {
-                true => Some(uninline_domain(root)),
-                false => None,
+            let domain = if is_inlined(root) {
+                Some(uninline_domain(root))
+            } else {
+                None
             };
             let root = match domain {
                 Some(domain) if links.has(&domain).await => domain,

@@ -78,14 +78,13 @@ pub(super) async fn serve(
         Err(Error::NoPath(_)) => {}
         Err(cause) => return Err(cause.into()),
     }
-    let mut response = match request.is_head {
-        true => respond::empty(StatusCode::OK),
-        false => {
-            request
-                .reserve(source.size(entry.cid).await?.saturating_mul(MARKUP_FACTOR))
-                .await?;
-            pages::response(page(source, entry, request).await?)
-        }
+    let mut response = if request.is_head {
+        respond::empty(StatusCode::OK)
+    } else {
+        request
+            .reserve(source.size(entry.cid).await?.saturating_mul(MARKUP_FACTOR))
+            .await?;
+        pages::response(page(source, entry, request).await?)
     };
     if request.is_head {
         let html = HeaderValue::from_static("text/html; charset=utf-8");

@@ -72,9 +72,10 @@ impl GatewayError {
     pub(super) fn into_response(self, accepts_html: bool) -> Response {
         let status = self.status;
         let message = cluster_compat::byte_text::printable(&self.message);
-        let mut response = match accepts_html {
-            true => pages::response(pages::error(status, &message)),
-            false => text_response(status, &message),
+        let mut response = if accepts_html {
+            pages::response(pages::error(status, &message))
+        } else {
+            text_response(status, &message)
         };
         *response.status_mut() = status;
         if status == StatusCode::GONE {

@@ -180,11 +180,10 @@ async fn error_page(
         ));
     }
     request.reserve(entry.size).await?;
-    let body = match request.is_head {
-        true => Body::empty(),
-        false => {
-            prefetched_body(unixfs::bytes(source.reader(), entry.cid, 0..entry.size), 1).await?
-        }
+    let body = if request.is_head {
+        Body::empty()
+    } else {
+        prefetched_body(unixfs::bytes(source.reader(), entry.cid, 0..entry.size), 1).await?
     };
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::NOT_FOUND);

@@ -259,9 +259,10 @@ fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
         (_, embedded) => embedded,
     };
     let key = PublicKey::try_decode_protobuf(bytes).map_err(|cause| cause.to_string())?;
-    match key.to_peer_id() == *name {
-        true => Ok(key),
-        false => Err("the record's public key is not that of its name".into()),
+    if key.to_peer_id() == *name {
+        Ok(key)
+    } else {
+        Err("the record's public key is not that of its name".into())
     }
 }
 

@@ -103,9 +103,10 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let allows_big = call.flag("allow-big-block");
     let announcement = Announcement::of(&call)?;
     // A cluster peer takes Kubo's GC lock with an import whose body it sends later.
-    let lease = match pins_roots && call.expects_continue() {
-        true => core.repo.leases().lock_gc(),
-        false => core.repo.leases().acquire(None),
+    let lease = if pins_roots && call.expects_continue() {
+        core.repo.leases().lock_gc()
+    } else {
+        core.repo.leases().acquire(None)
     };
     let source = core.source(true);
     let mut files = call.files()?;

@@ -99,9 +99,10 @@ async fn node_at(source: &Source, text: &str) -> Result<Cid, Error> {
         }
     }
     let resolved = source.resolve(&path::parse(text)?).await?;
-    match resolved.remainder.is_empty() {
-        true => Ok(resolved.cid),
-        false => Err(Error::message("got unixfs node with remaining path")),
+    if resolved.remainder.is_empty() {
+        Ok(resolved.cid)
+    } else {
+        Err(Error::message("got unixfs node with remaining path"))
     }
 }
 

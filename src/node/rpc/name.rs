@@ -299,9 +299,10 @@ pub(super) async fn resolve_name(
     is_offline: bool,
 ) -> Result<String, Failure> {
     let (name, rest) = text.split_at(text.find('/').unwrap_or(text.len()));
-    let found = match is_recursive {
-        true => names.resolve(name, is_offline).await?,
-        false => names.resolve_once(name, is_offline).await?,
+    let found = if is_recursive {
+        names.resolve(name, is_offline).await?
+    } else {
+        names.resolve_once(name, is_offline).await?
     };
     Ok(found.path + rest)
 }

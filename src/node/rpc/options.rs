@@ -12,11 +12,12 @@ use crate::names::{Names, Search};
 
 /// Refuses the `offline` option for a command that cannot work without the network.
 pub(super) fn require_online(call: &Call) -> Result<(), Failure> {
-    match call.is_offline() {
-        true => Err(Failure::new(
+    if call.is_offline() {
+        Err(Failure::new(
             "this action must be run in online mode; leave out the option \"offline\"",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -25,13 +25,14 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     let (stat, storage_max) =
         blocking(move || Ok((repo.stat(), gc::reported_limit(&repo)))).await?;
     let is_short = call.flag("size-only");
-    let details = match is_short {
-        true => RepoDetails::default(),
-        false => RepoDetails {
+    let details = if is_short {
+        RepoDetails::default()
+    } else {
+        RepoDetails {
             num_objects: stat.n_objects,
             repo_path: core.repo.dir().display().to_string(),
             version: format!("fs-repo@{REPO_VERSION}"),
-        },
+        }
     };
     Ok(Reply::one(&RepoStat {
         repo_size: stat.n_bytes,

@@ -454,9 +454,10 @@ impl ClusterApi for Cluster {
             .await
             .ok_or_else(Error::not_raft)?;
         for member in &mut health.members {
-            member.peername = match member.peer == self.peer() {
-                true => self.inner.config.peername.clone(),
-                false => self.inner.members.last_ping(&member.peer).peer_name,
+            member.peername = if member.peer == self.peer() {
+                self.inner.config.peername.clone()
+            } else {
+                self.inner.members.last_ping(&member.peer).peer_name
             };
         }
         Ok(health)

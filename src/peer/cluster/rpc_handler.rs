@@ -227,9 +227,10 @@ impl Handler for RpcHandler {
                     is_release,
                     version,
                 } = wire::edit::decode_upper(&argument)?;
-                let request = match is_release {
-                    true => Request::new(pin.cid, Party::upper_cluster(through), Change::Release),
-                    false => Request::claim(Party::upper_cluster(through), pin, Options::Merge),
+                let request = if is_release {
+                    Request::new(pin.cid, Party::upper_cluster(through), Change::Release)
+                } else {
+                    Request::claim(Party::upper_cluster(through), pin, Options::Merge)
                 };
                 let written = self.writer.coordinate(request, version).await;
                 Ok(wire::edit::encode_response(

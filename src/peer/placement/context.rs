@@ -240,9 +240,10 @@ impl Context {
 
     /// Returns whether a peer's daemon has read its replica of a CID, as far as it can. A large replica takes several calls.
     pub(super) fn verifies<'a>(&'a self, peer: PeerId, cid: &'a Cid) -> BoxFuture<'a, bool> {
-        match peer == self.peer {
-            true => Box::pin(self.tracker.vouches_for(cid)),
-            false => Box::pin(self.probe.confirms(peer, cid)),
+        if peer == self.peer {
+            Box::pin(self.tracker.vouches_for(cid))
+        } else {
+            Box::pin(self.probe.confirms(peer, cid))
         }
     }
 

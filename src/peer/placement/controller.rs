@@ -260,13 +260,14 @@ impl Controller {
     /// already wait for content that no peer has.
     async fn begin_waiting(&self, slot: &mut Slot, has_source: bool) -> Result<(), Obstacle> {
         if slot.permit.is_some() && slot.has_source != Some(has_source) {
-            slot.permit = match has_source {
-                true => Arc::clone(&self.waiting).acquire_owned().await.ok(),
-                false => Some(
+            slot.permit = if has_source {
+                Arc::clone(&self.waiting).acquire_owned().await.ok()
+            } else {
+                Some(
                     Arc::clone(&self.waiting_without_source)
                         .try_acquire_owned()
                         .map_err(|_| Obstacle::NoSource)?,
-                ),
+                )
             };
             slot.has_source = Some(has_source);
             slot.blocked = None;
@@ -494,14 +495,13 @@ impl Controller {
     /// Waits until the rate limit admits a new replica of `pin`, and returns the time spent waiting.
     async fn wait_for_rate_limit(&self, pin: &Pin) -> Duration {
         let started = Instant::now();
-        let n_bytes = match self.rate_limit.limits_bytes() {
-            true => {
-                let _probe = self.probes.acquire().await;
-                // A pin of unknown size counts against the limit on pins per second, but not against the limit on
-                // bytes.
-                self.context.size_of(pin).await.unwrap_or_default()
-            }
-            false => 0,
+        let n_bytes = if self.rate_limit.limits_bytes() {
+            let _probe = self.probes.acquire().await;
+            // A pin of unknown size counts against the limit on pins per second, but not against the limit on
+            // bytes.
+            self.context.size_of(pin).await.unwrap_or_default()
+        } else {
+            0
         };
         self.rate_limit.admit(n_bytes).await;
         started.elapsed()

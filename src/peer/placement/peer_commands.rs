@@ -48,11 +48,12 @@ impl PeerCommands {
     pub async fn known_member(&self, text: &str) -> Result<PeerId> {
         self.context.membership.refresh().await;
         let peer = self.context.membership.member_named(text).await?;
-        match self.context.fresh_view().peers.contains_key(&peer) {
-            true => Ok(peer),
-            false => Err(Error::bad_request(format!(
+        if self.context.fresh_view().peers.contains_key(&peer) {
+            Ok(peer)
+        } else {
+            Err(Error::bad_request(format!(
                 "no member has the name or id {text}"
-            ))),
+            )))
         }
     }
 
@@ -82,10 +83,10 @@ impl PeerCommands {
         // A peer that has just died still counts as online, but its connection is closed.
         let is_running =
             self.context.membership.is_online(&peer) && self.context.rpc.is_connected(&peer);
-        let reason = match directive.mover != peer && is_running {
-            true => "it cannot drain itself: Go peers may give it new pins, which then move too"
-                .to_owned(),
-            false => String::new(),
+        let reason = if directive.mover != peer && is_running {
+            "it cannot drain itself: Go peers may give it new pins, which then move too".to_owned()
+        } else {
+            String::new()
         };
         Ok(self.drains.with_retained(Drain {
             left,

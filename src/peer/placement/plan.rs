@@ -168,13 +168,14 @@ impl Situation<'_> {
             return Step::Blocked(Obstacle::Untrusted);
         }
         if !peers.contains(&to) {
-            return match self
+            return if self
                 .view
                 .candidates(&self.pin.cid, peers, &[])
                 .contains(&to)
             {
-                true => Step::Add([peers, &[to]].concat()),
-                false => Step::Blocked(Obstacle::Unavailable(to)),
+                Step::Add([peers, &[to]].concat())
+            } else {
+                Step::Blocked(Obstacle::Unavailable(to))
             };
         }
         match (self.health)(&to) {

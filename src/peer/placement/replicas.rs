@@ -55,9 +55,10 @@ pub(super) fn count_listed(context: &Context, pin: &Pin, info: &GlobalPinInfo) -
 /// Returns the peers that should hold a pin, each once. Anybody can become an untrusted peer, so a pin for every peer
 /// needs replicas on the trusted members only.
 fn holders(context: &Context, pin: &Pin) -> Vec<PeerId> {
-    let mut peers = match pin.is_pin_everywhere() {
-        true => [context.membership.members(), vec![context.peer]].concat(),
-        false => pin.allocations.clone().unwrap_or_default(),
+    let mut peers = if pin.is_pin_everywhere() {
+        [context.membership.members(), vec![context.peer]].concat()
+    } else {
+        pin.allocations.clone().unwrap_or_default()
     };
     peers.sort_unstable();
     peers.dedup();

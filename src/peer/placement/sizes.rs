@@ -48,9 +48,10 @@ pub(super) async fn size_of(
     if ![ipld::RAW, ipld::DAG_PB].contains(&pin.cid.codec()) {
         return Err(format!("{} is not a UnixFS file or directory", pin.cid));
     }
-    let mut holders = match pin.is_pin_everywhere() {
-        true => context.membership.members(),
-        false => pin.allocations.clone().unwrap_or_default(),
+    let mut holders = if pin.is_pin_everywhere() {
+        context.membership.members()
+    } else {
+        pin.allocations.clone().unwrap_or_default()
     };
     holders.retain(|peer| *peer == context.peer || context.membership.is_online(peer));
     holders.sort_by_key(|peer| *peer != context.peer);

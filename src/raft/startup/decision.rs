@@ -340,9 +340,10 @@ fn decide_with_log(facts: Facts<'_>, log: &OwnLog) -> Decision {
 /// Looks for proof that the local log is obsolete in the responses of peers from the same cluster.
 fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     if let Some(via) = witness_of_removal(facts, log) {
-        return Some(match facts.wants_to_join() {
-            true => Decision::SetAside(Obsolete::Removed),
-            false => Decision::Refuse(Obstacle::Removed { via }),
+        return Some(if facts.wants_to_join() {
+            Decision::SetAside(Obsolete::Removed)
+        } else {
+            Decision::Refuse(Obstacle::Removed { via })
         });
     }
     let is_alone = log.members == [facts.intent.peer];
@@ -359,9 +360,10 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
                 || (is_alone && view.members_at > log.members_at)
         })?;
     let is_import = log.cluster.id.is_none() && log.n_pins > 0;
-    Some(match is_import {
-        true => Decision::Refuse(Obstacle::OtherCluster { via }),
-        false => Decision::SetAside(Obsolete::Superseded),
+    Some(if is_import {
+        Decision::Refuse(Obstacle::OtherCluster { via })
+    } else {
+        Decision::SetAside(Obsolete::Superseded)
     })
 }
 
@@ -409,9 +411,10 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     // Only a cluster with a leader counts. A leftover member of an abandoned cluster has none, and must not keep a peer
     // of the replacement cluster from starting.
     if is_alone && let Some((via, _)) = claimants.find(|(_, view)| view.leader.is_some()) {
-        return Some(match was_always_alone && log.n_pins == 0 {
-            true => Decision::SetAside(Obsolete::NeverShared),
-            false => Decision::Refuse(Obstacle::OtherCluster { via: *via }),
+        return Some(if was_always_alone && log.n_pins == 0 {
+            Decision::SetAside(Obsolete::NeverShared)
+        } else {
+            Decision::Refuse(Obstacle::OtherCluster { via: *via })
         });
     }
     let lost: Vec<PeerId> = foreign_peers

@@ -61,9 +61,10 @@ pub(super) fn decide(facts: Facts<'_>, log: &GoLog) -> Decision {
 /// Decides how a peer starts whose Go log cannot be read. It offers nothing, but joins the cluster of the others.
 pub(super) fn decide_unreadable(facts: Facts<'_>, cause: &str) -> Decision {
     let obstacle = Obstacle::UnreadableGoLog(cause.to_owned());
-    defer_to_successor(facts, &[], 0).unwrap_or(match facts.intent.has_bootstrap {
-        true => Decision::Wait(obstacle),
-        false => Decision::Refuse(obstacle),
+    defer_to_successor(facts, &[], 0).unwrap_or(if facts.intent.has_bootstrap {
+        Decision::Wait(obstacle)
+    } else {
+        Decision::Refuse(obstacle)
     })
 }
 

@@ -193,9 +193,10 @@ async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Re
     let response = framing::read(&mut stream, MAX_STATUS_BYTES)
         .await?
         .ok_or(io::ErrorKind::UnexpectedEof)?;
-    let status = match is_current {
-        true => Status::decode(&response).map_err(io::Error::other)?,
-        false => status_of_older_peer(network, peer, &response).await?,
+    let status = if is_current {
+        Status::decode(&response).map_err(io::Error::other)?
+    } else {
+        status_of_older_peer(network, peer, &response).await?
     };
     Ok(Response::Status(status))
 }

@@ -81,19 +81,20 @@ pub(super) fn find(criteria: &Criteria<'_>) -> Result<Option<Page<Pin>>, Error> 
         row.clone_into(&mut last);
         ControlFlow::Continue(())
     };
-    match criteria.is_descending {
-        false => view.scan(
-            Table::Meta,
-            &prefix,
-            position.as_deref().or(lowest.as_deref()),
-            &mut visit,
-        )?,
-        true => view.scan_back(
+    if criteria.is_descending {
+        view.scan_back(
             Table::Meta,
             &prefix,
             position.as_deref().or(beyond.as_deref()),
             &mut visit,
-        )?,
+        )?
+    } else {
+        view.scan(
+            Table::Meta,
+            &prefix,
+            position.as_deref().or(lowest.as_deref()),
+            &mut visit,
+        )?
     }
     failure.map_or(Ok(Some(page)), Err)
 }

@@ -218,9 +218,10 @@ impl<'q> PageScan<'q> {
                 ControlFlow::Continue(())
             }
         };
-        match is_descending {
-            false => view.scan(Table::Values, b"", start.as_deref(), &mut visit)?,
-            true => view.scan_back(Table::Values, b"", start.as_deref(), &mut visit)?,
+        if is_descending {
+            view.scan_back(Table::Values, b"", start.as_deref(), &mut visit)?
+        } else {
+            view.scan(Table::Values, b"", start.as_deref(), &mut visit)?
         }
         Ok(self.page)
     }
@@ -240,9 +241,12 @@ impl<'q> PageScan<'q> {
         let mut failure = None;
         let mut visit = |row: &[u8], _: &[u8]| {
             let value = schema::value(row);
-            let is_over = end.as_ref().is_some_and(|end| match is_descending {
-                false => value > &end[..],
-                true => value < &end[..],
+            let is_over = end.as_ref().is_some_and(|end| {
+                if is_descending {
+                    value < &end[..]
+                } else {
+                    value > &end[..]
+                }
             });
             if is_over {
                 return ControlFlow::Break(());
@@ -283,9 +287,10 @@ impl<'q> PageScan<'q> {
                 ControlFlow::Continue(())
             }
         };
-        match is_descending {
-            false => view.scan(Table::Index, prefix, start.as_deref(), &mut visit)?,
-            true => view.scan_back(Table::Index, prefix, start.as_deref(), &mut visit)?,
+        if is_descending {
+            view.scan_back(Table::Index, prefix, start.as_deref(), &mut visit)?
+        } else {
+            view.scan(Table::Index, prefix, start.as_deref(), &mut visit)?
         }
         failure.map_or(Ok(self.page), Err)
     }
@@ -304,9 +309,10 @@ impl<'q> PageScan<'q> {
             }
             row.extend_from_slice(&reference);
             // Start at the index row that the cursor points to, because that row may refer to pins not yet returned.
-            match self.query.is_descending {
-                false => _ = row.pop(),
-                true => row.push(0),
+            if self.query.is_descending {
+                row.push(0)
+            } else {
+                _ = row.pop();
             }
             return Some(row);
         }
@@ -360,13 +366,12 @@ fn place_of_row(order: PinSort, row: &[u8], is_descending: bool) -> Vec<u8> {
     };
     place.push(0);
     let reference = schema::reference_of(row);
-    match is_descending {
-        false => {
-            place.extend(schema::digits(&reference));
-            // The byte 0x7f sorts after every base32 digit.
-            place.push(0x7f);
-        }
-        true => place.extend_from_slice(&schema::prefix(&reference)[1..]),
+    if is_descending {
+        place.extend_from_slice(&schema::prefix(&reference)[1..])
+    } else {
+        place.extend(schema::digits(&reference));
+        // The byte 0x7f sorts after every base32 digit.
+        place.push(0x7f);
     }
     place
 }

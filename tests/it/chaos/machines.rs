@@ -120,9 +120,12 @@ fn configure(config: &mut Value, n: usize) {
 
 impl Machines {
     pub(super) async fn start(n_peers: usize, is_raft: bool) -> (Self, Vec<Endpoint>) {
-        let members = Members::init(n_peers, |n, unused_daemon| match is_raft {
-            true => Peer::init_raft(unused_daemon, SECRET, |config| configure(config, n)),
-            false => Peer::init_member(unused_daemon, SECRET, |config| configure(config, n)),
+        let members = Members::init(n_peers, |n, unused_daemon| {
+            if is_raft {
+                Peer::init_raft(unused_daemon, SECRET, |config| configure(config, n))
+            } else {
+                Peer::init_member(unused_daemon, SECRET, |config| configure(config, n))
+            }
         });
         let kubo_program = kubo::runs_all_tests().then(kubo::program).flatten();
         let mut machines = Self {
@@ -179,12 +182,13 @@ impl Machines {
                 config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = api.as_str().into();
             }
         });
-        let daemon = match self.kubos.is_empty() {
-            true => (peer.client("node-socket"), "http://node".to_owned()),
-            false => (
+        let daemon = if self.kubos.is_empty() {
+            (peer.client("node-socket"), "http://node".to_owned())
+        } else {
+            (
                 Client::new(),
                 api.replace("/ip4/127.0.0.1/tcp/", "http://127.0.0.1:"),
-            ),
+            )
         };
         let [rest, proxy, pinsvc] = ["rest", "proxy", "pinsvc"].map(|socket| peer.client(socket));
         Endpoint {

@@ -100,16 +100,15 @@ impl<'a> Workload<'a> {
 
     async fn put(&mut self, via: &Endpoint) -> Option<String> {
         let content = self.content();
-        match self.chance.one_in(2) {
-            true => Self::upload(via.proxy("block/put?pin=true"), &content, "/Key").await,
-            false => {
-                Self::upload(
-                    via.proxy("dag/put?pin=true"),
-                    &[b"\"", &content[..], b"\""].concat(),
-                    "/Cid/~1",
-                )
-                .await
-            }
+        if self.chance.one_in(2) {
+            Self::upload(via.proxy("block/put?pin=true"), &content, "/Key").await
+        } else {
+            Self::upload(
+                via.proxy("dag/put?pin=true"),
+                &[b"\"", &content[..], b"\""].concat(),
+                "/Cid/~1",
+            )
+            .await
         }
     }
 

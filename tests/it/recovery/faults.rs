@@ -55,12 +55,13 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
             }
         });
         let file = pins_file(&peer, "new", 1);
-        let (args, new) = match is_import {
-            true => (
+        let (args, new) = if is_import {
+            (
                 vec!["state", "import", "-f", &file],
                 vec!["new 0".to_owned()],
-            ),
-            false => (vec!["state", "cleanup", "-f"], vec![]),
+            )
+        } else {
+            (vec!["state", "cleanup", "-f"], vec![])
         };
         let mut n_old = 0;
         let mut n_new = 0;

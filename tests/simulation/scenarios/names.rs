@@ -123,9 +123,10 @@ fn slow_version_overrides_neither_a_later_version_nor_a_later_rollback() {
             switch(&sim, "docs", 1).await;
             sim.ipfs.set_refusal(2, Some("the disk is full"));
             publish(&sim, 1, "docs", 2, on(&[1, 2])).await.unwrap();
-            let expected = match rolls_back {
-                true => sim.peer(0).rollback("docs", None).await,
-                false => publish(&sim, 0, "docs", 3, on(&[0, 1])).await,
+            let expected = if rolls_back {
+                sim.peer(0).rollback("docs", None).await
+            } else {
+                publish(&sim, 0, "docs", 3, on(&[0, 1])).await
             };
             sleep(secs(5)).await;
             sim.ipfs.set_refusal(2, None);

@@ -104,25 +104,27 @@ impl Caller {
         match self {
             // On a follower, every token has the scope `read`.
             Self::Token(Session { token, api }) if api.is_limited_to_own_pins() => {
-                match is_own_route() && (token.scope > Scope::Read || needed == Scope::Read) {
-                    true => Ok(()),
-                    false => Err(Refusal::Forbidden(format!(
+                if is_own_route() && (token.scope > Scope::Read || needed == Scope::Read) {
+                    Ok(())
+                } else {
+                    Err(Refusal::Forbidden(format!(
                         "the token {:?} has the scope own, and can only add, list and remove its own pins",
                         token.name
-                    ))),
+                    )))
                 }
             }
             Self::Token(Session { token, api }) if !api.publishable_names().is_empty() => {
                 let names = api.publishable_names();
-                match name.is_some_and(|name| {
+                if name.is_some_and(|name| {
                     name.is_empty() || names.iter().any(|allowed| allowed == name)
                 }) {
-                    true => Ok(()),
-                    false => Err(Refusal::Forbidden(format!(
+                    Ok(())
+                } else {
+                    Err(Refusal::Forbidden(format!(
                         "the token {:?} can only publish, list and roll back {}",
                         token.name,
                         names.join(", ")
-                    ))),
+                    )))
                 }
             }
             Self::Token(Session { token, .. }) if token.scope < needed => {

@@ -356,11 +356,10 @@ impl State {
                 };
                 while freed < waiter.amount {
                     let victim = stalled.iter().position(|(duration, claim, _)| {
-                        match claim.principal == *principal {
-                            true => *duration >= own_limit,
-                            false => {
-                                *duration >= MAX_STALL && used_by(&claim.principal) > account.used
-                            }
+                        if claim.principal == *principal {
+                            *duration >= own_limit
+                        } else {
+                            *duration >= MAX_STALL && used_by(&claim.principal) > account.used
                         }
                     });
                     let Some(at) = victim else { break 'queue };

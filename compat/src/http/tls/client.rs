@@ -248,12 +248,13 @@ impl ServerCertVerifier for CertVerifier {
                 let roots = self
                     .roots
                     .get_or_init(|| rustls_native_certs::load_native_certs().certs);
-                match roots
+                if roots
                     .iter()
                     .any(|root| root.as_ref() == certificate.as_ref())
                 {
-                    true => Ok(ServerCertVerified::assertion()),
-                    false => Err(CertificateError::UnknownIssuer.into()),
+                    Ok(ServerCertVerified::assertion())
+                } else {
+                    Err(CertificateError::UnknownIssuer.into())
                 }
             }
             result => result,

@@ -120,9 +120,10 @@ pub(super) async fn add(
     mut call: Call,
     format: Format,
 ) -> Result<Reply, Failure> {
-    let (mode, adverb) = match call.flag("recursive") {
-        true => (PinMode::Recursive, "recursively"),
-        false => (PinMode::Direct, "directly"),
+    let (mode, adverb) = if call.flag("recursive") {
+        (PinMode::Recursive, "recursively")
+    } else {
+        (PinMode::Direct, "directly")
     };
     let options = PinOptions {
         mode,

@@ -36,12 +36,13 @@ pub(super) async fn stat(context: &Context, call: &Call, format: Format) -> Resu
                 size(*repo_size),
                 size(*storage_max)
             );
-            match wants_sizes_only {
-                true => sizes,
-                false => format!(
+            if wants_sizes_only {
+                sizes
+            } else {
+                format!(
                     "NumObjects: {}\n{sizes}RepoPath:   {}\nVersion:    {}\n",
                     details.num_objects, details.repo_path, details.version
-                ),
+                )
             }
         },
     )))

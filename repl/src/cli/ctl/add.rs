@@ -97,9 +97,10 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
             output.note(&warning);
         }
     }
-    let show_progress = match flags.is_set("progress") {
-        true => flags.bool("progress"),
-        false => output.wants_progress() && !flags.bool("quiet") && !flags.bool("quieter"),
+    let show_progress = if flags.is_set("progress") {
+        flags.bool("progress")
+    } else {
+        output.wants_progress() && !flags.bool("quiet") && !flags.bool("quieter")
     };
     let bar = show_progress.then(|| progress_bar(files.local_bytes()));
     if let Some(bar) = &bar {
@@ -117,11 +118,12 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let mut awaited: Vec<Cid> = Vec::new();
     let mut result = Ok(());
     let tally = std::sync::Arc::clone(&files.tally);
-    let (upload, car_names) = match joins_cars {
-        true => car_files::join(request.args, bar.clone())
+    let (upload, car_names) = if joins_cars {
+        car_files::join(request.args, bar.clone())
             .await
-            .map_err(|error| Failure::new("", error))?,
-        false => (Box::new(files) as Box<dyn Upload>, HashMap::new()),
+            .map_err(|error| Failure::new("", error))?
+    } else {
+        (Box::new(files) as Box<dyn Upload>, HashMap::new())
     };
     let mut outputs = request.client.add(&query, upload);
     while let Some(item) = outputs.next().await {
@@ -182,9 +184,10 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     {
         super::pin::warn_overruled(&found.pin, expire_at, factors, output);
     }
-    match is_buffered {
-        true => output.list(Some(&buffered[..]))?,
-        false => buffered.iter().try_for_each(|added| output.show(added))?,
+    if is_buffered {
+        output.list(Some(&buffered[..]))?
+    } else {
+        buffered.iter().try_for_each(|added| output.show(added))?
     }
     if flags.bool("wait") {
         let timeout = flags.duration("wait-timeout").to_std();

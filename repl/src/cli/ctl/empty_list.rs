@@ -26,9 +26,10 @@ pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> R
         return Ok(());
     }
     let client = &request.client;
-    let members = match request.local() {
-        true => stream::once(async { client.id().await }).boxed(),
-        false => client.peers(),
+    let members = if request.local() {
+        stream::once(async { client.id().await }).boxed()
+    } else {
+        client.peers()
     };
     let members = members.take_until(Box::pin(tokio::time::sleep(TIMEOUT)));
     let members: Vec<Id> = members

@@ -71,16 +71,15 @@ pub(super) async fn list(
     let client = &request.client;
     let is_long = request.flags.bool("long");
     if query.pins.limit.is_none() {
-        return match is_long {
-            true => output.stream(client.every_file(query)).await,
-            false => {
-                request
-                    .stream(
-                        client.every_file(query).map_ok(|found| found.pin).boxed(),
-                        output,
-                    )
-                    .await
-            }
+        return if is_long {
+            output.stream(client.every_file(query)).await
+        } else {
+            request
+                .stream(
+                    client.every_file(query).map_ok(|found| found.pin).boxed(),
+                    output,
+                )
+                .await
         };
     }
     let page = client.find_files(query).await?;

@@ -185,16 +185,19 @@ impl Files {
     /// Returns a warning for each argument that is a symbolic link. Fails for a link that stands for an open file, such
     /// as the shell passes for `<(command)`.
     pub(super) fn link_warnings(&self) -> Result<Vec<String>, String> {
-        let warn = |path: &Path| match DESCRIPTOR_PATHS
-            .into_iter()
-            .any(|start| path.starts_with(start))
-        {
-            true => Err(format!(
-                "{path:?} is a link to an open file; pass the content on standard input, with the path -"
-            )),
-            false => Ok(format!(
-                "Warning: {path:?} is a symbolic link, so only the link is stored. To store the content, give the path that it points to."
-            )),
+        let warn = |path: &Path| {
+            if DESCRIPTOR_PATHS
+                .into_iter()
+                .any(|start| path.starts_with(start))
+            {
+                Err(format!(
+                    "{path:?} is a link to an open file; pass the content on standard input, with the path -"
+                ))
+            } else {
+                Ok(format!(
+                    "Warning: {path:?} is a symbolic link, so only the link is stored. To store the content, give the path that it points to."
+                ))
+            }
         };
         self.local_roots()
             .map(|(path, _)| path)

@@ -161,15 +161,14 @@ pub(crate) async fn describe(
     cids: &[Cid],
     are_removed: bool,
 ) -> client::Result<Vec<String>> {
-    let found: Vec<FilePin> = match are_removed {
-        true => {
-            let removed = client.removed_files(None).map_ok(of_removed);
-            removed
-                .try_filter(|found| future::ready(cids.contains(&found.pin.cid)))
-                .try_collect()
-                .await?
-        }
-        false => pins_of(client, cids).await?,
+    let found: Vec<FilePin> = if are_removed {
+        let removed = client.removed_files(None).map_ok(of_removed);
+        removed
+            .try_filter(|found| future::ready(cids.contains(&found.pin.cid)))
+            .try_collect()
+            .await?
+    } else {
+        pins_of(client, cids).await?
     };
     let quoted = |found: &FilePin| {
         let names = super::file_info::all_names(&found.pin, Some(&found.file));

@@ -122,12 +122,13 @@ pub(super) async fn safe_to_stop(
 }
 
 fn state(maintenance: &Maintenance) -> String {
-    match maintenance.on {
-        true => format!(
+    if maintenance.on {
+        format!(
             "in maintenance since {}",
             maintenance.since.truncate_to_secs()
-        ),
-        false => "not in maintenance".to_owned(),
+        )
+    } else {
+        "not in maintenance".to_owned()
     }
 }
 

@@ -324,9 +324,10 @@ pub(super) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output
             owners.join(", ")
         ));
     }
-    let listed = match found.len() > MAX_LISTED {
-        true => format!("{MAX_LISTED} of which are listed above"),
-        false => "listed above".to_owned(),
+    let listed = if found.len() > MAX_LISTED {
+        format!("{MAX_LISTED} of which are listed above")
+    } else {
+        "listed above".to_owned()
     };
     let cause = format!(
         "{text:?} {AMBIGUOUS}, {listed} with the time when each was last pinned or restored; give the CID of one \

@@ -100,13 +100,12 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
         text => {
             let cid = cid(text)?;
             query::warn_ignored(request.flags, output);
-            match request.flags.bool("long") {
-                true => output.show(&request.client.file(cid).await?),
-                false => {
-                    request
-                        .show(request.client.allocation(cid).await?, output)
-                        .await
-                }
+            if request.flags.bool("long") {
+                output.show(&request.client.file(cid).await?)
+            } else {
+                request
+                    .show(request.client.allocation(cid).await?, output)
+                    .await
             }
         }
     }

@@ -187,11 +187,10 @@ pub(super) fn read_file(path: &str) -> Result<String, String> {
     if let Err(cause) =
         std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
     {
-        return Err(match path.starts_with(TOKEN_PREFIX) {
-            true => {
-                "a token was given in place of a file name; use --token or CLUSTER_TOKEN".to_owned()
-            }
-            false => format!("cannot read the token file {path:?}: {cause}"),
+        return Err(if path.starts_with(TOKEN_PREFIX) {
+            "a token was given in place of a file name; use --token or CLUSTER_TOKEN".to_owned()
+        } else {
+            format!("cannot read the token file {path:?}: {cause}")
         });
     }
     let is_complete = bytes.len() <= MAX_FILE_BYTES;

@@ -59,13 +59,14 @@ pub(super) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 
 /// Requests the progress of the peers that are fetching the content. The report does without it if that fails.
 pub(crate) async fn progress(client: &RestClient, why: &Why) -> Vec<FetchPercentage> {
-    match why
+    if why
         .peers
         .iter()
         .any(|peer| peer.status == TrackerStatus::PINNING)
     {
-        true => client.fetch_percentages(why.cid).await.unwrap_or_default(),
-        false => Vec::new(),
+        client.fetch_percentages(why.cid).await.unwrap_or_default()
+    } else {
+        Vec::new()
     }
 }
 
@@ -493,9 +494,10 @@ pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Ve
         let has_no_block = progress
             .iter()
             .any(|fetch| fetch.peer == peer.peer && fetch.blocks == 0);
-        let text = match peer.status == TrackerStatus::PINNING && has_no_block {
-            true => no_block_remedy(has_replica).to_owned(),
-            false => remedy(peer, pin, &cid, has_replica, view),
+        let text = if peer.status == TrackerStatus::PINNING && has_no_block {
+            no_block_remedy(has_replica).to_owned()
+        } else {
+            remedy(peer, pin, &cid, has_replica, view)
         };
         match found.iter_mut().find(|(known, _)| *known == text) {
             Some((_, names)) => names.push(name(peer, view)),

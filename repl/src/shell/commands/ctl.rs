@@ -29,12 +29,11 @@ pub(crate) async fn run(
     pipe: &mut Pipe,
 ) -> CommandResult {
     let is_dry_run = catalog::supports_dry_run(&run.path) && run.flags.bool(catalog::DRY_RUN);
-    let (client, dry_run) = match is_dry_run {
-        true => {
-            let (client, dry_run) = host.client.rehearsing();
-            (client, Some(dry_run))
-        }
-        false => (host.client.clone(), None),
+    let (client, dry_run) = if is_dry_run {
+        let (client, dry_run) = host.client.rehearsing();
+        (client, Some(dry_run))
+    } else {
+        (host.client.clone(), None)
     };
     if catalog::writes(&run.path) {
         host.cache.invalidate();

@@ -401,12 +401,11 @@ pub(crate) async fn repin(
     }
     guard::check_arguments(run)?;
     let client = host.client.clone();
-    let (writer, dry_run) = match run.flags.bool(DRY_RUN) {
-        true => {
-            let (writer, dry_run) = client.rehearsing();
-            (writer, Some(dry_run))
-        }
-        false => (client.clone(), None),
+    let (writer, dry_run) = if run.flags.bool(DRY_RUN) {
+        let (writer, dry_run) = client.rehearsing();
+        (writer, Some(dry_run))
+    } else {
+        (client.clone(), None)
     };
     // Read all pins first, so that an unknown CID changes nothing.
     let mut pins = Vec::new();

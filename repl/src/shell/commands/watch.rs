@@ -123,8 +123,8 @@ impl Watch {
                 "usage: watch COMMAND, as in watch peers".into(),
             ));
         }
-        let pipe = match statement.program.is_some() || statement.redirect.is_some() {
-            true => Some(Pipe::new(PipeArgs {
+        let pipe = if statement.program.is_some() || statement.redirect.is_some() {
+            Some(Pipe::new(PipeArgs {
                 stages: &[],
                 program: statement.program.as_deref(),
                 redirect: statement.redirect.as_ref(),
@@ -133,8 +133,9 @@ impl Watch {
                 view,
                 screen,
                 clock,
-            })?),
-            false => None,
+            })?)
+        } else {
+            None
         };
         let redraws = screen.is_full_terminal() && pipe.is_none();
         let words = watched_words(&statement.words, run);

@@ -41,8 +41,8 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
     };
     let progress = progress(&client, &why).await;
     if pipe.accepts_reports() {
-        let page = match pipe.has_stages() {
-            true => lines(
+        let page = if pipe.has_stages() {
+            lines(
                 &why,
                 &progress,
                 &View {
@@ -50,8 +50,9 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
                     ..pipe.view().clone()
                 },
                 usize::MAX,
-            ),
-            false => page(&why, &progress, pipe.view()),
+            )
+        } else {
+            page(&why, &progress, pipe.view())
         };
         return if pipe.page(&page, why.cid) {
             Ok(())

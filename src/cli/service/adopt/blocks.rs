@@ -260,14 +260,15 @@ fn sources(kubo: &Repository) -> Result<impl Iterator<Item = Listed> + Send, Str
         let path = &reference.path;
         let n_bytes = reference.n_bytes;
         Ok(
-            match path.starts_with("http://") || path.starts_with("https://") {
-                true => Err(format!("block {cid}, which Kubo reads from {path}")),
-                false => bounded(Source {
+            if path.starts_with("http://") || path.starts_with("https://") {
+                Err(format!("block {cid}, which Kubo reads from {path}"))
+            } else {
+                bounded(Source {
                     cid,
                     path: root.join(path),
                     n_bytes,
                     offset: Some(reference.offset),
-                }),
+                })
             },
         )
     });

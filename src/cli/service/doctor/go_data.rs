@@ -72,13 +72,14 @@ fn raft_log(config: &Config, is_running: bool) -> Result<Option<Finding>, Error>
         position.members.len() / 2 + 1,
         position.members.len()
     );
-    Ok(Some(match is_running {
-        true => Finding::warning(
+    Ok(Some(if is_running {
+        Finding::warning(
             SUBJECT,
             text,
             "Swap the program of the members that this peer's log names.",
-        ),
-        false => Finding::ok(SUBJECT, text),
+        )
+    } else {
+        Finding::ok(SUBJECT, text)
     }))
 }
 

@@ -218,9 +218,10 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
         )];
     }
     if is_running && node_socket(config).is_some() {
-        let setting = match config.blockstore.directories.is_empty() {
-            true => "embedded.storage_max_bytes",
-            false => "embedded.storage_max_bytes or a max_bytes in blockstore.directories",
+        let setting = if config.blockstore.directories.is_empty() {
+            "embedded.storage_max_bytes"
+        } else {
+            "embedded.storage_max_bytes or a max_bytes in blockstore.directories"
         };
         return match repository(&daemon_settings(config)).await {
             Ok(stat) => storage(

@@ -204,9 +204,10 @@ impl World {
         let at = self.chance.below(self.replicas.len());
         if self.kind != Kind::Nodes && self.chance.one_in(3) {
             let from = self.chance.below(self.replicas.len());
-            return match self.transfers.contains_key(&at) {
-                true => self.transfer_step(at),
-                false => self.begin_transfer(at, from),
+            return if self.transfers.contains_key(&at) {
+                self.transfer_step(at)
+            } else {
+                self.begin_transfer(at, from)
             };
         }
         if self.kind == Kind::Compacted && !self.has_go_peer() && self.chance.one_in(8) {

@@ -246,9 +246,10 @@ fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<
             let average = min + random.random_range(1..3000);
             let max = average + random.random_range(1..9000);
             lengths.extend([min - 1, min, min + 1, max - 1, max, max + 1, 40_000]);
-            match random.random_bool(0.3) {
-                true => format!("rabin-min:{min}-avg:{average}-max:{max}"),
-                false => format!("rabin-{min}-{average}-{max}"),
+            if random.random_bool(0.3) {
+                format!("rabin-min:{min}-avg:{average}-max:{max}")
+            } else {
+                format!("rabin-{min}-{average}-{max}")
             }
         }
         _ => {

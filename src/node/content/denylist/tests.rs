@@ -31,9 +31,10 @@ fn load(list: impl AsRef<[u8]>) -> Result<Rules, LineError> {
 
 fn is_denied(rules: &Rules, path: &str) -> bool {
     let (root, below) = path[6..].split_once('/').unwrap_or((&path[6..], ""));
-    let root = match path.starts_with("/ipns/") {
-        true => Root::of_name(root),
-        false => Root::Block(*root.parse::<Cid>().unwrap().hash()),
+    let root = if path.starts_with("/ipns/") {
+        Root::of_name(root)
+    } else {
+        Root::Block(*root.parse::<Cid>().unwrap().hash())
     };
     rules.verdict(&root, below.as_bytes()) == Verdict::Denied
 }

@@ -144,9 +144,12 @@ impl Filter {
 
     /// Returns the record with only the wanted addresses, or `None` if the client does not want it.
     fn apply(&self, mut record: Record) -> Option<Record> {
-        let speaks = |name: &String| match record.protocols.is_empty() {
-            true => name == UNKNOWN,
-            false => record.protocols.contains(&name.as_str()),
+        let speaks = |name: &String| {
+            if record.protocols.is_empty() {
+                name == UNKNOWN
+            } else {
+                record.protocols.contains(&name.as_str())
+            }
         };
         if !self.protocols.is_empty() && !self.protocols.iter().any(speaks) {
             return None;

@@ -506,9 +506,10 @@ fn zip(sample: &[u8]) -> &'static str {
         b"customXml/",
         b"[trash]/",
     ];
-    let office = match office_parts.iter().any(|part| first.starts_with(part)) {
-        true => names().find_map(|name| first_match(OFFICE_DIRECTORIES, name)),
-        false => first_match(OFFICE_DIRECTORIES, first),
+    let office = if office_parts.iter().any(|part| first.starts_with(part)) {
+        names().find_map(|name| first_match(OFFICE_DIRECTORIES, name))
+    } else {
+        first_match(OFFICE_DIRECTORIES, first)
     };
     let content = tail(sample, 30)
         .strip_prefix(b"mimetype")

@@ -314,12 +314,13 @@ fn script(sample: &[u8]) -> Option<&'static str> {
 fn line_format(sample: &[u8]) -> Option<&'static str> {
     let first = lines(sample).next()?;
     let is_mail_header = |line: &[u8]| {
-        MAIL_HEADERS
-            .iter()
-            .any(|name| match name.contains(char::is_lowercase) {
-                true => line.starts_with(name.as_bytes()),
-                false => strip_prefix_ignoring_case(line, name).is_some(),
-            })
+        MAIL_HEADERS.iter().any(|name| {
+            if name.contains(char::is_lowercase) {
+                line.starts_with(name.as_bytes())
+            } else {
+                strip_prefix_ignoring_case(line, name).is_some()
+            }
+        })
     };
     let after_webvtt = first
         .strip_prefix(UTF8_BOM)

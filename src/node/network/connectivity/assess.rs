@@ -99,9 +99,10 @@ impl Observation {
                 "Neither its bootstrap nodes nor the DHT servers that it has saved respond"
             }
         };
-        let effect = match self.has_public_bootstrap {
-            true => "the public cannot find its content, and it finds no content in the public DHT",
-            false => "it may not find the other nodes of its network",
+        let effect = if self.has_public_bootstrap {
+            "the public cannot find its content, and it finds no content in the public DHT"
+        } else {
+            "it may not find the other nodes of its network"
         };
         format!(
             "{cause}, so {effect}. Check the machine's network, DNS and firewall, or add a reachable node to \

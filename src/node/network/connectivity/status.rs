@@ -90,11 +90,10 @@ impl ConnectivityMonitor {
         let monitor = self.clone();
         Arc::new(move |request: Request, peer| {
             let command = request.uri().path().strip_prefix("/api/v0/");
-            match request.method() == Method::POST && command == Some(ConnectivityStatus::COMMAND) {
-                true => {
-                    std::future::ready(respond::json(StatusCode::OK, &monitor.status())).boxed()
-                }
-                false => rpc(request, peer),
+            if request.method() == Method::POST && command == Some(ConnectivityStatus::COMMAND) {
+                std::future::ready(respond::json(StatusCode::OK, &monitor.status())).boxed()
+            } else {
+                rpc(request, peer)
             }
         })
     }

@@ -68,11 +68,11 @@ impl HttpClient {
                 .dns_resolver(FilteredNames(filter)),
             None => Client::builder(),
         };
-        let client = match url.starts_with("https:") {
-            true => self.secure.get_or_init(|| build(builder())),
-            false => self
-                .plain
-                .get_or_init(|| build(builder().no_proxy().tls_certs_only([]))),
+        let client = if url.starts_with("https:") {
+            self.secure.get_or_init(|| build(builder()))
+        } else {
+            self.plain
+                .get_or_init(|| build(builder().no_proxy().tls_certs_only([])))
         };
         let client = client.as_ref().map_err(String::clone)?;
         let send = || client.get(url).header(header::ACCEPT, accept).send();

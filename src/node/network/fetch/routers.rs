@@ -183,9 +183,10 @@ impl Records {
     }
 
     fn finish(&self) -> Result<Vec<Contact>, String> {
-        match self.pending.trim_ascii().is_empty() {
-            true => Ok(Vec::new()),
-            false => Err("its response is not valid JSON".to_owned()),
+        if self.pending.trim_ascii().is_empty() {
+            Ok(Vec::new())
+        } else {
+            Err("its response is not valid JSON".to_owned())
         }
     }
 }

@@ -275,9 +275,10 @@ impl Daemons {
     /// Returns whether some daemon has all blocks of a DAG, or with `is_direct` its root block. Nothing is fetched.
     pub(crate) async fn find_content(&self, cid: Cid, is_direct: bool) -> ContentState {
         // Kubo's `dag/stat` fails for a DAG of zero bytes.
-        let command = match is_direct || ipld::hash::verify(&cid, &[]).is_ok() {
-            true => format!("block/stat?arg={cid}&offline=true"),
-            false => format!("dag/stat?arg={cid}&progress=false&offline=true"),
+        let command = if is_direct || ipld::hash::verify(&cid, &[]).is_ok() {
+            format!("block/stat?arg={cid}&offline=true")
+        } else {
+            format!("dag/stat?arg={cid}&progress=false&offline=true")
         };
         let has_all = async |peer: PeerId| match self.query(peer, &command).await {
             Ok(DaemonResponse::Output { body, .. }) => {

@@ -66,9 +66,10 @@ impl Orphans {
         }
         let this = Arc::clone(self);
         let rows = async move {
-            let members = match local {
-                true => Ok(vec![this.peer]),
-                false => this.members.visible_members().await,
+            let members = if local {
+                Ok(vec![this.peer])
+            } else {
+                this.members.visible_members().await
             };
             match members {
                 Ok(members) => {
@@ -129,26 +130,25 @@ impl Orphans {
                 }
             }
         };
-        let rows = match peer == self.peer {
-            true => self.own_orphans(wanted).left_stream(),
-            false => {
-                let replies = self.members.request_list(
-                    peer,
-                    Call::Orphans,
-                    vec![wire::orphan::encode_wanted(&wanted)],
-                );
-                // A member that refuses the call, as followers do, contributes no rows.
-                let replies = replies.filter(|reply| {
-                    future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal))
-                });
-                let rows = replies.map(move |reply| match reply {
-                    Ok(reply) => wire::orphan::decode(&reply, peer, &peername)
-                        .map_err(|cause| cause.to_string()),
-                    Err(rpc::Error::Server(_)) => Err(UNSUPPORTED_BY_GO_PEER.to_owned()),
-                    Err(cause) => Err(cause.to_string()),
-                });
-                rows.right_stream()
-            }
+        let rows = if peer == self.peer {
+            self.own_orphans(wanted).left_stream()
+        } else {
+            let replies = self.members.request_list(
+                peer,
+                Call::Orphans,
+                vec![wire::orphan::encode_wanted(&wanted)],
+            );
+            // A member that refuses the call, as followers do, contributes no rows.
+            let replies = replies
+                .filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
+            let rows = replies.map(move |reply| match reply {
+                Ok(reply) => {
+                    wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())
+                }
+                Err(rpc::Error::Server(_)) => Err(UNSUPPORTED_BY_GO_PEER.to_owned()),
+                Err(cause) => Err(cause.to_string()),
+            });
+            rows.right_stream()
         };
         rows.map(move |row| row.unwrap_or_else(&error_row)).boxed()
     }

@@ -143,13 +143,13 @@ impl Joiner {
             }
         }
         // A CRDT peer always counts itself as a member, so it needs another peer's ping as evidence.
-        let is_member = match self.consensus.can_remove() {
-            true => self
-                .consensus
+        let is_member = if self.consensus.can_remove() {
+            self.consensus
                 .peers()
                 .await
-                .is_ok_and(|members| members.contains(&self.peer)),
-            false => !self.is_alone(),
+                .is_ok_and(|members| members.contains(&self.peer))
+        } else {
+            !self.is_alone()
         };
         has_joined || is_member
     }

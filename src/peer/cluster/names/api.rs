@@ -26,12 +26,13 @@ impl Cluster {
             .publishable
             .iter()
             .any(|allowed| Some(allowed.as_str()) == name);
-        match self.party.is_restricted() && !is_listed {
-            true => Err(Error::forbidden(format!(
+        if self.party.is_restricted() && !is_listed {
+            Err(Error::forbidden(format!(
                 "{} may not make this change to a name",
                 self.party
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 }

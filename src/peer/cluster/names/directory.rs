@@ -74,9 +74,10 @@ impl NameDirectory {
             .flat_map(Pin::version_claims)
             .map(|claim| claim.name)
             .collect();
-        let before = match names.is_empty() {
-            true => self.cids.lock().remove(&cid),
-            false => self.cids.lock().insert(cid, names.clone()),
+        let before = if names.is_empty() {
+            self.cids.lock().remove(&cid)
+        } else {
+            self.cids.lock().insert(cid, names.clone())
         };
         for name in names.into_iter().chain(before.unwrap_or_default()) {
             self.mark_dirty(name);

@@ -108,9 +108,10 @@ impl PinAllocator {
     /// Returns the peers that a pin is allocated to. For a pin that is replicated everywhere, these are the trusted
     /// members.
     pub(crate) fn possible_holders(&self, pin: &Pin) -> Vec<PeerId> {
-        match pin.is_pin_everywhere() {
-            true => self.placement.membership().members(),
-            false => pin.allocations.clone().unwrap_or_default(),
+        if pin.is_pin_everywhere() {
+            self.placement.membership().members()
+        } else {
+            pin.allocations.clone().unwrap_or_default()
         }
     }
 

@@ -114,18 +114,19 @@ fn part_of(root: &Pin, cid: Cid) -> Pin {
         timestamp: root.timestamp,
         ..Pin::with_options(cid, options)
     };
-    match is_index {
-        true => Pin {
+    if is_index {
+        Pin {
             pin_type: PinType::ClusterDag,
             max_depth: 0,
             reference: Some(root.cid),
             ..part
-        },
-        false => Pin {
+        }
+    } else {
+        Pin {
             pin_type: PinType::Shard,
             max_depth: 1,
             ..part
-        },
+        }
     }
 }
 

@@ -207,9 +207,10 @@ impl ShardKeeper {
             || has_root == Some(false)
             || was_broken && !replicas.has(root, Threshold::One, Purpose::Report).await;
         found.is_waiting |= has_root.is_none() || is_broken && has_root == Some(true);
-        match is_broken {
-            true => self.broken.lock().insert(root.cid),
-            false => self.broken.lock().remove(&root.cid),
+        if is_broken {
+            self.broken.lock().insert(root.cid)
+        } else {
+            self.broken.lock().remove(&root.cid)
         };
         parts.retain(|cid| before.missing.contains(cid));
         if !parts.is_empty() && self.may_act().await && reader.get_fresh(&root.cid).await?.is_some()

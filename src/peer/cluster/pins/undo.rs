@@ -315,16 +315,15 @@ impl Undo {
             .await?
             .filter(|record| !record.pin.is_internal())
         else {
-            return Err(match is_pinned {
-                true => {
-                    Error::bad_request(format!("{cid} is pinned, so there is nothing to restore"))
-                }
-                false => Error {
+            return Err(if is_pinned {
+                Error::bad_request(format!("{cid} is pinned, so there is nothing to restore"))
+            } else {
+                Error {
                     message: format!(
                         "this peer does not remember a removed pin of {cid}; unless it was forgotten, a peer that has been a member for longer may"
                     ),
                     ..Error::not_found()
-                },
+                }
             });
         };
         let mut roots = vec![cid];
@@ -440,12 +439,13 @@ impl Undo {
             .into_iter()
             .flatten()
             .collect();
-        match missed.is_empty() {
-            true => Ok(()),
-            false => Err(Error::internal(format!(
+        if missed.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::internal(format!(
                 "some members may still remember {cid}; repeat the command when they are online: {}",
                 missed.join(", ")
-            ))),
+            )))
         }
     }
 

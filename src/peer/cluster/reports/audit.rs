@@ -48,9 +48,10 @@ struct Audit {
 
 impl Audit {
     async fn begin(auditor: Arc<Auditor>) -> Self {
-        let missing = match auditor.config.follower_mode {
-            true => Vec::new(),
-            false => auditor.placement.membership().missing_peers(),
+        let missing = if auditor.config.follower_mode {
+            Vec::new()
+        } else {
+            auditor.placement.membership().missing_peers()
         };
         let mut strays = HashMap::<Cid, Vec<PeerId>>::new();
         // Errors are ignored here, because a member that cannot list its pins also appears as failed in the audit rows.

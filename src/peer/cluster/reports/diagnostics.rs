@@ -137,9 +137,10 @@ impl Diagnostics {
         cid: &Cid,
     ) -> Vec<(PeerId, Result<Known, String>)> {
         let responses = stream::iter(peers).map(|peer| async move {
-            let report = match peer == self.peer {
-                true => Ok(self.local_report(cid).await),
-                false => self.request_report(peer, cid).await,
+            let report = if peer == self.peer {
+                Ok(self.local_report(cid).await)
+            } else {
+                self.request_report(peer, cid).await
             };
             (peer, report)
         });

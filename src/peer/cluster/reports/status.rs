@@ -165,9 +165,10 @@ impl StatusQueries {
             .buffer_unordered(MAX_CONCURRENT_REQUESTS)
             .collect::<Vec<_>>();
         let own = async {
-            match queried.contains(&self.peer) {
-                true => Some(own.await.map_err(|cause| cause.message)),
-                false => None,
+            if queried.contains(&self.peer) {
+                Some(own.await.map_err(|cause| cause.message))
+            } else {
+                None
             }
         };
         let (mut responses, own, remote) = tokio::join!(others, own, remote);

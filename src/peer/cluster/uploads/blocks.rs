@@ -148,12 +148,13 @@ impl BlockSender {
                 let needs_bytes = queues
                     .iter()
                     .any(|(_, queue, ..)| matches!(queue, Queue::Other(_)));
-                let encoded: Vec<Bytes> = match needs_bytes {
-                    true => batch
+                let encoded: Vec<Bytes> = if needs_bytes {
+                    batch
                         .iter()
                         .map(|block| wire::add::encode(block).into())
-                        .collect(),
-                    false => Vec::new(),
+                        .collect()
+                } else {
+                    Vec::new()
                 };
                 let is_alone = queues.len() == 1;
                 let has_trusted = queues.iter().any(|(peer, ..)| is_trusted(peer));
@@ -261,13 +262,12 @@ impl BlockSender {
     /// Builds the error for an upload that no destination stored, including the destinations' reasons.
     fn all_failed_error(&self, failures: &[(PeerId, String)]) -> Error {
         let named = failures.iter().take(MAX_REASONS).map(|(peer, cause)| {
-            let name = match *peer == self.peer {
-                true => self.config.peername.clone(),
-                false => {
-                    self.members
-                        .status_from_ping(peer, TrackerStatus::UNDEFINED, String::new())
-                        .peername
-                }
+            let name = if *peer == self.peer {
+                self.config.peername.clone()
+            } else {
+                self.members
+                    .status_from_ping(peer, TrackerStatus::UNDEFINED, String::new())
+                    .peername
             };
             let name = if name.is_empty() {
                 peer.to_string()

@@ -329,9 +329,10 @@ fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, 
     let is_everywhere = claims.iter().any(|claim| claim.factors().1 < 0);
     let mut peers = Vec::new();
     for claim in claims.iter_mut().filter(|claim| claim.factors().1 > 0) {
-        match is_everywhere {
-            true => claim.peers.extend(existing.allocations.iter().flatten()),
-            false => peers.append(&mut claim.peers),
+        if is_everywhere {
+            claim.peers.extend(existing.allocations.iter().flatten())
+        } else {
+            peers.append(&mut claim.peers)
         }
     }
     pin.set_claims(claims);
@@ -457,9 +458,10 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
             }
         }
     }
-    match edit.metadata.keys().any(|key| is_mark(key)) {
-        true => edit.apply(&mut pin.options),
-        false => pin.set_claims(claims),
+    if edit.metadata.keys().any(|key| is_mark(key)) {
+        edit.apply(&mut pin.options)
+    } else {
+        pin.set_claims(claims)
     }
     check_growth(Some(existing), &pin)?;
     pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);

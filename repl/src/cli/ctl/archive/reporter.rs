@@ -51,9 +51,12 @@ impl Reporter {
     }
 
     fn report(&self, json: &Value, text: &str) {
-        self.bar.suspend(|| match self.is_json {
-            true => exit::print(&format!("{json}\n")),
-            false => exit::print_error(&format!("{}\n", one_line(text))),
+        self.bar.suspend(|| {
+            if self.is_json {
+                exit::print(&format!("{json}\n"))
+            } else {
+                exit::print_error(&format!("{}\n", one_line(text)))
+            }
         });
     }
 }

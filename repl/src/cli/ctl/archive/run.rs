@@ -277,13 +277,14 @@ impl<'a> Command<'a, '_> {
             .await
             .map_err(failure)?;
         let is_intact = found.damaged_files + found.damaged_pins == 0;
-        let damage = match is_intact {
-            true => "no damage".to_owned(),
-            false => format!(
+        let damage = if is_intact {
+            "no damage".to_owned()
+        } else {
+            format!(
                 "damage in {} and {}",
                 count(found.damaged_files, "file"),
                 count(found.damaged_pins, "pin")
-            ),
+            )
         };
         let runs = count(found.runs, "run");
         let files = count(found.car_files, "CAR file");

@@ -244,12 +244,13 @@ impl Download<'_> {
 
     /// Finishes earlier entries, whose errors must not name the current one.
     fn close(&mut self, depth: usize) -> Result<(), Stop> {
-        self.saver
-            .close(depth)
-            .map_err(|cause| match is_full(&cause) {
-                true => Stop::Unwritable(cause),
-                false => Stop::Failed(unwritable(self.target)(cause)),
-            })
+        self.saver.close(depth).map_err(|cause| {
+            if is_full(&cause) {
+                Stop::Unwritable(cause)
+            } else {
+                Stop::Failed(unwritable(self.target)(cause))
+            }
+        })
     }
 
     async fn save(&mut self, step: Step) -> Result<(), Stop> {

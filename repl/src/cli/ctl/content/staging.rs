@@ -72,9 +72,12 @@ impl Staging {
     pub(super) async fn sync(&self) -> io::Result<()> {
         let directory = self.directory.clone();
         let content = self.content();
-        let sync = move || match fs::symlink_metadata(&content)?.is_file() {
-            true => File::open(content)?.sync_data(),
-            false => sync_tree(&File::open(directory)?),
+        let sync = move || {
+            if fs::symlink_metadata(&content)?.is_file() {
+                File::open(content)?.sync_data()
+            } else {
+                sync_tree(&File::open(directory)?)
+            }
         };
         tokio::task::spawn_blocking(sync)
             .await

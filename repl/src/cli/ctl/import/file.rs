@@ -36,13 +36,14 @@ pub(super) async fn read(
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
     let failed = |cause: &dyn std::fmt::Display| format!("{path:?}: {cause}");
-    let input: Box<dyn AsyncRead + Send + Unpin> = match path == "-" {
-        true => Box::new(tokio::io::stdin()),
-        false => Box::new(
+    let input: Box<dyn AsyncRead + Send + Unpin> = if path == "-" {
+        Box::new(tokio::io::stdin())
+    } else {
+        Box::new(
             tokio::fs::File::open(path)
                 .await
                 .map_err(|cause| failed(&cause))?,
-        ),
+        )
     };
     let mut bytes = Vec::new();
     input
@@ -71,9 +72,10 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
     }
     let mut labels = Labels::default();
     let is_json = json::is_json(&text);
-    match is_json {
-        true => json::read(&text, &mut labels, listing),
-        false => lines::read(&text, &mut labels, note),
+    if is_json {
+        json::read(&text, &mut labels, listing)
+    } else {
+        lines::read(&text, &mut labels, note)
     }
     labels.check_indirect_pins();
     for (number, line) in (1_usize..).zip(text.lines()) {
@@ -119,9 +121,12 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
         .values()
         .for_each(|fault| listing.reject("the end of the file", fault.clone()));
     let mut decoded = labels.subjects.keys().chain(labels.companions.keys());
-    decoded.try_for_each(|cid| match listing.knows(cid) {
-        true => Ok(()),
-        false => account(*cid, "", false, false, &labels, listing),
+    decoded.try_for_each(|cid| {
+        if listing.knows(cid) {
+            Ok(())
+        } else {
+            account(*cid, "", false, false, &labels, listing)
+        }
     })
 }
 

@@ -129,9 +129,10 @@ fn visit<'a>(
         }
         Value::String(text) => {
             for cid in scan::cids(text) {
-                match record.has_subject && !CID_HEADINGS.contains(&key) {
-                    true => labels.companion(cid, record.name),
-                    false => labels.subject(cid, record.name, record.kind),
+                if record.has_subject && !CID_HEADINGS.contains(&key) {
+                    labels.companion(cid, record.name)
+                } else {
+                    labels.subject(cid, record.name, record.kind)
                 }
             }
             // Other headings, such as `hash`, are also used for other things. The scan reports damaged CIDs.

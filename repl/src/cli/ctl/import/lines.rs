@@ -35,13 +35,14 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
         });
     let start = header.map_or(first_at, |(at, _)| at);
     for (at, line) in above.take_while(|(at, _)| *at < start) {
-        match header.is_none() || words(line).any(resembles_cid) {
-            true => drop(labels.bad_lines.insert(at + 1, not_a_cid(line))),
-            false => note(&format!(
+        if header.is_none() || words(line).any(resembles_cid) {
+            drop(labels.bad_lines.insert(at + 1, not_a_cid(line)))
+        } else {
+            note(&format!(
                 "line {} is above the header, and is skipped: {}",
                 at + 1,
                 excerpt(line, 80)
-            )),
+            ))
         }
     }
     let data = lines().filter(|(at, _)| *at >= start + usize::from(header.is_some()));
@@ -205,9 +206,10 @@ fn parse_plain<'a>(lines: impl Iterator<Item = (usize, &'a str)> + Clone, labels
     for (at, line) in lines {
         match split_plain(line) {
             Some((cid, rest)) => {
-                let (kind, name) = match are_types {
-                    true => rest.split_once(char::is_whitespace).unwrap_or((rest, "")),
-                    false => ("", if rest.starts_with("# ") { "" } else { rest }),
+                let (kind, name) = if are_types {
+                    rest.split_once(char::is_whitespace).unwrap_or((rest, ""))
+                } else {
+                    ("", if rest.starts_with("# ") { "" } else { rest })
                 };
                 label(labels, line, cid, &unquote(name), kind);
             }

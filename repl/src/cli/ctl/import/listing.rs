@@ -152,11 +152,12 @@ impl Listing {
 
     /// Fails if no further entry fits.
     pub(super) fn check_space(&self) -> Result<(), String> {
-        match self.entries.len() + self.rejected.len() + self.left_out.len() < MAX_ENTRIES {
-            true => Ok(()),
-            false => Err(format!(
+        if self.entries.len() + self.rejected.len() + self.left_out.len() < MAX_ENTRIES {
+            Ok(())
+        } else {
+            Err(format!(
                 "one import takes at most {MAX_ENTRIES} pins; split the list into files"
-            )),
+            ))
         }
     }
 

@@ -149,12 +149,15 @@ async fn create(
     content: Option<&Content>,
 ) -> client::Result<Pin> {
     let mut options = new_pin(entry, defaults);
-    let short = |options: &PinOptions| match is_long(options) {
-        true => shorten(PinOptions {
-            metadata: None,
-            ..options.clone()
-        }),
-        false => options.clone(),
+    let short = |options: &PinOptions| {
+        if is_long(options) {
+            shorten(PinOptions {
+                metadata: None,
+                ..options.clone()
+            })
+        } else {
+            options.clone()
+        }
     };
     if let Some(content) = content {
         // An upload can make only a recursive pin.

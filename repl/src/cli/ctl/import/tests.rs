@@ -281,12 +281,15 @@ fn typed_host_is_the_first_origin() {
 
 #[tokio::test]
 async fn unreadable_mfs_fails_the_import_unless_it_is_left_out() {
-    let url = source(|_, head| match head.contains("/pin/ls") {
-        true => (
-            "200 OK",
-            json!({"Keys": {cid(1).to_string(): {"Type": "recursive"}}}).to_string(),
-        ),
-        false => ("403 Forbidden", String::new()),
+    let url = source(|_, head| {
+        if head.contains("/pin/ls") {
+            (
+                "200 OK",
+                json!({"Keys": {cid(1).to_string(): {"Type": "recursive"}}}).to_string(),
+            )
+        } else {
+            ("403 Forbidden", String::new())
+        }
     });
     let url = url.await;
     let cluster = FakeCluster::new();
@@ -358,9 +361,12 @@ async fn response_in_another_format_is_not_an_empty_list_of_pins() {
 
 #[tokio::test]
 async fn gateway_on_localhost_is_asked_by_address_and_not_for_inlined_content() {
-    let gateway = source(|_, head| match head.contains("localhost") {
-        true => ("400 Bad Request", "asked by name".to_owned()),
-        false => ("404 Not Found", "asked by address".to_owned()),
+    let gateway = source(|_, head| {
+        if head.contains("localhost") {
+            ("400 Bad Request", "asked by name".to_owned())
+        } else {
+            ("404 Not Found", "asked by address".to_owned())
+        }
     });
     let gateway = gateway.await.replace("127.0.0.1", "localhost");
     let list = tempfile::NamedTempFile::new().unwrap();

@@ -23,12 +23,13 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns what is wrong with an upload, if anything. Performs blocking I/O.
 pub(super) fn upload(files: &Files, is_wrapped: bool) -> Option<String> {
     let at_top = |wanted: &str| {
-        let path = files
-            .local_roots()
-            .find_map(|(path, name)| match is_wrapped {
-                true => (name == wanted.as_bytes()).then(|| path.to_owned()),
-                false => Some(path.join(wanted)),
-            })?;
+        let path = files.local_roots().find_map(|(path, name)| {
+            if is_wrapped {
+                (name == wanted.as_bytes()).then(|| path.to_owned())
+            } else {
+                Some(path.join(wanted))
+            }
+        })?;
         let is_file = path.symlink_metadata().ok()?.is_file();
         Some((path, is_file))
     };

@@ -27,13 +27,14 @@ fn peer(at: usize, name: &str, fields: &str) -> String {
 }
 
 fn why(pin: bool, peers: &[String]) -> Why {
-    let pin = match pin {
-        true => format!(
+    let pin = if pin {
+        format!(
             r#"{{"cid":"{CID}","name":"backup","type":"pin","replication_factor_min":2,"replication_factor_max":2,
                 "max_depth":-1,"allocations":["{}","{}"],"timestamp":"2026-05-01T10:00:00Z"}}"#,
             PEERS[0], PEERS[1]
-        ),
-        false => "null".to_owned(),
+        )
+    } else {
+        "null".to_owned()
     };
     let metric = |at: usize, weight: u64| {
         format!(
