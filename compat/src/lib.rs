@@ -54,6 +54,7 @@ compile_error!(
 
 pub mod access;
 pub mod api;
+pub mod backoff;
 pub mod backup;
 pub mod byte_text;
 pub mod client;
