@@ -1,11 +1,14 @@
-//! Finds the commit that the programs are built from, and passes it to the compiler as `IPFS_CLUSTER_COMMIT`.
+//! Finds the commit that the programs are built from, and passes it to the compiler as
+//! `IPFS_CLUSTER_COMMIT`.
 //!
-//! This script belongs to the root crate, on which no other crate depends, so a new commit recompiles only this crate.
+//! This script belongs to the root crate, on which no other crate depends, so a new commit
+//! recompiles only this crate.
 
 use std::path::Path;
 use std::process::Command;
 
-/// The environment variable that supplies the commit to a build without git, such as that of the container image.
+/// The environment variable that supplies the commit to a build without git, such as that of the
+/// container image.
 const VARIABLE: &str = "IPFS_CLUSTER_COMMIT";
 
 /// `git archive` replaces this placeholder with the commit; see `.gitattributes`.
@@ -24,7 +27,8 @@ fn main() {
 
 /// Returns the commit of the git checkout, and makes Cargo run this script again when it changes.
 fn checked_out_commit() -> Option<String> {
-    // Without this check, sources that are unpacked inside another repository would get that repository's commit.
+    // Without this check, sources that are unpacked inside another repository would get that
+    // repository's commit.
     if !Path::new(".git").exists() {
         return None;
     }

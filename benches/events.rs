@@ -4,9 +4,10 @@
 //! cargo bench --bench events [-- LISTENERS [SECONDS]]
 //! ```
 //!
-//! A peer receives 100 pins per second, first without subscribers, then with `LISTENERS` (default 1000) TCP clients
-//! that read `GET /events`. The results are the CPU time of the peer process in percent of one core; the clients run in
-//! the benchmark process. Set `IPFS_CLUSTER_SERVICE` to measure another build.
+//! A peer receives 100 pins per second, first without subscribers, then with `LISTENERS`
+//! (default 1000) TCP clients that read `GET /events`. The results are the CPU time of the peer
+//! process in percent of one core; the clients run in the benchmark process. Set
+//! `IPFS_CLUSTER_SERVICE` to measure another build.
 
 #![allow(
     clippy::unwrap_used,
@@ -75,7 +76,8 @@ async fn listen(port: u16, n_bytes: Arc<AtomicU64>, n_reads: Arc<AtomicU64>) {
     }
 }
 
-/// Sends pins at the benchmark's rate for `span`. Returns the peer's user and system CPU time in percent of a core.
+/// Sends pins at the benchmark's rate for `span`. Returns the peer's user and system CPU time in
+/// percent of a core.
 async fn load(peer: &Peer, next: &mut usize, span: Duration) -> [f64; 2] {
     let client = peer.client("rest");
     let began = Instant::now();

@@ -4,9 +4,10 @@
 //! cargo bench --bench large [-- PINS]
 //! ```
 //!
-//! The peer holds `PINS` pins (default 100000). Its stub daemon lists the same pins, in the embedded node's order. A
-//! million pins take two minutes and 2 GB in the temporary directory; ten million take 15 minutes and 20 GB. On a busy
-//! machine, the expiry benchmark can fail because pins expire before all of them are written.
+//! The peer holds `PINS` pins (default 100000). Its stub daemon lists the same pins, in the
+//! embedded node's order. A million pins take two minutes and 2 GB in the temporary directory; ten
+//! million take 15 minutes and 20 GB. On a busy machine, the expiry benchmark can fail because pins
+//! expire before all of them are written.
 
 #![allow(
     clippy::unwrap_used,
@@ -174,7 +175,8 @@ struct ListStats {
     n_lines: usize,
     first_byte: Duration,
     took: Duration,
-    /// Peak anonymous memory of the peer during the response, in MiB; 0 if the response was too quick to sample.
+    /// Peak anonymous memory of the peer during the response, in MiB; 0 if the response was too
+    /// quick to sample.
     memory: f64,
     cursor: String,
 }
@@ -235,7 +237,8 @@ async fn read_list(peer: &Peer, path: &str) -> ListStats {
     }
 }
 
-/// Measures the full `/pins` and `/allocations` lists: pins per second, time to first byte and peak memory.
+/// Measures the full `/pins` and `/allocations` lists: pins per second, time to first byte and peak
+/// memory.
 async fn lists(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     let lists = [
         (
@@ -267,8 +270,8 @@ async fn lists(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     }
 }
 
-/// Returns the median response time of a query in milliseconds. `path_of` builds each request's path from the request
-/// number and the pagination cursor of the previous response.
+/// Returns the median response time of a query in milliseconds. `path_of` builds each request's
+/// path from the request number and the pagination cursor of the previous response.
 async fn median(peer: &Peer, n_rows: usize, path_of: impl Fn(usize, &str) -> String) -> f64 {
     let mut cursor = String::new();
     let mut times = Vec::new();

@@ -1,19 +1,21 @@
-//! Benchmarks idle clusters of many peers, and compares them with the Go implementation if `IPFS_CLUSTER_GO` names its
-//! binary:
+//! Benchmarks idle clusters of many peers, and compares them with the Go implementation if
+//! `IPFS_CLUSTER_GO` names its binary:
 //!
 //! ```text
 //! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo bench --bench peers [-- PEERS...]
 //! ```
 //!
-//! `PEERS` processes (default 5 and 25) form a CRDT cluster on loopback, with default intervals and one stub IPFS
-//! daemon. After they have settled, they are measured for `PEERS_SECONDS` (default 60). The last column is the ratio of
-//! the Rust result to the Go result.
+//! `PEERS` processes (default 5 and 25) form a CRDT cluster on loopback, with default intervals and
+//! one stub IPFS daemon. After they have settled, they are measured for `PEERS_SECONDS` (default
+//! 60). The last column is the ratio of the Rust result to the Go result.
 //!
-//! Each peer bootstraps to all earlier ones, so that both implementations connect every pair of peers. Go peers that
-//! all bootstrap to one peer on loopback stay connected to that peer only, and then receive no duplicate gossip.
+//! Each peer bootstraps to all earlier ones, so that both implementations connect every pair of
+//! peers. Go peers that all bootstrap to one peer on loopback stay connected to that peer only, and
+//! then receive no duplicate gossip.
 //!
-//! Traffic is read from the counters of the loopback interface, so it includes TCP headers and the requests to the stub
-//! daemon. If other programs use that interface, run the benchmark in a network namespace of its own.
+//! Traffic is read from the counters of the loopback interface, so it includes TCP headers and the
+//! requests to the stub daemon. If other programs use that interface, run the benchmark in a
+//! network namespace of its own.
 
 #![allow(
     clippy::unwrap_used,
@@ -34,7 +36,8 @@ use test_support::{Peer, SECRET};
 /// If the peers do not all see each other within this time, they are measured as they are.
 const JOIN_LIMIT: Duration = Duration::from_secs(300);
 
-/// Maximum pause before the measurement, in which the work that follows a join ends. It is two ping intervals.
+/// Maximum pause before the measurement, in which the work that follows a join ends. It is two ping
+/// intervals.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
 
 const RESULT_NAMES: [&str; 4] = [

@@ -1,6 +1,7 @@
 //! Benchmarks writing, listing and encoding pins: `cargo bench --bench pins`.
 //!
-//! The last lines of the output report CPU time per pin, because disk latency dominates the wall-clock results.
+//! The last lines of the output report CPU time per pin, because disk latency dominates the
+//! wall-clock results.
 
 #![allow(
     clippy::unwrap_used,
@@ -324,7 +325,8 @@ fn pin_of_msgpack(bencher: Bencher) {
     bencher.bench_local(|| pin::decode(&data).unwrap());
 }
 
-/// Returns the user and system CPU time of this process in seconds. Assumes Linux with clock ticks of 10 ms.
+/// Returns the user and system CPU time of this process in seconds. Assumes Linux with clock ticks
+/// of 10 ms.
 fn cpu_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields: Vec<_> = stat

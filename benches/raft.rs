@@ -1,12 +1,13 @@
-//! Benchmarks Raft peer processes, and compares them with the Go implementation if `IPFS_CLUSTER_GO` names its binary:
+//! Benchmarks Raft peer processes, and compares them with the Go implementation if
+//! `IPFS_CLUSTER_GO` names its binary:
 //!
 //! ```text
 //! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo bench --bench raft [-- HELD...]
 //! ```
 //!
-//! Three peers with a stub IPFS daemon receive pins over 1 and then 64 connections, spread across the peers. Then a new
-//! member joins a peer that holds `HELD` pins (default 100000), none of which is allocated to either peer. The last
-//! column is the ratio of the Rust result to the Go result.
+//! Three peers with a stub IPFS daemon receive pins over 1 and then 64 connections, spread across
+//! the peers. Then a new member joins a peer that holds `HELD` pins (default 100000), none of which
+//! is allocated to either peer. The last column is the ratio of the Rust result to the Go result.
 
 #![allow(
     clippy::unwrap_used,
@@ -30,8 +31,8 @@ use test_support::{Peer, SECRET, cid};
 /// Pairs of the number of concurrent connections and the number of pins written over them.
 const N_PINS: [(usize, usize); 2] = [(1, 1_500), (64, 15_000)];
 
-/// The name and value of each benchmark result for the Rust or the Go peer. Both produce their results in the same
-/// order.
+/// The name and value of each benchmark result for the Rust or the Go peer. Both produce their
+/// results in the same order.
 type Measurements = Vec<(String, f64)>;
 
 fn main() {
@@ -108,8 +109,8 @@ async fn commits(program: &OsString) -> Measurements {
                     if n >= until {
                         return;
                     }
-                    // A single writer rotates among the peers, so the result does not depend on which peer is the
-                    // leader.
+                    // A single writer rotates among the peers, so the result does not depend on
+                    // which peer is the leader.
                     let at = if n_writers == 1 { n } else { writer } % clients.len();
                     clients[at].pin(&cid(n), "").await;
                 }
@@ -117,7 +118,8 @@ async fn commits(program: &OsString) -> Measurements {
         });
         join_all(writers).await;
         let took = began.elapsed();
-        // Wait until the peers are idle, so that their CPU time includes the IPFS requests that follow the last commit.
+        // Wait until the peers are idle, so that their CPU time includes the IPFS requests that
+        // follow the last commit.
         let spent = join_all(peers.iter().map(until_idle))
             .await
             .into_iter()
@@ -137,7 +139,8 @@ async fn commits(program: &OsString) -> Measurements {
     figures
 }
 
-/// Writes a file for `state import` with pins that are allocated to a peer outside the cluster. Returns its path.
+/// Writes a file for `state import` with pins that are allocated to a peer outside the cluster.
+/// Returns its path.
 fn write_pins(peer: &Peer, n_held: usize) -> String {
     let path = peer.path("pins.json");
     let mut file = std::io::BufWriter::new(std::fs::File::create(&path).unwrap());

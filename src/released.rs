@@ -1,6 +1,7 @@
 //! The public paths of earlier releases, which were modules of this crate before it was split.
 //!
-//! This list is closed: new items of the crates under `src/` are not added. `tests/released_api` names every path.
+//! This list is closed: new items of the crates under `src/` are not added. `tests/released_api`
+//! names every path.
 #![allow(deprecated, reason = "deprecated names are re-exported here")]
 
 use std::io::Read;
@@ -11,7 +12,8 @@ use cluster_compat::config::Consensus;
 use crate::daemon::offline::{self, Offline};
 
 impl Offline {
-    /// Replaces the pinset of a peer in CRDT mode by the JSON lines from `reader`, and returns their number.
+    /// Replaces the pinset of a peer in CRDT mode by the JSON lines from `reader`, and returns
+    /// their number.
     #[deprecated(note = "use `daemon::offline::import`")]
     pub fn import(self, reader: impl Read, overrides: &Overrides) -> Result<u64, Error> {
         let config = self.close();

@@ -1,7 +1,8 @@
-//! Runs every fuzz target in `fuzz/decoders` on reproducible random mutations of its sample inputs. No decoder may
-//! panic or allocate more than a fixed multiple of its input size.
+//! Runs every fuzz target in `fuzz/decoders` on reproducible random mutations of its sample inputs.
+//! No decoder may panic or allocate more than a fixed multiple of its input size.
 //!
-//! See `fuzz/README.md` for `FUZZ_SECONDS`, `FUZZ_TARGET`, `FUZZ_SEED`, `FUZZ_INPUT` and `FUZZ_SEEDS`.
+//! See `fuzz/README.md` for `FUZZ_SECONDS`, `FUZZ_TARGET`, `FUZZ_SEED`, `FUZZ_INPUT` and
+//! `FUZZ_SEEDS`.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 use std::alloc::System;
@@ -21,10 +22,12 @@ const N_INPUTS: u64 = 1000;
 /// Maximum length of a mutated input.
 const MAX_INPUT_BYTES: usize = 16 << 10;
 
-/// Number of bytes that a decoder may allocate regardless of its input size, for error messages and initial capacities.
+/// Number of bytes that a decoder may allocate regardless of its input size, for error messages and
+/// initial capacities.
 const BASE_BYTES: usize = 4 << 10;
 
-/// Generates fuzz inputs by mutating sample inputs. The same random seed always gives the same mutations.
+/// Generates fuzz inputs by mutating sample inputs. The same random seed always gives the same
+/// mutations.
 struct Mutator(Chance);
 
 impl Mutator {
@@ -103,8 +106,8 @@ fn run(target: &Target, input: &[u8]) -> usize {
     n_allocated
 }
 
-/// Runs a fuzz target on one input and asserts that it stays within its memory allocation limit. Returns the bytes
-/// allocated per input byte.
+/// Runs a fuzz target on one input and asserts that it stays within its memory allocation limit.
+/// Returns the bytes allocated per input byte.
 fn check(target: &Target, input: &[u8]) -> usize {
     let n_allocated = run(target, input);
     let allowed = input
@@ -139,8 +142,8 @@ fn fuzz(target: &Target, seed: u64, seconds: Option<u64>) {
     let mut n_inputs = 0;
     let mut peak = 0;
     let mut mutator = Mutator(Chance::new(seed));
-    // Run the decoder on its sample inputs before measuring, so that one-time initialisation, such as loading the time
-    // zone, does not count towards its memory allocation limit.
+    // Run the decoder on its sample inputs before measuring, so that one-time initialisation, such
+    // as loading the time zone, does not count towards its memory allocation limit.
     for good in &seeds {
         run(target, good);
     }
@@ -163,8 +166,8 @@ fn fuzz(target: &Target, seed: u64, seconds: Option<u64>) {
     );
 }
 
-/// All fuzz targets run in one test, because memory allocations are measured for the whole process and would include
-/// those of concurrent tests.
+/// All fuzz targets run in one test, because memory allocations are measured for the whole process
+/// and would include those of concurrent tests.
 #[test]
 fn decoders_neither_panic_nor_overallocate() {
     let seed = setting("FUZZ_SEED").map_or(1, |seed| seed.parse().expect("FUZZ_SEED is a number"));

@@ -14,7 +14,8 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Returns the files of the repository, without build output and without hidden directories other than those of CI.
+/// Returns the files of the repository, without build output and without hidden directories other
+/// than those of CI.
 fn all_files() -> Vec<PathBuf> {
     let mut files = Vec::new();
     let mut directories = vec![root()];
@@ -60,7 +61,8 @@ fn manifest_keys(package: &str, table: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Checks that no crate has a dependency that `ARCHITECTURE.md` forbids. Cargo itself only rejects cycles.
+/// Checks that no crate has a dependency that `ARCHITECTURE.md` forbids. Cargo itself only rejects
+/// cycles.
 #[test]
 fn crates_keep_to_their_layers() {
     let forbidden: [(&str, &[&str]); 7] = [
@@ -199,8 +201,8 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns the anchors of a Markdown text's headings: their letters, digits, `-` and `_`, with `-` for spaces. As on
-/// GitHub, a repeated heading gets a number.
+/// Returns the anchors of a Markdown text's headings: their letters, digits, `-` and `_`, with `-`
+/// for spaces. As on GitHub, a repeated heading gets a number.
 fn anchors(text: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
     for heading in prose(text).filter(|line| line.starts_with('#')) {
@@ -259,7 +261,8 @@ fn links_and_anchors_are_found_outside_of_code() {
     assert_eq!(resolve(&readme, "absent.png"), None);
 }
 
-/// Checks the links of all Markdown files, and the pages that code, messages and packaging name by their path.
+/// Checks the links of all Markdown files, and the pages that code, messages and packaging name by
+/// their path.
 #[test]
 fn documentation_links_resolve() {
     // After a slash, the path belongs to a URL or to another project.

@@ -1,5 +1,5 @@
-//! Prints the tests that were skipped during a test run, with the reasons. This target runs last because Cargo runs the
-//! root package last and orders its test targets by name.
+//! Prints the tests that were skipped during a test run, with the reasons. This target runs last
+//! because Cargo runs the root package last and orders its test targets by name.
 
 fn main() -> std::io::Result<()> {
     let skipped = cluster_compat::testing::take_skipped()?;

@@ -4,8 +4,9 @@
 //! KUBO_BIN=/path/to/ipfs IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo bench --bench add -- daemons
 //! ```
 //!
-//! The embedded node is always measured. `KUBO_BIN` adds a peer with Kubo, and Kubo alone. `IPFS_CLUSTER_GO` adds a Go
-//! peer with Kubo, to which the other rates are then compared. The targets take turns, and each rate is a median.
+//! The embedded node is always measured. `KUBO_BIN` adds a peer with Kubo, and Kubo alone.
+//! `IPFS_CLUSTER_GO` adds a Go peer with Kubo, to which the other rates are then compared. The
+//! targets take turns, and each rate is a median.
 
 use std::ffi::OsString;
 use std::path::Path;

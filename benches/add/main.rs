@@ -1,7 +1,7 @@
 //! Benchmarks adding content: `cargo bench --bench add`.
 //!
-//! The first part measures the importer alone, which discards its blocks, and its peak memory per entry of a large
-//! directory. The second part (`daemons`) uploads to real daemons.
+//! The first part measures the importer alone, which discards its blocks, and its peak memory per
+//! entry of a large directory. The second part (`daemons`) uploads to real daemons.
 
 #![allow(
     clippy::unwrap_used,
@@ -104,8 +104,8 @@ struct Files {
 
 impl Files {
     fn new(n: usize, len: usize) -> Self {
-        // No two chunks of the upload are equal: each file starts with its own number, and the chunk size is not a
-        // multiple of the length of the repeated data.
+        // No two chunks of the upload are equal: each file starts with its own number, and the
+        // chunk size is not a multiple of the length of the repeated data.
         let piece: Vec<u8> = (0..PIECE_BYTES as u32 + 1)
             .map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8)
             .collect();

@@ -1,5 +1,5 @@
-//! Runs the fake Kubo daemon as a program, to test a peer that has no IPFS daemon. Prints the listen address and exits
-//! when standard input is closed.
+//! Runs the fake Kubo daemon as a program, to test a peer that has no IPFS daemon. Prints the
+//! listen address and exits when standard input is closed.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use tokio::io::AsyncReadExt;

@@ -1,12 +1,13 @@
-//! Records fixtures from a running IPFS daemon or cluster, or compares its responses with existing fixtures.
+//! Records fixtures from a running IPFS daemon or cluster, or compares its responses with existing
+//! fixtures.
 //!
 //! ```text
 //! record --rest 127.0.0.1:9094 --proxy 127.0.0.1:9095 --pinsvc 127.0.0.1:9097 requests.json > fixture.json
 //! record --check --rest 127.0.0.1:9094 fixture.json …
 //! ```
 //!
-//! `--port 9096=cluster` writes `{cluster}` in place of a port that differs between runs. `--whole` also replays the
-//! steps that a fake cluster cannot serve.
+//! `--port 9096=cluster` writes `{cluster}` in place of a port that differs between runs. `--whole`
+//! also replays the steps that a fake cluster cannot serve.
 
 use std::io::Write as _;
 use std::net::SocketAddr;

@@ -1,8 +1,9 @@
 //! The [`ClusterApi`] trait and its error type.
 //!
-//! [`ClusterApi`] is the only interface between a peer and its front ends: the HTTP APIs, the command-line tools and
-//! the shell. It is implemented by the in-process peer, by [`RestClient`](crate::client::RestClient) and by the fake
-//! cluster of the tests. Long results are streams ([`Items`]), which yield errors as items.
+//! [`ClusterApi`] is the only interface between a peer and its front ends: the HTTP APIs, the
+//! command-line tools and the shell. It is implemented by the in-process peer, by
+//! [`RestClient`](crate::client::RestClient) and by the fake cluster of the tests. Long results are
+//! streams ([`Items`]), which yield errors as items.
 
 mod archive;
 mod error;
@@ -44,7 +45,8 @@ use crate::types::{
     TrackerStatus, Version, Why,
 };
 
-/// Strips the appended causes from the error messages of an add request, because the Go implementation sends none.
+/// Strips the appended causes from the error messages of an add request, because the Go
+/// implementation sends none.
 pub fn without_reasons<T: Send + 'static>(items: Items<T>) -> Items<T> {
     let shorten = |error: Error| Error {
         message: split_reason(&error.message).0.to_owned(),
@@ -70,9 +72,11 @@ fn not_offered<T: Send + 'static>(what: &str) -> Items<T> {
 pub struct EventFeed {
     /// ID of the event that precedes the first event of this subscription.
     pub after: u64,
-    /// Whether events after the requested ID are no longer available. If so, the feed starts with the next new event.
+    /// Whether events after the requested ID are no longer available. If so, the feed starts with
+    /// the next new event.
     pub is_gone: bool,
-    /// Batches of events, until the peer stops. A reader that falls behind gets an event that reports the gap.
+    /// Batches of events, until the peer stops. A reader that falls behind gets an event that
+    /// reports the gap.
     pub batches: BoxStream<'static, Arc<EventBatch>>,
 }
 
@@ -108,8 +112,8 @@ pub(crate) async fn composed_why<A: ClusterApi + ?Sized>(api: &A, cid: Cid) -> R
     Ok(Why::compose(cid, pin, &status, &members, metrics))
 }
 
-/// Selects the requested page of `query` from unordered pins. Reads the entire stream but holds only about one page in
-/// memory.
+/// Selects the requested page of `query` from unordered pins. Reads the entire stream but holds
+/// only about one page in memory.
 pub async fn page_among(mut pins: Items<Pin>, query: &PinQuery) -> Result<Page<Pin>> {
     let mut shortlist = Shortlist::new(query).map_err(Error::bad_request)?;
     while let Some(pin) = pins.next().await {
@@ -118,8 +122,8 @@ pub async fn page_among(mut pins: Items<Pin>, query: &PinQuery) -> Result<Page<P
     Ok(shortlist.finish())
 }
 
-/// Handles an add request whose pin options are not valid UTF-8. As in Go, the files are imported and the request then
-/// fails at the pinning step.
+/// Handles an add request whose pin options are not valid UTF-8. As in Go, the files are imported
+/// and the request then fails at the pinning step.
 pub(crate) fn import_unpinnable(
     api: &dyn ClusterApi,
     mut params: AddParams,
@@ -143,37 +147,41 @@ pub(crate) fn import_unpinnable(
 
 /// The operations of a cluster peer.
 ///
-/// Write code against this trait to make it work with a remote peer ([`RestClient`](crate::client::RestClient)), an
-/// in-process peer or a test double. Methods with a default implementation are extensions that the Go implementation
-/// lacks. Unless stated otherwise, the default returns an error or an empty result.
+/// Write code against this trait to make it work with a remote peer
+/// ([`RestClient`](crate::client::RestClient)), an in-process peer or a test double. Methods with a
+/// default implementation are extensions that the Go implementation lacks. Unless stated otherwise,
+/// the default returns an error or an empty result.
 #[async_trait]
 pub trait ClusterApi: Send + Sync + 'static {
-    /// Returns this peer's identity, addresses, known peers and IPFS daemon. Succeeds even if the daemon is down.
+    /// Returns this peer's identity, addresses, known peers and IPFS daemon. Succeeds even if the
+    /// daemon is down.
     async fn id(&self) -> Result<Id>;
     /// Returns the version that the peer reports to clients.
     async fn version(&self) -> Result<Version>;
-    /// Lists all cluster members in the order in which they respond. A member that fails to respond has `error` set.
+    /// Lists all cluster members in the order in which they respond. A member that fails to respond
+    /// has `error` set.
     fn peers(&self) -> Items<Id>;
     /// Adds a peer to the cluster and returns its identity.
     async fn peer_add(&self, peer: PeerId) -> Result<Id>;
     /// Removes a peer from the cluster.
     async fn peer_rm(&self, peer: PeerId) -> Result<()>;
 
-    /// Writes a pin to the pinset and returns the pin as submitted. IPFS daemons fetch the content afterwards.
+    /// Writes a pin to the pinset and returns the pin as submitted. IPFS daemons fetch the content
+    /// afterwards.
     async fn pin(&self, pin: Pin) -> Result<Pin>;
     /// Removes a pin from the pinset, whoever needs it, and returns the removed pin.
     async fn unpin(&self, cid: Cid) -> Result<Pin>;
-    /// Resolves an IPFS path with the IPFS daemon and pins the resulting CID. `path` must start with `/ipfs/`, `/ipns/`
-    /// or `/ipld/`.
+    /// Resolves an IPFS path with the IPFS daemon and pins the resulting CID. `path` must start
+    /// with `/ipfs/`, `/ipns/` or `/ipld/`.
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin>;
-    /// Like [`ClusterApi::pin`], for a block that a client has just stored in this peer's IPFS daemon. Fails if the
-    /// daemon no longer has the block. The default implementation calls `pin`.
+    /// Like [`ClusterApi::pin`], for a block that a client has just stored in this peer's IPFS
+    /// daemon. Fails if the daemon no longer has the block. The default implementation calls `pin`.
     async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
         self.pin(pin).await
     }
-    /// Like [`ClusterApi::pin`], but an existing claim keeps the options that the request does not set, apart from its
-    /// expiry. The default implementation reads the pin and submits it again, and knows no
-    /// [claims](crate::types::Claim).
+    /// Like [`ClusterApi::pin`], but an existing claim keeps the options that the request does not
+    /// set, apart from its expiry. The default implementation reads the pin and submits it again,
+    /// and knows no [claims](crate::types::Claim).
     async fn merge_pin(&self, request: PinRequest) -> Result<Pin> {
         let expire_at = request.pin.options.expire_at;
         let mut pin = request.pin;
@@ -189,22 +197,25 @@ pub trait ClusterApi: Send + Sync + 'static {
             self.pin(pin).await
         }
     }
-    /// Makes one IPFS daemon fetch the content, and then writes the pin like [`ClusterApi::merge_pin`]. The stream ends
-    /// when both are done. If fetching fails or the stream is dropped meanwhile, the pinset is unchanged.
+    /// Makes one IPFS daemon fetch the content, and then writes the pin like
+    /// [`ClusterApi::merge_pin`]. The stream ends when both are done. If fetching fails or the
+    /// stream is dropped meanwhile, the pinset is unchanged.
     fn fetch_and_pin(&self, _request: PinRequest, _limits: FetchLimits) -> Items<FetchProgress> {
         not_offered("waiting for the content of a pin")
     }
-    /// Ends the requester's [claims](crate::types::Claim), and removes the pin if no claim is left. The users' request
-    /// also ends the claims of tokens and secrets. The default implementation calls `unpin`.
+    /// Ends the requester's [claims](crate::types::Claim), and removes the pin if no claim is left.
+    /// The users' request also ends the claims of tokens and secrets. The default implementation
+    /// calls `unpin`.
     async fn release_pin(&self, cid: Cid, _requester: Requester) -> Result<()> {
         self.unpin(cid).await.map(drop)
     }
-    /// Like [`ClusterApi::release_pin`], but the content stays pinned until the pin of `successor` is replicated. The
-    /// default implementation calls `release_pin`.
+    /// Like [`ClusterApi::release_pin`], but the content stays pinned until the pin of `successor`
+    /// is replicated. The default implementation calls `release_pin`.
     async fn release_pin_for(&self, cid: Cid, _successor: Cid, requester: Requester) -> Result<()> {
         self.release_pin(cid, requester).await
     }
-    /// Ends the requester's claims once the pin of `successor` is replicated. They stay if that pin is removed first.
+    /// Ends the requester's claims once the pin of `successor` is replicated. They stay if that pin
+    /// is removed first.
     async fn release_pin_after(
         &self,
         _cid: Cid,
@@ -215,13 +226,13 @@ pub trait ClusterApi: Send + Sync + 'static {
             "waiting for the successor of a pin is not offered by this peer",
         ))
     }
-    /// Returns an API whose pins are claims of `party`, or `None` if this API must be used. A session that is already
-    /// restricted cannot change its party.
+    /// Returns an API whose pins are claims of `party`, or `None` if this API must be used. A
+    /// session that is already restricted cannot change its party.
     fn acting_for(&self, _party: Party) -> Option<Arc<dyn ClusterApi>> {
         None
     }
-    /// Lists the removed and expired pins that this peer remembers, the most recent first. With `since`, only those that
-    /// were removed within that time.
+    /// Lists the removed and expired pins that this peer remembers, the most recent first. With
+    /// `since`, only those that were removed within that time.
     fn removed_pins(&self, _since: Option<Duration>) -> Items<RemovedPin> {
         not_offered("a list of removed pins")
     }
@@ -233,7 +244,8 @@ pub trait ClusterApi: Send + Sync + 'static {
     fn restore_pins(&self, _since: Duration) -> Items<RestoredPin> {
         stream::iter([no_undo()]).boxed()
     }
-    /// Adds the claims of an archived pin that the pinset lacks, after storing a CAR file of its content.
+    /// Adds the claims of an archived pin that the pinset lacks, after storing a CAR file of its
+    /// content.
     async fn restore_archived(&self, _pin: Pin, _car: Option<Box<dyn Upload>>) -> Result<Pin> {
         Err(Error::internal(
             "restoring from an archive is not offered by this peer",
@@ -255,8 +267,8 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Lists the pins of the given types in storage order.
     fn allocations(&self, types: PinTypes) -> Items<Pin>;
     /// Returns one page of the pins that match `query`. The default page size is
-    /// [`MAX_PAGE_PINS`](crate::types::MAX_PAGE_PINS). The default implementation scans the entire pinset for each
-    /// page.
+    /// [`MAX_PAGE_PINS`](crate::types::MAX_PAGE_PINS). The default implementation scans the entire
+    /// pinset for each page.
     async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
         page_among(self.allocations(query.types), &query).await
     }
@@ -266,27 +278,29 @@ pub trait ClusterApi: Send + Sync + 'static {
     }
     /// Returns the pin of `cid`, or [`Error::not_found`].
     async fn allocation(&self, cid: Cid) -> Result<Pin>;
-    /// Like [`ClusterApi::allocation`], for a write that depends on the result. A Raft member never serves this read
-    /// from a stale pinset, so the call fails without a quorum. The default implementation calls `allocation`.
+    /// Like [`ClusterApi::allocation`], for a write that depends on the result. A Raft member never
+    /// serves this read from a stale pinset, so the call fails without a quorum. The default
+    /// implementation calls `allocation`.
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
         self.allocation(cid).await
     }
 
-    /// Like [`ClusterApi::allocation`], but includes a write through this peer that still waits in a CRDT batch. The
-    /// default implementation calls `allocation`.
+    /// Like [`ClusterApi::allocation`], but includes a write through this peer that still waits in
+    /// a CRDT batch. The default implementation calls `allocation`.
     async fn submitted_allocation(&self, cid: Cid) -> Result<Pin> {
         self.allocation(cid).await
     }
 
-    /// Returns the status of `cid` on every peer, or only on this peer if `local` is set. An unknown CID is not an
-    /// error.
+    /// Returns the status of `cid` on every peer, or only on this peer if `local` is set. An
+    /// unknown CID is not an error.
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo>;
-    /// Returns [`ClusterApi::status`] for each of `cids`, in the same order. Intended for a few dozen CIDs per call.
+    /// Returns [`ClusterApi::status`] for each of `cids`, in the same order. Intended for a few
+    /// dozen CIDs per call.
     async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
         future::join_all(cids.iter().map(|cid| self.status(*cid, local))).await
     }
-    /// Counts the replicas of a few dozen pins at most. CIDs that are not in the pinset are left out. The default
-    /// implementation reads their statuses, and verifies nothing.
+    /// Counts the replicas of a few dozen pins at most. CIDs that are not in the pinset are left
+    /// out. The default implementation reads their statuses, and verifies nothing.
     async fn replica_counts(&self, cids: &[Cid], _purpose: Purpose) -> Result<Vec<ReplicaCount>> {
         let mut counts = Vec::new();
         for cid in cids {
@@ -301,22 +315,27 @@ pub trait ClusterApi: Send + Sync + 'static {
         }
         Ok(counts)
     }
-    /// Like [`ClusterApi::replica_counts`] for a report, for a pin whose unfiltered statuses the caller already has.
+    /// Like [`ClusterApi::replica_counts`] for a report, for a pin whose unfiltered statuses the
+    /// caller already has.
     async fn listed_replica_count(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
         ReplicaCount::of_statuses(pin, info)
     }
-    /// Lists the status of every pin that matches `filter`. [`TrackerStatus::UNDEFINED`] matches all pins.
+    /// Lists the status of every pin that matches `filter`. [`TrackerStatus::UNDEFINED`] matches
+    /// all pins.
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo>;
-    /// Lists the pins whose status on the given peer differs from their status on this peer, with both statuses.
+    /// Lists the pins whose status on the given peer differs from their status on this peer, with
+    /// both statuses.
     fn differing(&self, _peer: PeerId) -> Items<GlobalPinInfo> {
         not_offered("comparing peers")
     }
-    /// Retries the failed pin or unpin operation of `cid` on every peer, or only on this peer if `local` is set.
+    /// Retries the failed pin or unpin operation of `cid` on every peer, or only on this peer if
+    /// `local` is set.
     async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo>;
     /// Retries all failed pin and unpin operations, and lists the pins that were queued again.
     fn recover_all(&self, local: bool) -> Items<GlobalPinInfo>;
 
-    /// Runs garbage collection on all IPFS daemons, or only on this peer's daemon if `local` is set.
+    /// Runs garbage collection on all IPFS daemons, or only on this peer's daemon if `local` is
+    /// set.
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc>;
     /// Returns the repository sizes, summed over the cluster's IPFS daemons.
     async fn repo_stat(&self) -> Result<IpfsRepoStat>;
@@ -330,12 +349,13 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn metrics(&self, name: &str) -> Result<Vec<Metric>>;
     /// Returns the names of all metrics that this peer has received.
     async fn metric_names(&self) -> Result<Vec<String>>;
-    /// Succeeds if the peer is ready for requests. The error gives the reason, which callers without credentials see.
+    /// Succeeds if the peer is ready for requests. The error gives the reason, which callers
+    /// without credentials see.
     async fn check_ready(&self) -> Result<()> {
         Err(Error::internal("this peer does not report its readiness"))
     }
-    /// Makes a CRDT peer that has never received the pinset from another member treat its own pinset as complete. Does
-    /// nothing on a peer that is synchronised.
+    /// Makes a CRDT peer that has never received the pinset from another member treat its own
+    /// pinset as complete. Does nothing on a peer that is synchronised.
     async fn assume_synced(&self) -> Result<()> {
         Err(Error::internal(
             "assuming that the pinset is complete is not offered by this peer",
@@ -346,13 +366,14 @@ pub trait ClusterApi: Send + Sync + 'static {
         Err(Error::not_raft())
     }
 
-    /// Explains the state of one CID. The default implementation combines the results of other calls, so it cannot
-    /// report retry times or how the peers were chosen.
+    /// Explains the state of one CID. The default implementation combines the results of other
+    /// calls, so it cannot report retry times or how the peers were chosen.
     async fn why(&self, cid: Cid) -> Result<Why> {
         composed_why(self, cid).await
     }
 
-    /// Changes selected options of a pin and returns the updated pin. The default implementation submits the pin again.
+    /// Changes selected options of a pin and returns the updated pin. The default implementation
+    /// submits the pin again.
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
         let mut pin = self.allocation(cid).await?;
         edit.apply(&mut pin.options);
@@ -374,44 +395,47 @@ pub trait ClusterApi: Send + Sync + 'static {
         Err(Error::internal("a summary is not offered by this peer"))
     }
 
-    /// Returns the overall state of the cluster and its problems, or [`Error::no_health_summary`] if the peer does not
-    /// compute them.
+    /// Returns the overall state of the cluster and its problems, or [`Error::no_health_summary`]
+    /// if the peer does not compute them.
     async fn health_summary(&self) -> Result<HealthSummary> {
         Err(Error::no_health_summary())
     }
 
-    /// Compares the actual replicas of each pin with the required ones. Fully replicated pins are listed only if
-    /// `include_healthy` is set.
+    /// Compares the actual replicas of each pin with the required ones. Fully replicated pins are
+    /// listed only if `include_healthy` is set.
     fn audit(&self, _include_healthy: bool) -> Items<AuditRow> {
         not_offered("an audit")
     }
 
-    /// Lists the running and queued pin operations of the peer with the given name or ID, or of all members if the
-    /// string is empty.
+    /// Lists the running and queued pin operations of the peer with the given name or ID, or of all
+    /// members if the string is empty.
     fn activity(&self, _peer: String) -> Items<Activity> {
         not_offered("activity")
     }
 
-    /// Lists orphans: pins on IPFS daemons that the pinset does not allocate to the daemon's peer. With `local`, only
-    /// this peer's daemon is checked.
+    /// Lists orphans: pins on IPFS daemons that the pinset does not allocate to the daemon's peer.
+    /// With `local`, only this peer's daemon is checked.
     fn orphans(&self, _local: bool) -> Items<Orphan> {
         not_offered("a list of orphans")
     }
 
-    /// Unpins orphans (IPFS daemon pins that are not allocated to the daemon's peer) that the cluster created: all of
-    /// them, or only the given CID. Lists each orphan, with the reason if it was not removed.
+    /// Unpins orphans (IPFS daemon pins that are not allocated to the daemon's peer) that the
+    /// cluster created: all of them, or only the given CID. Lists each orphan, with the reason if
+    /// it was not removed.
     fn remove_orphans(&self, _cid: Option<Cid>, _local: bool) -> Items<Orphan> {
         not_offered("removing orphans")
     }
 
-    /// Drains the peer with the given name or ID: it gets no new pins, and its pins move to other peers, or to `to`.
+    /// Drains the peer with the given name or ID: it gets no new pins, and its pins move to other
+    /// peers, or to `to`.
     async fn drain(&self, _peer: &str, _to: Option<&str>) -> Result<Drain> {
         Err(Error::internal(
             "draining peers is not offered by this peer",
         ))
     }
 
-    /// Cancels [`ClusterApi::drain`]. The peer keeps its remaining pins and can be allocated new ones.
+    /// Cancels [`ClusterApi::drain`]. The peer keeps its remaining pins and can be allocated new
+    /// ones.
     async fn undrain(&self, _peer: &str) -> Result<()> {
         Err(Error::internal(
             "draining peers is not offered by this peer",
@@ -423,12 +447,14 @@ pub trait ClusterApi: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Moves one replica of a pin between peers, given by name or ID. Without `from`, the cluster chooses the source.
+    /// Moves one replica of a pin between peers, given by name or ID. Without `from`, the cluster
+    /// chooses the source.
     async fn move_pin(&self, _cid: Cid, _to: &str, _from: Option<&str>) -> Result<PinMove> {
         Err(Error::internal("moving pins is not offered by this peer"))
     }
 
-    /// Moves up to `max_bytes` of replicas from fuller peers to emptier ones. A dry run only lists the moves.
+    /// Moves up to `max_bytes` of replicas from fuller peers to emptier ones. A dry run only lists
+    /// the moves.
     fn rebalance(&self, _is_dry_run: bool, _max_bytes: Option<u64>) -> Items<PinMove> {
         stream::iter([Err(Error::internal(
             "rebalancing is not offered by this peer",
@@ -436,8 +462,8 @@ pub trait ClusterApi: Send + Sync + 'static {
         .boxed()
     }
 
-    /// Returns the progress of the replica moves started by `pin move` and `rebalance`, for each member that has run
-    /// any.
+    /// Returns the progress of the replica moves started by `pin move` and `rebalance`, for each
+    /// member that has run any.
     async fn moves(&self) -> Result<Vec<MoveProgress>> {
         Err(Error::internal("moving pins is not offered by this peer"))
     }
@@ -457,8 +483,8 @@ pub trait ClusterApi: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Lists the pins that would fall below their minimum replication if the peer with the given name or ID stopped
-    /// now.
+    /// Lists the pins that would fall below their minimum replication if the peer with the given
+    /// name or ID stopped now.
     fn safe_to_stop(&self, _peer: String) -> Items<PinAtRisk> {
         not_offered("checking whether a peer can stop")
     }
@@ -482,14 +508,14 @@ pub trait ClusterApi: Send + Sync + 'static {
         Ok(About::default())
     }
 
-    /// Lists the peers whose IPFS daemons [`ClusterApi::query_daemon`] can ask: first this peer, and then the trusted
-    /// peers that are online.
+    /// Lists the peers whose IPFS daemons [`ClusterApi::query_daemon`] can ask: first this peer,
+    /// and then the trusted peers that are online.
     fn daemon_peers(&self) -> Vec<PeerId> {
         Vec::new()
     }
 
-    /// Runs a read-only Kubo command, such as `cat?arg=…`, on a peer's IPFS daemon. An error means that the daemon could
-    /// not be asked.
+    /// Runs a read-only Kubo command, such as `cat?arg=…`, on a peer's IPFS daemon. An error means
+    /// that the daemon could not be asked.
     async fn query_daemon(&self, _peer: PeerId, _command: &str) -> Result<DaemonResponse> {
         Err(Error::internal(
             "querying the daemons of peers is not offered by this peer",
@@ -512,22 +538,25 @@ pub trait ClusterApi: Send + Sync + 'static {
     ) -> Result<Items<Bytes>> {
         Err(Error::internal("content is not offered by this peer"))
     }
-    /// Streams a UnixFS tree as a CAR file with repetitions, from the block that the link numbers `from` lead to.
+    /// Streams a UnixFS tree as a CAR file with repetitions, from the block that the link numbers
+    /// `from` lead to.
     async fn content_tree(&self, _path: &ContentPath, _from: &[u32]) -> Result<Items<Bytes>> {
         Err(Error::internal("content is not offered by this peer"))
     }
 
-    /// Reports that a client reads content through this peer's daemon, which may have to fetch it from the others.
+    /// Reports that a client reads content through this peer's daemon, which may have to fetch it
+    /// from the others.
     fn on_read(&self) {}
-    /// Reports a client's write to the MFS of this peer's daemon, so that the new root is replicated.
+    /// Reports a client's write to the MFS of this peer's daemon, so that the new root is
+    /// replicated.
     async fn on_mfs_write(&self, _write: MfsWrite) {}
 
-    /// Reports that a client has linked content below `cid` into the MFS of this peer's daemon. A pin of `cid` then stays
-    /// until the new root is replicated.
+    /// Reports that a client has linked content below `cid` into the MFS of this peer's daemon. A
+    /// pin of `cid` then stays until the new root is replicated.
     async fn on_mfs_link(&self, _cid: Cid) {}
 
-    /// Copies the replicated MFS of a peer, given by its name or by its daemon's ID, into the MFS of this peer's daemon.
-    /// Returns the pin of the copied root.
+    /// Copies the replicated MFS of a peer, given by its name or by its daemon's ID, into the MFS
+    /// of this peer's daemon. Returns the pin of the copied root.
     async fn restore_mfs(&self, _peer: &str) -> Result<Pin> {
         Err(Error::internal("restoring MFS is not offered by this peer"))
     }
@@ -551,7 +580,8 @@ pub trait ClusterApi: Send + Sync + 'static {
     fn is_limited_to_own_pins(&self) -> bool {
         false
     }
-    /// On the API of a [`Session`], returns the names that its token is limited to publishing, if it is limited.
+    /// On the API of a [`Session`], returns the names that its token is limited to publishing, if
+    /// it is limited.
     fn publishable_names(&self) -> &[String] {
         &[]
     }
@@ -566,12 +596,14 @@ pub trait ClusterApi: Send + Sync + 'static {
         no_tokens()
     }
 
-    /// Creates a scoped token and records its creator. The default implementation calls `create_token`.
+    /// Creates a scoped token and records its creator. The default implementation calls
+    /// `create_token`.
     async fn create_token_as(&self, request: TokenRequest, _creator: &str) -> Result<CreatedToken> {
         self.create_token(request).await
     }
 
-    /// Like [`ClusterApi::tokens`], with the creator of each token. The default implementation knows no creators.
+    /// Like [`ClusterApi::tokens`], with the creator of each token. The default implementation
+    /// knows no creators.
     async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
         Ok(self
             .tokens()
@@ -591,22 +623,24 @@ pub trait ClusterApi: Send + Sync + 'static {
         no_tokens()
     }
 
-    /// On the API of a [`Session`], waits until its token is revoked or expires, and returns the message for the client.
-    /// The HTTP servers then end the session's request. The default implementation waits forever.
+    /// On the API of a [`Session`], waits until its token is revoked or expires, and returns the
+    /// message for the client. The HTTP servers then end the session's request. The default
+    /// implementation waits forever.
     fn session_ended(&self) -> BoxFuture<'static, String> {
         Box::pin(future::pending())
     }
 
-    /// Records that a client with a scoped token sent a request that may change state. The argument is the HTTP method
-    /// and path.
+    /// Records that a client with a scoped token sent a request that may change state. The argument
+    /// is the HTTP method and path.
     fn record_write(&self, _request: &str) {}
 
-    /// Imports files and pins their root. Results are yielded while the upload is read. Dropping the stream aborts the
-    /// import.
+    /// Imports files and pins their root. Results are yielded while the upload is read. Dropping
+    /// the stream aborts the import.
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput>;
 
-    /// Like [`import`](Self::import), but the roots are pinned as by [`merge_pin`](Self::merge_pin). The default
-    /// implementation calls `import`, so it replaces the options of an existing pin.
+    /// Like [`import`](Self::import), but the roots are pinned as by
+    /// [`merge_pin`](Self::merge_pin). The default implementation calls `import`, so it replaces
+    /// the options of an existing pin.
     fn merge_import(
         &self,
         mut params: AddParams,
@@ -618,8 +652,8 @@ pub trait ClusterApi: Send + Sync + 'static {
         self.import(params, options, upload)
     }
 
-    /// Like [`merge_import`](Self::merge_import), but the options of an existing claim take precedence over those of the
-    /// request, apart from its expiry.
+    /// Like [`merge_import`](Self::merge_import), but the options of an existing claim take
+    /// precedence over those of the request, apart from its expiry.
     fn import_keeping_options(
         &self,
         _params: AddParams,
@@ -634,8 +668,8 @@ pub trait ClusterApi: Send + Sync + 'static {
         None
     }
 
-    /// Like [`add`](Self::add), with the options of Kubo's `add` that [`AddParams`] lacks. The default implementation
-    /// accepts only the default options.
+    /// Like [`add`](Self::add), with the options of Kubo's `add` that [`AddParams`] lacks. The
+    /// default implementation accepts only the default options.
     fn import(
         &self,
         params: AddParams,

@@ -6,7 +6,8 @@
 //! {"end_of_backup":true,"pins":1,"sha256":"…"}
 //! ```
 //!
-//! The checksum covers every byte before the trailer. Every line, including the trailer, ends with a line feed.
+//! The checksum covers every byte before the trailer. Every line, including the trailer, ends with
+//! a line feed.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -93,7 +94,8 @@ impl Totals {
 pub struct Encoder(Totals);
 
 impl Encoder {
-    /// Returns an encoder and the header line. `warning` explains why the backup may lack pins, or is empty.
+    /// Returns an encoder and the header line. `warning` explains why the backup may lack pins, or
+    /// is empty.
     pub fn begin(
         peer: PeerId,
         created_at: Time,
@@ -113,7 +115,8 @@ impl Encoder {
         Ok((Self(totals), header))
     }
 
-    /// Returns an encoder for a backup whose first line the caller has written, for example with further keys.
+    /// Returns an encoder for a backup whose first line the caller has written, for example with
+    /// further keys.
     pub fn after_header(header: &[u8]) -> Self {
         let mut totals = Totals::default();
         totals.add(header);
@@ -227,8 +230,9 @@ impl Verifier {
     }
 }
 
-/// Returns whether pins could be lost if an empty pinset replaced the file at `path`. That is so for every regular file
-/// that is neither empty nor a complete backup without pins. Performs blocking I/O.
+/// Returns whether pins could be lost if an empty pinset replaced the file at `path`. That is so
+/// for every regular file that is neither empty nor a complete backup without pins. Performs
+/// blocking I/O.
 pub fn may_hold_pins(path: &Path) -> bool {
     let Some(n_bytes) = path
         .metadata()

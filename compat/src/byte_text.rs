@@ -1,11 +1,13 @@
-//! Lossless text for paths whose names may not be UTF-8, in the manner of Python's `surrogateescape` (PEP 383).
+//! Lossless text for paths whose names may not be UTF-8, in the manner of Python's
+//! `surrogateescape` (PEP 383).
 //!
-//! A UnixFS name is any sequence of bytes, but paths are split, joined and printed as text. [`from_bytes`] therefore
-//! turns each invalid byte `b` into the private-use character U+10FF00 + `b`, and [`to_bytes`] turns it back. If one of
-//! those characters occurs in the input, its four bytes are escaped too, so different names never get the same text.
+//! A UnixFS name is any sequence of bytes, but paths are split, joined and printed as text.
+//! [`from_bytes`] therefore turns each invalid byte `b` into the private-use character U+10FF00 +
+//! `b`, and [`to_bytes`] turns it back. If one of those characters occurs in the input, its four
+//! bytes are escaped too, so different names never get the same text.
 //!
-//! Convert a path with [`from_bytes`] when a request is parsed. Convert it with [`to_bytes`] before a name is
-//! looked up, stored or percent-encoded, and with [`printable`] before it is shown.
+//! Convert a path with [`from_bytes`] when a request is parsed. Convert it with [`to_bytes`] before
+//! a name is looked up, stored or percent-encoded, and with [`printable`] before it is shown.
 
 use crate::go::query::{escape_raw, lossy};
 

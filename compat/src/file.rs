@@ -11,8 +11,9 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// Mode of a file that only its owner may read and write.
 const PRIVATE_MODE: u32 = 0o600;
 
-/// A writer that replaces a file atomically. Data goes to a temporary file, so the target keeps its old content until
-/// [`AtomicFile::commit`]. Dropping the writer removes the temporary file. All methods perform blocking I/O.
+/// A writer that replaces a file atomically. Data goes to a temporary file, so the target keeps its
+/// old content until [`AtomicFile::commit`]. Dropping the writer removes the temporary file. All
+/// methods perform blocking I/O.
 pub struct AtomicFile {
     file: BufWriter<File>,
     temporary: PathBuf,
@@ -20,7 +21,8 @@ pub struct AtomicFile {
 }
 
 impl AtomicFile {
-    /// Starts replacing `path`. A symbolic link is followed, and an existing file keeps its permissions.
+    /// Starts replacing `path`. A symbolic link is followed, and an existing file keeps its
+    /// permissions.
     pub fn create(path: &Path) -> io::Result<Self> {
         Self::start(path, false)
     }
@@ -64,7 +66,8 @@ impl AtomicFile {
         Ok(this)
     }
 
-    /// Syncs the temporary file and renames it over the target. Afterwards the new content survives a power failure.
+    /// Syncs the temporary file and renames it over the target. Afterwards the new content survives
+    /// a power failure.
     pub fn commit(mut self) -> io::Result<()> {
         self.file.flush()?;
         self.file.get_ref().sync_all()?;
@@ -90,11 +93,12 @@ impl Drop for AtomicFile {
     }
 }
 
-/// Opens a file, or creates it with mode 0600. An existing file that is open to all users gets that mode too, but one
-/// that is shared only with a group keeps its mode. Performs blocking I/O.
+/// Opens a file, or creates it with mode 0600. An existing file that is open to all users gets that
+/// mode too, but one that is shared only with a group keeps its mode. Performs blocking I/O.
 pub fn open_private(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     let file = options.create(true).mode(PRIVATE_MODE).open(path)?;
-    // Devices and symbolic links keep their mode, because `/dev/stdout` leads to a file that belongs to the caller.
+    // Devices and symbolic links keep their mode, because `/dev/stdout` leads to a file that
+    // belongs to the caller.
     if fs::symlink_metadata(path).is_ok_and(|found| found.is_file() && is_open_to_all(&found))
         && let Err(cause) = file.set_permissions(Permissions::from_mode(PRIVATE_MODE))
     {
@@ -125,8 +129,9 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Syncs the directory that contains `path`, so that a new name survives a power failure. A directory that the user may
-/// write to but not read cannot be synced, and is skipped. Performs blocking I/O.
+/// Syncs the directory that contains `path`, so that a new name survives a power failure. A
+/// directory that the user may write to but not read cannot be synced, and is skipped. Performs
+/// blocking I/O.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path
         .parent()

@@ -1,13 +1,13 @@
-//! The public interface of IPFS Cluster in Rust: a REST client, the API types, the HTTP servers and the configuration
-//! files. Everything is compatible with ipfs-cluster 1.1.6 (Go).
+//! The public interface of IPFS Cluster in Rust: a REST client, the API types, the HTTP servers and
+//! the configuration files. Everything is compatible with ipfs-cluster 1.1.6 (Go).
 //!
 //! # Where to start
 //!
 //! - To talk to a running peer, whether Rust or Go, create a [`client::RestClient`].
-//! - Requests and responses use the types in [`types`], such as [`Pin`](types::Pin), [`PinOptions`](types::PinOptions)
-//!   and [`GlobalPinInfo`](types::GlobalPinInfo).
-//! - To write code that works with a remote peer, an in-process peer or a test double, use the [`api::ClusterApi`]
-//!   trait.
+//! - Requests and responses use the types in [`types`], such as [`Pin`](types::Pin),
+//!   [`PinOptions`](types::PinOptions) and [`GlobalPinInfo`](types::GlobalPinInfo).
+//! - To write code that works with a remote peer, an in-process peer or a test double, use the
+//!   [`api::ClusterApi`] trait.
 //!
 //! ```no_run
 //! use cluster_compat::client::{Options, RestClient};
@@ -28,8 +28,9 @@
 //!
 //! # Modules
 //!
-//! This crate contains no libp2p networking and no consensus. Each HTTP server needs only a listener, an
-//! [`api::ClusterApi`], a configuration and a cancellation token, so the servers also run on top of a fake cluster.
+//! This crate contains no libp2p networking and no consensus. Each HTTP server needs only a
+//! listener, an [`api::ClusterApi`], a configuration and a cancellation token, so the servers also
+//! run on top of a fake cluster.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -49,7 +50,8 @@
 
 #[cfg(not(unix))]
 compile_error!(
-    "ipfs-cluster-rs needs a Unix system. On Windows, build and run it in WSL 2 or a Linux container."
+    "ipfs-cluster-rs needs a Unix system. On Windows, build and run it in WSL 2 or a Linux \
+     container."
 );
 
 pub mod access;

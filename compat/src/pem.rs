@@ -23,13 +23,15 @@ struct Block {
     bytes: Vec<u8>,
 }
 
-/// Parses a PEM certificate chain and its PEM private key. Errors use Go's message if there is an equivalent.
+/// Parses a PEM certificate chain and its PEM private key. Errors use Go's message if there is an
+/// equivalent.
 pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
     let chain = chain(blocks(certificate))?;
     let key = signing_key(blocks(key))?;
     let pair = CertifiedKey::new(chain, key);
     match pair.keys_match() {
-        // If the public key cannot be derived from the private key, a mismatch only shows in the first handshake.
+        // If the public key cannot be derived from the private key, a mismatch only shows in the
+        // first handshake.
         Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(pair),
         Err(Error::InconsistentKeys(_)) => Err("tls: private key does not match public key".into()),
         Err(e) => Err(format!("x509: the first certificate cannot be read: {e}")),
@@ -55,13 +57,13 @@ fn chain(blocks: Vec<Block>) -> Result<Vec<CertificateDer<'static>>, String> {
     Err(match &others[..] {
         [] => "tls: failed to find any PEM data in certificate input".into(),
         [one] if one.label.ends_with("PRIVATE KEY") => {
-            "tls: failed to find certificate PEM data in certificate input, but did find a private key; \
-             PEM inputs may have been switched"
+            "tls: failed to find certificate PEM data in certificate input, but did find a \
+             private key; PEM inputs may have been switched"
                 .into()
         }
         others => format!(
-            "tls: failed to find \"CERTIFICATE\" PEM block in certificate input after skipping PEM blocks of the \
-             following types: [{}]",
+            "tls: failed to find \"CERTIFICATE\" PEM block in certificate input after skipping \
+             PEM blocks of the following types: [{}]",
             labels(others)
         ),
     })
@@ -79,8 +81,8 @@ fn signing_key(mut blocks: Vec<Block>) -> Result<Arc<dyn SigningKey>, String> {
             "tls: found a certificate rather than a key in the PEM for the private key".into()
         }
         others => format!(
-            "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key input after skipping PEM \
-             blocks of the following types: [{}]",
+            "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key input \
+             after skipping PEM blocks of the following types: [{}]",
             labels(others)
         ),
     })
@@ -101,7 +103,8 @@ fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
         let why = if block.is_encrypted || block.label.starts_with("ENCRYPTED") {
             "it is encrypted; store it without a passphrase"
         } else {
-            "it is no RSA key of 2048 to 8192 bits, no ECDSA key on P-256, P-384 or P-521, and no Ed25519 key"
+            "it is no RSA key of 2048 to 8192 bits, no ECDSA key on P-256, P-384 or P-521, and \
+             no Ed25519 key"
         };
         format!("tls: failed to parse private key: {why}")
     })

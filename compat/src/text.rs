@@ -1,7 +1,9 @@
-//! Decoding of user-edited text files, which may be UTF-16, and escaping of untrusted text for terminals.
+//! Decoding of user-edited text files, which may be UTF-16, and escaping of untrusted text for
+//! terminals.
 //!
-//! A byte-order mark selects the encoding and is removed. Without one, a file is UTF-16 if exactly one of its first two
-//! bytes is zero. Anything else is passed through unchanged, whether it is UTF-8 or binary.
+//! A byte-order mark selects the encoding and is removed. Without one, a file is UTF-16 if exactly
+//! one of its first two bytes is zero. Anything else is passed through unchanged, whether it is
+//! UTF-8 or binary.
 
 use std::borrow::Cow;
 use std::io::{self, Read};
@@ -9,7 +11,8 @@ use std::path::Path;
 
 use crate::go::system::go_error;
 
-/// Maximum size of a configuration read from a file or URL. A complete configuration has about 10 kB.
+/// Maximum size of a configuration read from a file or URL. A complete configuration has about
+/// 10 kB.
 pub(crate) const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// Number of leading bytes needed to detect the encoding.
@@ -31,8 +34,9 @@ pub fn to_utf8(mut bytes: Vec<u8>) -> Vec<u8> {
     text
 }
 
-/// Returns whether a character can control a terminal, end a line or change the writing direction: C0 and C1 controls,
-/// Unicode line separators and bidirectional controls. Joiners are excluded, because emoji and Persian need them.
+/// Returns whether a character can control a terminal, end a line or change the writing direction:
+/// C0 and C1 controls, Unicode line separators and bidirectional controls. Joiners are excluded,
+/// because emoji and Persian need them.
 pub fn is_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -66,8 +70,8 @@ pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
     )
 }
 
-/// Decodes the content of a text file. Invalid UTF-8 becomes U+FFFD, as in Go's JSON decoder, and a warning with `file`
-/// and the first affected line is logged.
+/// Decodes the content of a text file. Invalid UTF-8 becomes U+FFFD, as in Go's JSON decoder, and a
+/// warning with `file` and the first affected line is logged.
 pub fn decode(bytes: Vec<u8>, file: &str) -> String {
     String::from_utf8(to_utf8(bytes)).unwrap_or_else(|cause| {
         let before = &cause.as_bytes()[..cause.utf8_error().valid_up_to()];
@@ -80,7 +84,8 @@ pub fn decode(bytes: Vec<u8>, file: &str) -> String {
     })
 }
 
-/// Detects the encoding from the first bytes. Returns a decoder if it is UTF-16, and the length of the byte-order mark.
+/// Detects the encoding from the first bytes. Returns a decoder if it is UTF-16, and the length of
+/// the byte-order mark.
 fn detect(start: &[u8]) -> (Option<Utf16>, usize) {
     match start {
         [0xef, 0xbb, 0xbf, ..] => (None, 3),

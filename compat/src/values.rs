@@ -1,6 +1,7 @@
 //! How users type and read durations, sizes and peers, in ctl, the shell and the REST API.
 //!
-//! The web UI follows the same rules. Its tests and the tests here check the examples in `fixtures/values.json`.
+//! The web UI follows the same rules. Its tests and the tests here check the examples in
+//! `fixtures/values.json`.
 
 use std::collections::HashMap;
 
@@ -18,8 +19,8 @@ const DAYS_AND_WEEKS: [(&str, u64); 2] = [("d", 86_400_000_000_000), ("w", 604_8
 /// Maximum number of names that the error for an unknown peer offers.
 const MAX_OFFERED: usize = 20;
 
-/// Parses a duration in Go's syntax, with the further units `d` and `w`: `90s`, `1h30m`, `30d`, `2w`. The errors are
-/// Go's, and quote the text.
+/// Parses a duration in Go's syntax, with the further units `d` and `w`: `90s`, `1h30m`, `30d`,
+/// `2w`. The errors are Go's, and quote the text.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     Duration::parse_with_units(text, &DAYS_AND_WEEKS)
 }
@@ -73,8 +74,8 @@ pub enum PeerError {
     },
 }
 
-/// Finds the peer that `text` identifies: by its ID, by its name, or by an ID that a table has abbreviated with `…`. A
-/// full ID does not have to be in `names`.
+/// Finds the peer that `text` identifies: by its ID, by its name, or by an ID that a table has
+/// abbreviated with `…`. A full ID does not have to be in `names`.
 pub fn find_peer(text: &str, names: &HashMap<PeerId, String>) -> Result<PeerId, PeerError> {
     if let Ok(peer) = parse_peer_id(text) {
         return Ok(peer);
@@ -131,8 +132,9 @@ pub fn names_in_pings(pings: &[Metric]) -> impl Iterator<Item = (PeerId, String)
     })
 }
 
-/// Resolves the names of online peers in the parameter `user-allocations`, of which `options` has only the IDs. An
-/// ambiguous name is refused. An unknown word is logged and ignored, because Go accepts such a request.
+/// Resolves the names of online peers in the parameter `user-allocations`, of which `options` has
+/// only the IDs. An ambiguous name is refused. An unknown word is logged and ignored, because Go
+/// accepts such a request.
 pub(crate) async fn resolve_allocations(
     cluster: &dyn ClusterApi,
     query: &Query,

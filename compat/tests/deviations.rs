@@ -1,6 +1,8 @@
-//! Checks that `compat/DEVIATIONS.md` lists exactly the deviations from Go that the fixtures contain.
+//! Checks that `compat/DEVIATIONS.md` lists exactly the deviations from Go that the fixtures
+//! contain.
 //!
-//! These tests only read files. The replay tests check that the servers actually behave as the fixtures say.
+//! These tests only read files. The replay tests check that the servers actually behave as the
+//! fixtures say.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -16,8 +18,8 @@ use cluster_compat::testing::golden::{Recording, difference};
 /// Subdirectories of `fixtures/` that contain recordings of the HTTP APIs.
 const AREAS: [&str; 5] = ["rest", "proxy", "pinsvc", "security", "connector"];
 
-/// Identifies one request in a recorded HTTP session by the recording's name and the step number, such as
-/// `("rest/redirects", 3)`.
+/// Identifies one request in a recorded HTTP session by the recording's name and the step number,
+/// such as `("rest/redirects", 3)`.
 type StepRef = (String, usize);
 
 fn root() -> PathBuf {
@@ -60,7 +62,8 @@ fn step_refs(cell: &str) -> Vec<StepRef> {
     step_refs
 }
 
-/// Parses step numbers such as `3, 5 to 7`, and stops at the first word that is not part of the list.
+/// Parses step numbers such as `3, 5 to 7`, and stops at the first word that is not part of the
+/// list.
 fn steps(text: &str) -> BTreeSet<usize> {
     let mut numbers = BTreeSet::new();
     let mut last = None;
@@ -119,7 +122,8 @@ fn deviating_steps() -> BTreeMap<StepRef, String> {
     found
 }
 
-/// Returns the recordings that `fixtures/README.md` lists as replayed only by the external conformance test runner.
+/// Returns the recordings that `fixtures/README.md` lists as replayed only by the external
+/// conformance test runner.
 fn runner_only_recordings() -> BTreeSet<String> {
     let page = fs::read_to_string(root().join("fixtures/README.md")).unwrap();
     let (_, section) = page

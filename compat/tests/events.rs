@@ -161,8 +161,8 @@ async fn subscriber_resumes_after_an_id_and_detects_discarded_events() {
         );
     }
 
-    // A client that resumes the stream through `ClusterApi::events` is also told that the events it missed are no
-    // longer stored.
+    // A client that resumes the stream through `ClusterApi::events` is also told that the events it
+    // missed are no longer stored.
     let client = server.client().await;
     let mut feed = ClusterApi::events(&client, Some(5)).await.unwrap();
     assert!(feed.is_gone && feed.after == 7);
@@ -191,7 +191,8 @@ async fn slow_subscriber_does_not_block_others() {
     let client = server.client().await;
     let mut events = client.events(None, &EventFilter::default());
     assert_eq!(events.next().await.unwrap().unwrap().kind, EventKind::Alive);
-    // Produce more events than the kernel's socket buffers can hold for the subscriber that does not read.
+    // Produce more events than the kernel's socket buffers can hold for the subscriber that does
+    // not read.
     for n in 0..200_u64 {
         log.add(
             (1..=100)
@@ -257,7 +258,8 @@ async fn only_browsers_are_redirected_to_the_web_ui() {
         (404, 404)
     );
 
-    // The UI's static files are public so that it can show a login form, but all data requires credentials.
+    // The UI's static files are public so that it can show a login form, but all data requires
+    // credentials.
     let users = BTreeMap::from([("me".to_owned(), "secret".to_owned())]);
     let closed = Served::rest(&HttpApi {
         basic_auth_credentials: Some(users),

@@ -1,4 +1,5 @@
-//! Checks that the OpenAPI documents at `/openapi.json` are consistent and match the route tables and query parsers.
+//! Checks that the OpenAPI documents at `/openapi.json` are consistent and match the route tables
+//! and query parsers.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -94,7 +95,8 @@ fn check_references(document: &Value, value: &Value) {
     }
 }
 
-/// Returns the string literals that follow each occurrence of `text` in the non-test code of a source file.
+/// Returns the string literals that follow each occurrence of `text` in the non-test code of a
+/// source file.
 fn literals_after(file: &str, text: &str) -> BTreeSet<String> {
     let source =
         fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(file)).unwrap();

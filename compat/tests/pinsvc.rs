@@ -1,4 +1,5 @@
-//! Tests of the Pinning Service API against a fake cluster, including recordings of ipfs-cluster 1.1.6.
+//! Tests of the Pinning Service API against a fake cluster, including recordings of ipfs-cluster
+//! 1.1.6.
 
 #![allow(
     clippy::unwrap_used,
@@ -30,8 +31,9 @@ fn text(data: &Data) -> &str {
     data.text()
 }
 
-/// Loads a recorded HTTP session. Returns its Pinning Service API exchanges, each with a flag that says whether the
-/// order of its results may vary, and the pin statuses from its REST API responses.
+/// Loads a recorded HTTP session. Returns its Pinning Service API exchanges, each with a flag that
+/// says whether the order of its results may vary, and the pin statuses from its REST API
+/// responses.
 fn fixture(name: &str) -> (Vec<(Step, bool)>, Vec<GlobalPinInfo>) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../fixtures/pinsvc")
@@ -50,7 +52,8 @@ fn fixture(name: &str) -> (Vec<(Step, bool)>, Vec<GlobalPinInfo>) {
     (steps, infos)
 }
 
-/// Sorts the results in a response by request id, so that their order does not affect the comparison.
+/// Sorts the results in a response by request id, so that their order does not affect the
+/// comparison.
 fn sort_results(mut response: Answer) -> Answer {
     let body: Option<Value> = serde_json::from_str(text(&response.body)).ok();
     if let Some(results) = body.as_ref().and_then(|body| body["results"].as_array()) {
@@ -104,8 +107,8 @@ async fn replay(server: &Served, name: &str, wanted: impl Fn(&Step) -> bool) {
 
 #[tokio::test]
 async fn pin_lifecycle_matches_recording() {
-    // Skip the recorded requests that involve the pin created through the REST API, because the fake cluster does not
-    // have that pin.
+    // Skip the recorded requests that involve the pin created through the REST API, because the
+    // fake cluster does not have that pin.
     let is_in_fake = |step: &Step| {
         !step
             .target
@@ -206,8 +209,8 @@ async fn failed_and_pending_pins_are_as_recorded() {
             ..Pin::with_options(info.cid.unwrap(), options)
         });
         server.fake.insert_info(info);
-        // Replay the recorded requests only up to the first DELETE, because the fake cluster would continue to report
-        // the status of the deleted pin.
+        // Replay the recorded requests only up to the first DELETE, because the fake cluster would
+        // continue to report the status of the deleted pin.
         let n_before = steps
             .iter()
             .take_while(|(step, _)| step.method != "DELETE")
@@ -433,8 +436,8 @@ async fn page(server: &Served, query: &str) -> (u64, Vec<(String, String)>) {
     (body["count"].as_u64().unwrap(), results)
 }
 
-/// Fetches all pages of a pin listing as a client does: each request passes the previous page's last `created` time,
-/// truncated by `cut`, as `before`.
+/// Fetches all pages of a pin listing as a client does: each request passes the previous page's
+/// last `created` time, truncated by `cut`, as `before`.
 async fn page_through(server: &Served, query: &str, cut: impl Fn(&str) -> String) -> Vec<String> {
     let mut seen = Vec::new();
     let mut before = String::new();
@@ -501,8 +504,8 @@ async fn pagination_lists_each_pin_once_despite_equal_timestamps() {
             .filter(|call| *call == "status_all")
             .count()
             - n_before;
-        // The server scans all pins for the first page. For later pages it scans again only if that is cheaper than
-        // querying the remaining pins one by one.
+        // The server scans all pins for the first page. For later pages it scans again only if that
+        // is cheaper than querying the remaining pins one by one.
         assert!(n_scans <= 9, "{query}: {n_scans} full scans");
     }
 }
@@ -520,7 +523,8 @@ async fn cid_lists_are_filtered_and_paginated() {
         let cids: Vec<String> = range.map(|n| cid_of(n).to_string()).collect();
         format!("cid={}", cids.join(","))
     };
-    // Request eleven CIDs, one more than the default page size, so that the listing needs a second page.
+    // Request eleven CIDs, one more than the default page size, so that the listing needs a second
+    // page.
     let seen = page_through(&server, &list(0..11), truncate_to(9)).await;
     assert_eq!(seen.len(), 11);
     let seen: BTreeSet<String> = page_through(
@@ -588,7 +592,8 @@ async fn pagination_works_without_a_cached_listing() {
     let mut seen = Vec::new();
     let mut before = String::new();
     loop {
-        // Each request has a different filter that matches all pins, so the server cannot reuse a cached listing.
+        // Each request has a different filter that matches all pins, so the server cannot reuse a
+        // cached listing.
         let query = format!(
             "limit=20&match=partial&before={before}&meta={{\"n{}\":\"\"}}",
             seen.len()
@@ -631,8 +636,9 @@ async fn later_pages_omit_pins_removed_after_the_first_page() {
     };
     let next = |last: &(String, String)| format!("limit=2&before={}", last.1);
     let (count, results) = page(&server, &next(&results[1])).await;
-    // The server notices that a pin was removed only when it serves the page that would contain the pin. The total
-    // count therefore still includes pin 3, which was removed but belongs to a later page.
+    // The server notices that a pin was removed only when it serves the page that would contain the
+    // pin. The total count therefore still includes pin 3, which was removed but belongs to a later
+    // page.
     assert_eq!((count, results.len(), n_scans()), (26, 2, 1));
     assert_eq!(results[0].0, cid_of(26).to_string());
     assert_eq!(results[1].0, cid_of(24).to_string());

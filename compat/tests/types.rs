@@ -1,4 +1,5 @@
-//! Fuzz tests: the parsers of the API types never panic, and printed values parse back to the same value.
+//! Fuzz tests: the parsers of the API types never panic, and printed values parse back to the same
+//! value.
 
 #![allow(clippy::unwrap_used, reason = "a failed test may panic")]
 
@@ -43,8 +44,8 @@ impl Random {
         ((self.0 >> 33) as usize) % n
     }
 
-    /// Applies up to three random edits to a seed input: insert, replace or remove a byte, truncate, or repeat the
-    /// tail.
+    /// Applies up to three random edits to a seed input: insert, replace or remove a byte,
+    /// truncate, or repeat the tail.
     fn mutate(&mut self, seed: &[u8]) -> Vec<u8> {
         let mut bytes = seed.to_vec();
         for _ in 0..self.below(4) {

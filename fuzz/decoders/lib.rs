@@ -1,8 +1,10 @@
-//! Fuzz targets for every decoder of bytes from peers or files, each with its seed inputs and an allocation limit.
+//! Fuzz targets for every decoder of bytes from peers or files, each with its seed inputs and an
+//! allocation limit.
 //!
-//! `fuzz/fuzz_targets/decoder.rs` runs the targets under libFuzzer, and `tests/hostile.rs` runs them with seeded
-//! mutations in `cargo test`. A target panics if an invariant fails: a decoded value must survive an encode and decode
-//! round trip, and stored state must load again after any input.
+//! `fuzz/fuzz_targets/decoder.rs` runs the targets under libFuzzer, and `tests/hostile.rs` runs
+//! them with seeded mutations in `cargo test`. A target panics if an invariant fails: a decoded
+//! value must survive an encode and decode round trip, and stored state must load again after any
+//! input.
 #![allow(
     clippy::expect_used,
     reason = "a fuzz target reports a bug by panicking"
@@ -39,8 +41,8 @@ pub struct Target {
     pub run: fn(&[u8]),
     /// Returns the sample inputs that the fuzzer mutates to produce new inputs.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// Maximum number of bytes that the decoder may allocate per input byte. The worst case is usually a list of empty
-    /// items.
+    /// Maximum number of bytes that the decoder may allocate per input byte. The worst case is
+    /// usually a list of empty items.
     pub max_growth: usize,
 }
 
@@ -341,8 +343,8 @@ fn sets() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Checks that decoding and re-encoding a Bitswap message preserves its wantlist entries, blocks and block presences,
-/// each in their order.
+/// Checks that decoding and re-encoding a Bitswap message preserves its wantlist entries, blocks
+/// and block presences, each in their order.
 fn bitswap_message(data: &[u8]) {
     let Ok(message) = Message::decode(data) else {
         return;
@@ -402,8 +404,8 @@ fn metric_msgpack(data: &[u8]) {
     }
 }
 
-/// Checks that the msgpack scanner finds the same end of the first value whether the input arrives at once or in
-/// pieces.
+/// Checks that the msgpack scanner finds the same end of the first value whether the input arrives
+/// at once or in pieces.
 fn any_msgpack(data: &[u8]) {
     let at_once = Scanner::new().scan(data);
     let mut scanner = Scanner::new();
@@ -487,9 +489,9 @@ fn peerstore(data: &[u8]) {
     assert_eq!(again, addrs);
 }
 
-/// Feeds head announcements, blocks and local writes to the CRDT state machine in arbitrary order. The first input byte
-/// gives the number of bytes that select operations; the rest is split into blocks. The state machine does not verify
-/// hashes, so any block can be supplied for any CID.
+/// Feeds head announcements, blocks and local writes to the CRDT state machine in arbitrary order.
+/// The first input byte gives the number of bytes that select operations; the rest is split into
+/// blocks. The state machine does not verify hashes, so any block can be supplied for any CID.
 fn crdt_core(data: &[u8]) {
     let Some((n_operations, rest)) = data.split_first() else {
         return;
@@ -545,8 +547,8 @@ fn crdt_core(data: &[u8]) {
     }
 }
 
-/// Passes an event and its follow-up events to the CRDT state machine, and returns the CIDs of the blocks that it
-/// requests. Panics on any error.
+/// Passes an event and its follow-up events to the CRDT state machine, and returns the CIDs of the
+/// blocks that it requests. Panics on any error.
 fn feed(store: &Mem, state: &mut State, event: Event<'_>) -> Vec<Cid> {
     let mut wanted = Vec::new();
     let mut next = Some(event);
@@ -592,8 +594,8 @@ fn items(name: &str, pick: fn(&Value) -> Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     items.iter().flat_map(pick).collect()
 }
 
-/// Builds a protobuf message with one field of about 8,000 bytes that repeats `piece`, so that a decoder has to
-/// allocate as many list items as possible.
+/// Builds a protobuf message with one field of about 8,000 bytes that repeats `piece`, so that a
+/// decoder has to allocate as many list items as possible.
 fn flood(field: u8, piece: &[u8]) -> Vec<u8> {
     let n_pieces = 8000 / piece.len();
     let length = n_pieces * piece.len();
@@ -650,7 +652,8 @@ fn key_seeds() -> Vec<Vec<u8>> {
 fn pins_as_protobuf() -> Vec<Vec<u8>> {
     let mut pins = items("wire/pins.json", |item| vec![bytes_of(&item["protobuf"])]);
     let one = pins[0].clone();
-    // These seed inputs fill a pin's options with thousands of metadata, legacy metadata or origin entries.
+    // These seed inputs fill a pin's options with thousands of metadata, legacy metadata or origin
+    // entries.
     for piece in [
         &[0x52, 3, 0x0a, 1, b'k'][..],
         &[0x32, 0],
@@ -687,8 +690,8 @@ fn calls() -> Vec<Vec<u8>> {
         .iter()
         .flat_map(|name| items(name, values))
         .collect();
-    // Add sample RPC messages for the fuzzer: a long list of empty items in each field that may be a list, and deeply
-    // nested lists.
+    // Add sample RPC messages for the fuzzer: a long list of empty items in each field that may be
+    // a list, and deeply nested lists.
     for field in ["a", "cp", "cpa", "k", "o", "g", "ia", "md", "ip"] {
         let mut list = vec![0x81, 0xa0 | field.len() as u8];
         list.extend_from_slice(field.as_bytes());
@@ -714,7 +717,8 @@ fn peerstores() -> Vec<Vec<u8>> {
     .into()
 }
 
-/// Decodes the input both as a write-ahead log file and as the payload of a record with a valid checksum.
+/// Decodes the input both as a write-ahead log file and as the payload of a record with a valid
+/// checksum.
 fn wal_record(data: &[u8]) {
     let epoch = data.first_chunk().copied().unwrap_or_default();
     let _ = wal::decode(epoch, data);

@@ -37,7 +37,8 @@ fn pieces(data: &[u8], step: usize) -> VecDeque<Bytes> {
     data.chunks(step).map(Bytes::copy_from_slice).collect()
 }
 
-/// Parses a multipart body. Returns the entries read with their content, and the error that ended parsing, if any.
+/// Parses a multipart body. Returns the entries read with their content, and the error that ended
+/// parsing, if any.
 async fn entries(body: VecDeque<Bytes>) -> (Vec<(Entry, Vec<u8>)>, Option<String>) {
     let kind = "multipart/form-data; boundary=b".parse().expect("a header");
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, kind)]);
@@ -66,7 +67,8 @@ async fn entries(body: VecDeque<Bytes>) -> (Vec<(Entry, Vec<u8>)>, Option<String
     }
 }
 
-/// Checks that a form parses identically however its bytes are split. The first input byte sets the piece size.
+/// Checks that a form parses identically however its bytes are split. The first input byte sets the
+/// piece size.
 pub(super) fn form(data: &[u8]) {
     let Some((step, body)) = data.split_first() else {
         return;
@@ -112,7 +114,8 @@ impl Upload for OneFile {
     }
 }
 
-/// A stand-in for the cluster peer during an import. It checks each block against its CID and records the pins.
+/// A stand-in for the cluster peer during an import. It checks each block against its CID and
+/// records the pins.
 struct VerifyingHost {
     pins: Mutex<Vec<Cid>>,
 }
@@ -179,8 +182,8 @@ fn import_car(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
     (lines, pins)
 }
 
-/// Checks that a CAR import does not depend on how the bytes are split, and that a failed import pins nothing. The
-/// first input byte sets the piece size.
+/// Checks that a CAR import does not depend on how the bytes are split, and that a failed import
+/// pins nothing. The first input byte sets the piece size.
 pub(super) fn car(data: &[u8]) {
     let Some((step, file)) = data.split_first() else {
         return;
@@ -251,7 +254,8 @@ pub(super) fn forms() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Returns the CAR files in `fixtures/add/cars.jsonl` that are smaller than 8 KiB, as sample inputs for the fuzzer.
+/// Returns the CAR files in `fixtures/add/cars.jsonl` that are smaller than 8 KiB, as sample inputs
+/// for the fuzzer.
 pub(super) fn cars() -> Vec<Vec<u8>> {
     let recorded = fixture("add/cars.jsonl");
     let cars = recorded.lines().filter_map(|line| {

@@ -64,8 +64,8 @@ impl Cell {
         Self::Number(number.try_into().unwrap_or(i64::MAX))
     }
 
-    /// Compares two cells for sorting. Times, sizes and numbers compare by value, other cells as text, and empty cells
-    /// sort last.
+    /// Compares two cells for sorting. Times, sizes and numbers compare by value, other cells as
+    /// text, and empty cells sort last.
     pub fn order(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Empty, Self::Empty) => Ordering::Equal,
@@ -98,7 +98,8 @@ impl Cell {
     }
 }
 
-/// Reduces an error message to its cause: joins its lines and removes quoted requests such as `Post "http://…": `.
+/// Reduces an error message to its cause: joins its lines and removes quoted requests such as
+/// `Post "http://…": `.
 pub fn essence(error: &str) -> String {
     let mut text = error.split_whitespace().collect::<Vec<_>>().join(" ");
     for method in ["Get", "Post", "Put", "Delete"] {
@@ -119,8 +120,8 @@ pub struct Rows {
     pub columns: &'static [&'static str],
     /// The rows, each with one cell per column.
     pub rows: Vec<Vec<Cell>>,
-    /// Number of leading columns that have the same value in every row. On a terminal, these values are printed only
-    /// once.
+    /// Number of leading columns that have the same value in every row. On a terminal, these values
+    /// are printed only once.
     pub n_shared: usize,
 }
 
@@ -139,7 +140,8 @@ impl Rows {
         Self::new(columns, vec![row])
     }
 
-    /// Creates a card, which displays one object as a list of field names and values. Empty fields are omitted.
+    /// Creates a card, which displays one object as a list of field names and values. Empty fields
+    /// are omitted.
     pub fn card(fields: Vec<(&'static str, Cell)>) -> Self {
         let given = fields
             .into_iter()
@@ -174,7 +176,8 @@ pub struct Wants {
     pub text: bool,
     /// Whether [`Answer::json`] is needed.
     pub json: bool,
-    /// Whether a single object may be displayed as a list of field names and values (see [`Rows::card`]).
+    /// Whether a single object may be displayed as a list of field names and values (see
+    /// [`Rows::card`]).
     pub cards: bool,
 }
 
@@ -184,11 +187,13 @@ pub trait Sink: Send {
     fn wants(&self) -> Wants;
     /// Consumes one output item. Returns `false` if the sink accepts no more items.
     fn take(&mut self, answer: Answer) -> bool;
-    /// Consumes bytes unchanged, and returns whether the sink accepts more. Returns `None` if the sink needs text items.
+    /// Consumes bytes unchanged, and returns whether the sink accepts more. Returns `None` if the
+    /// sink needs text items.
     fn take_bytes(&mut self, _bytes: &[u8]) -> Option<bool> {
         None
     }
-    /// Flushes buffered output because no item has arrived for a while. Returns `false` if the sink is closed.
+    /// Flushes buffered output because no item has arrived for a while. Returns `false` if the sink
+    /// is closed.
     fn idle(&mut self) -> bool;
     /// Returns whether the output goes to a terminal that can display a progress bar.
     fn wants_progress(&self) -> bool;

@@ -12,7 +12,8 @@ pub(crate) fn clean(text: &str) -> Cow<'_, str> {
 /// Returns whether a character can control a terminal or is invisible.
 fn needs_escape(c: char) -> bool {
     is_control(c)
-        // These ranges contain zero-width separators and joiners, the byte order mark and Unicode tag characters.
+        // These ranges contain zero-width separators and joiners, the byte order mark and Unicode
+        // tag characters.
         || matches!(c, '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{206f}'
             | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }

@@ -14,7 +14,8 @@ use crate::session::Session;
 use crate::shell::editor::{CompletionState, Input, Line};
 use crate::shell::parse;
 
-/// How long the first prompt waits for the startup banner. If the banner takes longer, it is printed above the prompt.
+/// How long the first prompt waits for the startup banner. If the banner takes longer, it is
+/// printed above the prompt.
 const BANNER_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Timeout for the check, before each prompt, whether an offline peer is reachable again.
@@ -26,14 +27,16 @@ const DOUBLE_INTERRUPT_WINDOW: Duration = Duration::from_secs(1);
 /// Maximum number of pasted commands that run without confirmation.
 const MAX_PASTED: usize = 20;
 
-/// Runs the shell until the user exits. Blocks the calling thread; requests and background tasks run on `runtime`.
+/// Runs the shell until the user exits. Blocks the calling thread; requests and background tasks
+/// run on `runtime`.
 pub(crate) fn run(
     runtime: &Handle,
     mut session: Session,
     history: Option<PathBuf>,
 ) -> Result<(), String> {
     let mut line = Line::new(history, session.screen.colour)?;
-    // Once this handler is installed, Ctrl-C no longer kills the process, not even between two commands.
+    // Once this handler is installed, Ctrl-C no longer kills the process, not even between two
+    // commands.
     let interrupts = {
         let _context = runtime.enter();
         signal(SignalKind::interrupt())
@@ -77,7 +80,8 @@ pub(crate) fn run(
         session.history = line.history();
         session.screen.disable_echo();
         let outcome = runtime.block_on(async {
-            // Discard earlier Ctrl-C presses, so that they do not cancel the command that is about to run.
+            // Discard earlier Ctrl-C presses, so that they do not cancel the command that is about
+            // to run.
             while interrupts.recv().now_or_never().is_some() {}
             session
                 .run_until(&text, async || interrupts.recv().map(drop).await)
@@ -99,7 +103,8 @@ pub(crate) fn run(
     }
 }
 
-/// Prints the banner. If the peer responds slowly, the banner is printed above the prompt when it arrives.
+/// Prints the banner. If the peer responds slowly, the banner is printed above the prompt when it
+/// arrives.
 fn print_banner(runtime: &Handle, session: &mut Session, line: &mut Line) {
     let _context = runtime.enter();
     let client = session.host().client.clone();
@@ -132,8 +137,8 @@ fn print_banner(runtime: &Handle, session: &mut Session, line: &mut Line) {
     session.screen.print("Type help to list the commands.\n");
 }
 
-/// Checks whether an offline peer is reachable again. If the peer is reachable, refreshes the cached peer names and
-/// pins.
+/// Checks whether an offline peer is reachable again. If the peer is reachable, refreshes the
+/// cached peer names and pins.
 async fn refresh_host(session: &mut Session) {
     let current = session.current;
     let host = &mut session.hosts[current];

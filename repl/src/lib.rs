@@ -1,4 +1,5 @@
-//! The interactive `cluster>` shell, and the commands of `ipfs-cluster-ctl`, which the shell also runs.
+//! The interactive `cluster>` shell, and the commands of `ipfs-cluster-ctl`, which the shell also
+//! runs.
 //!
 //! Each layer imports only the layers below it:
 //!
@@ -13,11 +14,12 @@
 //! ```
 //!
 //! - The shell extends the command table of [`cli::ctl`], so no command is declared twice.
-//! - All requests go through `RestClient`, even to a peer in the same process (`RestClient::over`). `format json`
-//!   therefore shows exactly what the REST API sends.
-//! - Output is streamed. Code that must buffer output has a limit, and reports an error that names the limit.
-//! - Untrusted text reaches a terminal only through `escape::clean` or ctl's `Lines`, and is inserted into a command
-//!   line only through `parse::quote`.
+//! - All requests go through `RestClient`, even to a peer in the same process (`RestClient::over`).
+//!   `format json` therefore shows exactly what the REST API sends.
+//! - Output is streamed. Code that must buffer output has a limit, and reports an error that names
+//!   the limit.
+//! - Untrusted text reaches a terminal only through `escape::clean` or ctl's `Lines`, and is
+//!   inserted into a command line only through `parse::quote`.
 
 pub mod answer;
 mod banner;

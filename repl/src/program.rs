@@ -1,4 +1,5 @@
-//! Entry points of the shell, for `ipfs-cluster-repl`, `ipfs-cluster-ctl shell` and the shell embedded in the daemon.
+//! Entry points of the shell, for `ipfs-cluster-repl`, `ipfs-cluster-ctl shell` and the shell
+//! embedded in the daemon.
 
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
@@ -90,8 +91,8 @@ fn exit_code(result: Result<(), Failure>) -> u8 {
     }
 }
 
-/// Runs the shell and returns its exit code. `globals` holds the connection flags, and `flags` holds the script flags
-/// such as `-c` and `--file`.
+/// Runs the shell and returns its exit code. `globals` holds the connection flags, and `flags`
+/// holds the script flags such as `-c` and `--file`.
 pub fn shell(
     globals: &Values,
     flags: &Values,
@@ -153,7 +154,8 @@ pub fn shell(
     code
 }
 
-/// Runs a session interactively or on a script, and returns the exit code. Blocks the calling thread.
+/// Runs a session interactively or on a script, and returns the exit code. Blocks the calling
+/// thread.
 pub fn run(
     runtime: &Handle,
     mut session: Session,
@@ -214,7 +216,8 @@ async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String
         })
 }
 
-/// Returns a function that creates API clients for other peers' addresses, using the program's global flags.
+/// Returns a function that creates API clients for other peers' addresses, using the program's
+/// global flags.
 fn connector(globals: &Values, dialer: DialerOf) -> Connector {
     let globals = Arc::new(globals.clone());
     Arc::new(move |address: Address| {

@@ -1,4 +1,5 @@
-//! A shell session: holds the connections, settings and variables, and dispatches each statement to a command.
+//! A shell session: holds the connections, settings and variables, and dispatches each statement to
+//! a command.
 //!
 //! ```text
 //!   line ─ parse ─ statements ─ catalog::resolve ─┬─ ctl command ───┐
@@ -74,8 +75,8 @@ pub struct Session {
     /// Background tasks, which are aborted when the session is dropped.
     pub(crate) background: JoinSet<()>,
     script_depth: usize,
-    /// The connection that was selected before the current top-level statement started. It is selected again if the
-    /// statement is cancelled.
+    /// The connection that was selected before the current top-level statement started. It is
+    /// selected again if the statement is cancelled.
     checkpoint_host: usize,
 }
 
@@ -116,7 +117,8 @@ impl Session {
         &self.hosts[self.current]
     }
 
-    /// Returns a helper that confirms risky commands, by asking the user or with the session's fixed reply.
+    /// Returns a helper that confirms risky commands, by asking the user or with the session's
+    /// fixed reply.
     pub(crate) fn confirmer(&self) -> Confirmer<'_> {
         Confirmer {
             policy: self.confirm_policy,
@@ -135,15 +137,15 @@ impl Session {
         }
     }
 
-    /// Like [`Session::run`], but cancels the running command and returns `None` if `stop` completes first. The effects
-    /// of the commands that already finished are kept.
+    /// Like [`Session::run`], but cancels the running command and returns `None` if `stop`
+    /// completes first. The effects of the commands that already finished are kept.
     pub(crate) async fn run_until(
         &mut self,
         text: &str,
         stop: impl AsyncFnMut(),
     ) -> Option<Option<u8>> {
-        // Save the session state that `watch`, `each` and `source` change temporarily, because they cannot restore it
-        // if they are cancelled.
+        // Save the session state that `watch`, `each` and `source` change temporarily, because they
+        // cannot restore it if they are cancelled.
         let before = (self.screen.clone(), self.confirm_policy, self.script_depth);
         let arguments = self.arguments();
         let outcome = until_interrupted(Box::pin(self.run(text)), stop).await;
@@ -155,8 +157,8 @@ impl Session {
         outcome
     }
 
-    /// Runs a line or a script and returns the exit code: 0 on success, 1 if a command failed, and 2 for a usage error.
-    /// Returns `None` if the user asked to exit the shell.
+    /// Runs a line or a script and returns the exit code: 0 on success, 1 if a command failed, and
+    /// 2 for a usage error. Returns `None` if the user asked to exit the shell.
     pub async fn run(&mut self, text: &str) -> Option<u8> {
         // Parse the whole text first, so that a script with a syntax error runs no command.
         let spans: Vec<Range<usize>> = match parse::statements(text, &|_| Some(String::new())) {
@@ -368,7 +370,8 @@ impl Session {
         }
     }
 
-    /// Chooses how the output of a command is delivered. The pager never holds up a write or a script.
+    /// Chooses how the output of a command is delivered. The pager never holds up a write or a
+    /// script.
     fn delivery(&self, action: &Action) -> Delivery {
         match action {
             Action::Run(run) if run.path == ["events"] => Delivery::Live,
@@ -380,7 +383,8 @@ impl Session {
         }
     }
 
-    /// Resolves the arguments of a command and calls its implementation with the state that it needs.
+    /// Resolves the arguments of a command and calls its implementation with the state that it
+    /// needs.
     async fn dispatch(&mut self, run: &Run, words: &[Word], pipe: &mut Pipe) -> CommandResult {
         let host = &mut self.hosts[self.current];
         let confirmer = Confirmer {
@@ -474,7 +478,8 @@ impl Session {
         Ok(())
     }
 
-    /// Runs a statement that starts with `watch`, capturing the output of each run of the watched command.
+    /// Runs a statement that starts with `watch`, capturing the output of each run of the watched
+    /// command.
     async fn watch(&mut self, run: &Run, statement: &Statement) -> CommandResult {
         let view = self.view(false).await;
         let args = WatchArgs {
@@ -496,7 +501,8 @@ impl Session {
         watch.finish(outcome)
     }
 
-    /// Runs the command of an `| each` stage on the collected CIDs. `statement` holds the rest of the pipeline.
+    /// Runs the command of an `| each` stage on the collected CIDs. `statement` holds the rest of
+    /// the pipeline.
     async fn each(
         &mut self,
         command: &[Word],

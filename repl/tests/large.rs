@@ -1,6 +1,8 @@
-//! Checks that the shell streams a large pinset: its memory use is bounded and the first rows appear immediately.
+//! Checks that the shell streams a large pinset: its memory use is bounded and the first rows
+//! appear immediately.
 //!
-//! `PINS=1000000 cargo test --release -p cluster_repl --test large -- --nocapture` prints the measurements.
+//! `PINS=1000000 cargo test --release -p cluster_repl --test large -- --nocapture` prints the
+//! measurements.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -38,7 +40,8 @@ fn run_shell_if_child() {
     ) as i32);
 }
 
-/// Serves one request: `/pins` returns `n_pins` failed pins, and every other path returns an empty list.
+/// Serves one request: `/pins` returns `n_pins` failed pins, and every other path returns an empty
+/// list.
 fn serve_request(stream: TcpStream, n_pins: u64) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let first = lines.next().unwrap_or_else(|| Ok(String::new()))?;
@@ -118,8 +121,8 @@ fn large_list_is_streamed_in_bounded_memory() {
     );
     assert_eq!(n_rows, n_pins);
     assert!(memory > 0 && memory < MAX_KIB, "{memory} KiB");
-    // The first row must not wait for the whole list. On a busy machine, starting the process can take seconds, but the
-    // list then takes longer too.
+    // The first row must not wait for the whole list. On a busy machine, starting the process can
+    // take seconds, but the list then takes longer too.
     assert!(
         first < Duration::from_secs(5).max(started_at.elapsed() / 2),
         "{first:?}"

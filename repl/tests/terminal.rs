@@ -1,7 +1,8 @@
-//! Tests the shell in a pseudo-terminal: completion, history, Ctrl-C, resizing, `top`, pastes and an offline peer.
+//! Tests the shell in a pseudo-terminal: completion, history, Ctrl-C, resizing, `top`, pastes and
+//! an offline peer.
 //!
-//! Each test starts its own executable in the terminal, with an environment variable that makes the child run the
-//! shell.
+//! Each test starts its own executable in the terminal, with an environment variable that makes the
+//! child run the shell.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -32,10 +33,12 @@ const TIMEOUT: Duration = cluster_compat::testing::wait::LIMIT;
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
-/// Name of the test through which a child process enters the shell. That test calls [`run_shell_if_child`] first.
+/// Name of the test through which a child process enters the shell. That test calls
+/// [`run_shell_if_child`] first.
 const CHILD_ENTRY_TEST: &str = "shell_works_on_a_dumb_terminal";
 
-/// In a child process started by [`Terminal::start`], runs the shell and exits. Otherwise returns immediately.
+/// In a child process started by [`Terminal::start`], runs the shell and exits. Otherwise returns
+/// immediately.
 fn run_shell_if_child() {
     let Ok(host) = std::env::var(SHELL_HOST_VAR) else {
         return;
@@ -155,8 +158,8 @@ impl Terminal {
         self.master.resize(size(cols, rows)).unwrap();
     }
 
-    /// Exits the shell with Ctrl-D. Waits for the prompt first, because while a command runs, the terminal driver would
-    /// intercept Ctrl-D instead of passing it to the line editor.
+    /// Exits the shell with Ctrl-D. Waits for the prompt first, because while a command runs, the
+    /// terminal driver would intercept Ctrl-D instead of passing it to the line editor.
     #[track_caller]
     fn exit(mut self) {
         self.wait_for_prompt("cluster>");
@@ -266,7 +269,8 @@ async fn ctrl_c_cancels_a_list_and_tables_adapt_to_resizing() {
     let text = terminal.wait_until("three rows", |screen| {
         screen.matches("bafkqac").count() == 3
     });
-    // Exclude the prompt line from the width check, because it may have been drawn before the terminal was resized.
+    // Exclude the prompt line from the width check, because it may have been drawn before the
+    // terminal was resized.
     let mut rows = text.lines().filter(|line| !line.starts_with("cluster>"));
     assert!(rows.all(|line| line.chars().count() <= 60), "{text}");
     terminal.press("top\r");
@@ -307,7 +311,8 @@ async fn large_paste_asks_once_and_shell_survives_a_peer_restart() {
     terminal.wait_for_text("cannot be reached");
     terminal.wait_for_prompt("cluster(offline)>");
     let (_, _guard) = serve(&cluster, &host).await;
-    // Before each prompt, the shell waits only briefly for an offline peer. A busy machine needs several prompts.
+    // Before each prompt, the shell waits only briefly for an offline peer. A busy machine needs
+    // several prompts.
     let started_at = Instant::now();
     while !terminal
         .wait_for_text("cluster")
@@ -323,7 +328,8 @@ async fn large_paste_asks_once_and_shell_survives_a_peer_restart() {
     terminal.exit();
 }
 
-/// This test is synchronous because it is the [`CHILD_ENTRY_TEST`], and the shell cannot start inside a runtime.
+/// This test is synchronous because it is the [`CHILD_ENTRY_TEST`], and the shell cannot start
+/// inside a runtime.
 #[test]
 fn shell_works_on_a_dumb_terminal() {
     run_shell_if_child();

@@ -1,6 +1,8 @@
-//! Replays the transcripts in `fixtures/repl` against in-memory clusters and compares the shell's output.
+//! Replays the transcripts in `fixtures/repl` against in-memory clusters and compares the shell's
+//! output.
 //!
-//! `BLESS=1` rewrites the transcripts with the current output. Review the diff before you commit it.
+//! `BLESS=1` rewrites the transcripts with the current output. Review the diff before you commit
+//! it.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -40,7 +42,8 @@ fn ago(seconds: i64) -> Time {
         .truncate_to_secs()
 }
 
-/// Builds a cluster of three peers: alpha is the contacted peer, beta has a failed pin, and gamma is offline.
+/// Builds a cluster of three peers: alpha is the contacted peer, beta has a failed pin, and gamma
+/// is offline.
 fn three_peer_cluster() -> FakeCluster {
     let cluster = FakeCluster::new();
     let day = 86_400;

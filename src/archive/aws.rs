@@ -7,10 +7,12 @@ use std::time::Duration;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::{Certificate, ClientOptions, RetryConfig};
 
-/// How long one request may take. It allows a CAR file to pass a link of about 1 Mbit/s beside two others.
+/// How long one request may take. It allows a CAR file to pass a link of about 1 Mbit/s beside two
+/// others.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The variables that are passed on to the client, without their prefix `AWS_`. The others are read below.
+/// The variables that are passed on to the client, without their prefix `AWS_`. The others are read
+/// below.
 const PASSED_ON: [&str; 34] = [
     "ALLOW_HTTP",
     "ALLOW_INVALID_CERTIFICATES",
@@ -48,7 +50,8 @@ const PASSED_ON: [&str; 34] = [
     "VIRTUAL_HOSTED_STYLE_REQUEST",
 ];
 
-/// Sets of variables with which a platform hands out temporary credentials. All variables of a set are needed.
+/// Sets of variables with which a platform hands out temporary credentials. All variables of a set
+/// are needed.
 const PLATFORM_VARIABLES: [&[(&str, Key)]; 3] = [
     &[
         ("AWS_WEB_IDENTITY_TOKEN_FILE", Key::WebIdentityTokenFile),
@@ -70,7 +73,8 @@ const PLATFORM_VARIABLES: [&[(&str, Key)]; 3] = [
     ],
 ];
 
-/// The settings of static credentials: their keys in a profile, which in upper case are their variables.
+/// The settings of static credentials: their keys in a profile, which in upper case are their
+/// variables.
 const STATIC_KEYS: [(&str, Key); 3] = [
     ("aws_access_key_id", Key::AccessKeyId),
     ("aws_secret_access_key", Key::SecretAccessKey),
@@ -80,7 +84,8 @@ const STATIC_KEYS: [(&str, Key); 3] = [
 /// Looks up an environment variable.
 pub type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Returns the settings for a bucket, and the secrets that must not appear in output. Performs blocking I/O.
+/// Returns the settings for a bucket, and the secrets that must not appear in output. Performs
+/// blocking I/O.
 pub(crate) fn configure(
     bucket: &str,
     env: Env<'_>,
@@ -153,7 +158,8 @@ pub(crate) fn configure(
         let Some(value) = env(&name) else { continue };
         if name.starts_with("AWS_SSE_") && env("AWS_SERVER_SIDE_ENCRYPTION").is_none() {
             return Err(format!(
-                "{name} has no effect unless AWS_SERVER_SIDE_ENCRYPTION is set, for example to aws:kms"
+                "{name} has no effect unless AWS_SERVER_SIDE_ENCRYPTION is set, for example to \
+                 aws:kms"
             ));
         }
         let key = name
@@ -207,12 +213,16 @@ pub(crate) fn configure(
     if env("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("false")) {
         return Ok((builder, secrets));
     }
-    Err("no AWS credentials were found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE to a profile \
-         with keys, or AWS_EC2_METADATA_DISABLED=false for the role of an EC2 instance"
-        .into())
+    Err(
+        "no AWS credentials were found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+        AWS_PROFILE to a profile with keys, or AWS_EC2_METADATA_DISABLED=false for the role of \
+        an EC2 instance"
+            .into(),
+    )
 }
 
-/// Returns the URL of a bucket with virtual-hosted addressing. The client expects it in place of the server's.
+/// Returns the URL of a bucket with virtual-hosted addressing. The client expects it in place of
+/// the server's.
 fn with_bucket(url: &str, bucket: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else {
         return url.to_owned();
@@ -236,7 +246,8 @@ pub(crate) fn is_plain(name: &str, allowed: &str) -> bool {
             .all(|c| c.is_ascii_alphanumeric() || allowed.contains(c))
 }
 
-/// Returns the settings of the chosen profile. The credentials file takes precedence over the config file.
+/// Returns the settings of the chosen profile. The credentials file takes precedence over the
+/// config file.
 fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
     let chosen = env("AWS_PROFILE").or_else(|| env("AWS_DEFAULT_PROFILE"));
     let name = chosen.as_deref().unwrap_or("default");
@@ -312,7 +323,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the access key ID, the region and the endpoint. No client is built, so nothing is contacted.
+    /// Returns the access key ID, the region and the endpoint. No client is built, so nothing is
+    /// contacted.
     fn settings(variables: &[(&str, &str)]) -> Result<[String; 3], String> {
         let home = tempfile::tempdir().unwrap();
         let dir = home.path().join(".aws");

@@ -85,7 +85,8 @@ pub(crate) fn car_header(root: Cid) -> Bytes {
     header.into()
 }
 
-/// Returns the size of the section that starts with `bytes`, or `None` if they end within its length prefix.
+/// Returns the size of the section that starts with `bytes`, or `None` if they end within its
+/// length prefix.
 pub(crate) fn section_len(bytes: &[u8]) -> Result<Option<usize>, String> {
     match unsigned_varint::decode::usize(bytes) {
         Ok((len, rest)) if len <= MAX_SECTION_BYTES => Ok(Some(bytes.len() - rest.len() + len)),
@@ -107,7 +108,8 @@ pub(crate) async fn open_car(body: Items<Bytes>) -> Result<Sections<'static>, St
     Ok(sections)
 }
 
-/// Returns the next section with its length, in a buffer of its own, so that it keeps no larger network buffer alive.
+/// Returns the next section with its length, in a buffer of its own, so that it keeps no larger
+/// network buffer alive.
 pub(crate) async fn next_section(sections: &mut Sections<'_>) -> Result<Option<Bytes>, String> {
     let section = sections.next().await.map_err(|cause| cause.to_string())?;
     Ok(section.map(|section| {

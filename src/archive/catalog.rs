@@ -1,4 +1,5 @@
-//! The catalog: where each block of the archive is, and what it links to. A command builds it from the indexes.
+//! The catalog: where each block of the archive is, and what it links to. A command builds it from
+//! the indexes.
 
 use std::cell::{Ref, RefCell};
 use std::io;
@@ -103,7 +104,8 @@ impl Pack {
     }
 }
 
-/// All blocks and packs. It is shared by the futures of one task, and nothing is borrowed across an await.
+/// All blocks and packs. It is shared by the futures of one task, and nothing is borrowed across an
+/// await.
 pub(crate) struct Catalog {
     entries: RefCell<Table<ENTRY_BYTES>>,
     links: RefCell<Scratch>,

@@ -31,11 +31,13 @@ pub struct CreateOptions {
     pub allows_empty: bool,
     /// Whether to fail if the archive has no finished run.
     pub requires_existing: bool,
-    /// If the storage is full, the runs that are older than this are pruned, and the run is tried once more.
+    /// If the storage is full, the runs that are older than this are pruned, and the run is tried
+    /// once more.
     pub prune_if_full: Option<Duration>,
 }
 
-/// Archives the pins of a cluster. A pin that cannot be read is reported, and counted in the result.
+/// Archives the pins of a cluster. A pin that cannot be read is reported, and counted in the
+/// result.
 pub async fn create(
     context: &Context<'_>,
     client: &RestClient,
@@ -115,7 +117,8 @@ async fn run(
         ));
     }
     let id = manifest::new_id(&newest);
-    // In the other order, a peer that catches up in between would vouch for runs whose pins the backup lacks.
+    // In the other order, a peer that catches up in between would vouch for runs whose pins the
+    // backup lacks.
     let state = source.state().await?;
     let mut backup = read_pinset(source).await?;
     if state.is_none() && backup.header.warning.is_empty() && !source.has_majority().await? {
@@ -131,8 +134,8 @@ async fn run(
     }
     if place.parent.is_none() && !newest.is_empty() {
         progress.warn(&format!(
-            "this run begins the new line {}, because this peer is not known to have had all pins of run {newest}; \
-             \"archive restore --run {newest}\" brings the rest",
+            "this run begins the new line {}, because this peer is not known to have had all \
+             pins of run {newest}; \"archive restore --run {newest}\" brings the rest",
             place.line
         ));
     }
@@ -176,7 +179,8 @@ async fn run(
             progress.advance(1, 0);
             Ok::<_, Error>(())
         };
-        // The shards of a sharded pin have its content, so its other pins need little once they are archived.
+        // The shards of a sharded pin have its content, so its other pins need little once they are
+        // archived.
         let mut sharded = Vec::new();
         let pins = backup.lines().filter_map(|line| {
             match line
@@ -237,7 +241,8 @@ async fn run(
         lines.append(&line)?;
     }
     heal::heal(context, lock, &catalog).await?;
-    // The record comes first, so that the cluster knows its run even if this process is killed after the commit.
+    // The record comes first, so that the cluster knows its run even if this process is killed
+    // after the commit.
     let recorded = state.is_some() && record(source, progress, &run.id, false).await;
     let mut header = backup.header;
     header.recorded = recorded;
@@ -257,8 +262,8 @@ async fn run(
     Ok(run)
 }
 
-/// Returns the pins that the cluster reports as never stored, and of which the archive's blocks do not say otherwise.
-/// Each comes with whether it is recursive.
+/// Returns the pins that the cluster reports as never stored, and of which the archive's blocks do
+/// not say otherwise. Each comes with whether it is recursive.
 async fn excusable(
     catalog: &Catalog,
     backup: &Manifest,
@@ -334,8 +339,8 @@ async fn commit(
     checked
 }
 
-/// Fails if a pack that the run may rely on is gone or doomed. A prune on full storage has no lock, and a stalled one
-/// may have one that could not be deleted.
+/// Fails if a pack that the run may rely on is gone or doomed. A prune on full storage has no lock,
+/// and a stalled one may have one that could not be deleted.
 async fn check_packs(archive: &Archive, catalog: &Catalog) -> Result<()> {
     let doomed = doomed_packs(archive).await?;
     let cars = archive.list(CAR, pack::is_name).await?;

@@ -12,7 +12,8 @@ pub enum Error {
     NoArchive(String),
     /// A first run has begun, and has been interrupted or is still running.
     #[error(
-        "{0} has no finished run yet; if none is running, \"archive create\" continues the first one"
+        "{0} has no finished run yet; if none is running, \"archive create\" continues the first \
+         one"
     )]
     Unfinished(String),
     /// Another command holds a lock that excludes this one.
@@ -20,7 +21,8 @@ pub enum Error {
     Locked(String),
     /// Another command has taken this one for dead, and removed its lock.
     #[error(
-        "this command has lost its lock, because it stalled or the storage was unmounted; check the storage and run it again"
+        "this command has lost its lock, because it stalled or the storage was unmounted; check \
+         the storage and run it again"
     )]
     LockLost,
     /// The user has asked the command to stop.

@@ -18,7 +18,8 @@ use crate::walk::{MAX_SEEN_BYTES, is_recursive};
 use crate::writer::Writer;
 use crate::{Progress, Result};
 
-/// Number of blocks in one request. Even with the longest CIDs, its URL fits into the 8 KiB that nginx allows.
+/// Number of blocks in one request. Even with the longest CIDs, its URL fits into the 8 KiB that
+/// nginx allows.
 pub(crate) const BATCH_BLOCKS: usize = 64;
 
 /// Number of concurrent requests for one pin.
@@ -30,10 +31,12 @@ const BLOCK_TIMEOUT: Duration = Duration::from_secs(120);
 /// The pauses before a block that has failed is requested again.
 const BLOCK_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 
-/// Time after which an error response is taken as the result of a search, and not as a passing fault.
+/// Time after which an error response is taken as the result of a search, and not as a passing
+/// fault.
 const SEARCH_DURATION: Duration = Duration::from_secs(10);
 
-/// The pauses while the peer does not respond, for example because it restarts. Afterwards the command fails.
+/// The pauses while the peer does not respond, for example because it restarts. Afterwards the
+/// command fails.
 const PEER_PAUSES: [u64; 6] = [1, 2, 4, 8, 15, 30];
 
 /// The outcome for one pin. The inner error is the reason why it cannot be read.
@@ -61,7 +64,8 @@ pub(crate) async fn wait_for_peer(source: &impl Source) -> Result<bool> {
 }
 
 impl<S: Source> Fetcher<'_, S> {
-    /// Fetches what the archive lacks of a pin. If no peer has confirmed it yet, it takes only what the daemons have.
+    /// Fetches what the archive lacks of a pin. If no peer has confirmed it yet, it takes only what
+    /// the daemons have.
     pub(crate) async fn fetch(&self, pin: &Pin, has_arrived: bool) -> Fetched {
         if !has_arrived {
             return self.fetch_blocks(pin, no_pin()).await;
@@ -69,15 +73,16 @@ impl<S: Source> Fetcher<'_, S> {
         let Err(cause) = self.fetch_blocks(pin, pin.cid).await? else {
             return Ok(Ok(()));
         };
-        // If only Go peers hold the pin, the peer's daemon must fetch it. It does so for the root and for a whole DAG.
+        // If only Go peers hold the pin, the peer's daemon must fetch it. It does so for the root
+        // and for a whole DAG.
         if self.catalog.readable(&pin.cid)?.is_some() && self.request(pin.cid, &[]).await?.is_ok() {
             return Ok(Ok(()));
         }
         Ok(Err(cause))
     }
 
-    /// Asks for the blocks that the archive lacks, and stops at the first that cannot be read. `via` is the root
-    /// that the requests name.
+    /// Asks for the blocks that the archive lacks, and stops at the first that cannot be read.
+    /// `via` is the root that the requests name.
     async fn fetch_blocks(&self, pin: &Pin, via: Cid) -> Fetched {
         let root = pin.cid;
         if self.catalog.readable(&root)?.is_none() {
@@ -126,7 +131,8 @@ impl<S: Source> Fetcher<'_, S> {
         }
     }
 
-    /// Notes the links of a block, unless all of its DAG is archived. Returns whether the archive has the block.
+    /// Notes the links of a block, unless all of its DAG is archived. Returns whether the archive
+    /// has the block.
     fn push_links(&self, cid: &Cid, links: &mut Vec<Range<u64>>) -> Result<bool> {
         let Some(entry) = self.catalog.readable(cid)? else {
             return Ok(false);
@@ -137,8 +143,8 @@ impl<S: Source> Fetcher<'_, S> {
         Ok(true)
     }
 
-    /// Archives some blocks and returns their CIDs. After a failure it asks for one block at a time, because a response
-    /// that breaks off does not say which block was at fault.
+    /// Archives some blocks and returns their CIDs. After a failure it asks for one block at a
+    /// time, because a response that breaks off does not say which block was at fault.
     async fn fetch_batch(&self, root: Cid, cids: Vec<Cid>) -> Fetched<Vec<Cid>> {
         if cids.len() > 1 && self.request(root, &cids).await?.is_ok() {
             return Ok(Ok(cids));
@@ -149,7 +155,8 @@ impl<S: Source> Fetcher<'_, S> {
             while self.catalog.readable(cid)?.is_none()
                 && let Err(cause) = self.request(root, &[*cid]).await?
             {
-                // The peer has searched for the block, so asking again would only take as long again.
+                // The peer has searched for the block, so asking again would only take as long
+                // again.
                 let is_final =
                     cause.code == 404 || cause.code == 500 && began.elapsed() > SEARCH_DURATION;
                 match pauses.next() {

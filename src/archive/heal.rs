@@ -1,6 +1,8 @@
-//! Replaces damaged files at the end of a run, which has already fetched the lost blocks that the cluster still has.
+//! Replaces damaged files at the end of a run, which has already fetched the lost blocks that the
+//! cluster still has.
 //!
-//! This needs only a shared lock, because every block stays in the archive, and manifests do not name packs.
+//! This needs only a shared lock, because every block stays in the archive, and manifests do not
+//! name packs.
 
 use crate::catalog::{Catalog, Pack};
 use crate::load::{Car, read_car, read_index};
@@ -25,8 +27,8 @@ pub(crate) async fn heal(context: &Context<'_>, lock: &Lock<'_>, catalog: &Catal
     for (n, pack) in catalog.packs().iter().enumerate() {
         if let Some(damage) = &pack.damage {
             let file = CAR.file(&pack.name);
-            // Without an index, nobody knows which blocks the file has lost. A failed copy ends the run, because the
-            // catalog already names the new pack.
+            // Without an index, nobody knows which blocks the file has lost. A failed copy ends the
+            // run, because the catalog already names the new pack.
             if pack.has_index
                 && writer::write(archive, catalog, async |writer| {
                     writer.copy_from(n, 0).await

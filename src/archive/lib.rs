@@ -1,5 +1,5 @@
-//! Writes the content of a cluster to an off-site archive, and restores it. `docs/design/archive.md` describes the
-//! format.
+//! Writes the content of a cluster to an off-site archive, and restores it.
+//! `docs/design/archive.md` describes the format.
 //!
 //! ```text
 //!             ┌─ fetch ──► writer ──► packs ──► load ──► catalog ──► walk ─┬─ verify, prune
@@ -9,9 +9,12 @@
 //!
 //! Invariants:
 //! - Every block is hashed before it is written, and again before it is restored.
-//! - A pin counts as archived only if a walk of its DAG finds every block, and a manifest is written after its blocks.
-//! - A block is deleted only if no run that is kept needs it, and the last run of every line is kept.
-//! - A file is present, missing or unreadable. An unreadable one is damage, and never a reason to delete anything.
+//! - A pin counts as archived only if a walk of its DAG finds every block, and a manifest is
+//!   written after its blocks.
+//! - A block is deleted only if no run that is kept needs it, and the last run of every line is
+//!   kept.
+//! - A file is present, missing or unreadable. An unreadable one is damage, and never a reason to
+//!   delete anything.
 //! - Memory does not grow with the number of pins or blocks: those tables move to temporary files.
 //! - A command is one future, which runs on one thread. Only hashing and file I/O use others.
 

@@ -1,8 +1,9 @@
 //! Lines of runs. A run replaces the earlier runs of its line, and no others.
 //!
-//! A cluster that has restored only a part of an archive must not make the rest look obsolete. It therefore continues a
-//! line only if it made the last run or has restored all of it, and otherwise begins a new one. The line is a part of
-//! the run's ID, so it is known even if the manifest cannot be read.
+//! A cluster that has restored only a part of an archive must not make the rest look obsolete. It
+//! therefore continues a line only if it made the last run or has restored all of it, and otherwise
+//! begins a new one. The line is a part of the run's ID, so it is known even if the manifest cannot
+//! be read.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -125,8 +126,8 @@ impl Lines {
         }
         let listed: Vec<String> = candidates.into_iter().map(|(_, text)| text).collect();
         Err(Error::Invalid(format!(
-            "\"latest\" is ambiguous, because the archive has several lines, which end with these runs: {}; \
-             choose one with --run",
+            "\"latest\" is ambiguous, because the archive has several lines, which end with \
+             these runs: {}; choose one with --run",
             listed.join(", ")
         )))
     }
@@ -163,8 +164,8 @@ impl Lines {
         Ok(never_saved)
     }
 
-    /// Chooses the line for a run with the pins of `backup`. `state` must have been read before them, and is `None` if
-    /// the peer keeps no record of runs.
+    /// Chooses the line for a run with the pins of `backup`. `state` must have been read before
+    /// them, and is `None` if the peer keeps no record of runs.
     pub(crate) async fn place(
         &self,
         context: &Context<'_>,
@@ -217,9 +218,9 @@ impl Lines {
     }
 }
 
-/// Returns whether this very peer has made a run that it could not record, as with an older release or a read-only
-/// token. Another member may never have received the run's pins. A peer that has lost its state may still have the
-/// same identity, so its state must also be older than the run.
+/// Returns whether this very peer has made a run that it could not record, as with an older release
+/// or a read-only token. Another member may never have received the run's pins. A peer that has
+/// lost its state may still have the same identity, so its state must also be older than the run.
 fn has_made_unrecorded(state: Option<&ArchiveState>, run: &Header, now: &Header) -> bool {
     let made_at = Time::parse_rfc3339(&run.created_at).ok();
     let is_older =
@@ -231,7 +232,8 @@ fn has_made_unrecorded(state: Option<&ArchiveState>, run: &Header, now: &Header)
 #[derive(Clone, Copy)]
 pub(crate) struct Extent {
     is_recursive: bool,
-    /// Unix time in seconds. The claims of uploads and successors do not count, because they may end at any moment.
+    /// Unix time in seconds. The claims of uploads and successors do not count, because they may
+    /// end at any moment.
     kept_until: i64,
 }
 
@@ -275,8 +277,8 @@ impl Extent {
     }
 }
 
-/// Returns whether the cluster has every pin that a restore of a run would bring, however it has got them. `pinset`
-/// caches the [`Extent`] of each of the cluster's pins.
+/// Returns whether the cluster has every pin that a restore of a run would bring, however it has
+/// got them. `pinset` caches the [`Extent`] of each of the cluster's pins.
 async fn has_all_pins(
     backup: &Manifest,
     pinset: &mut Option<Table<9>>,

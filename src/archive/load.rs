@@ -27,7 +27,8 @@ pub(crate) enum Purpose {
     Verify,
 }
 
-/// Reads all indexes. An index is trusted only if its CAR file has the right size and no damage mark.
+/// Reads all indexes. An index is trusted only if its CAR file has the right size and no damage
+/// mark.
 pub(crate) async fn load(context: &Context<'_>, purpose: Purpose) -> Result<Catalog> {
     let mut suspects = BTreeSet::new();
     loop {
@@ -40,7 +41,8 @@ pub(crate) async fn load(context: &Context<'_>, purpose: Purpose) -> Result<Cata
                 .filter(|pack| pack.has_duplicates)
                 .map(|pack| pack.name),
         );
-        // A run deletes a damaged pack once other packs have its blocks, so it must be sure of those.
+        // A run deletes a damaged pack once other packs have its blocks, so it must be sure of
+        // those.
         let heals =
             purpose == Purpose::Add && catalog.packs().iter().any(|pack| pack.damage.is_some());
         if !(purpose == Purpose::Read || heals) || suspects.len() == n_before {
@@ -57,7 +59,8 @@ async fn load_once(
     let Context {
         archive, progress, ..
     } = *context;
-    // An index is written before its CAR file, so each CAR file that is listed first has its index listed too.
+    // An index is written before its CAR file, so each CAR file that is listed first has its index
+    // listed too.
     let cars = archive.list(CAR, pack::is_name).await?;
     let indexes = archive.list(INDEX, pack::is_name).await?;
     let marks = archive.list(DAMAGE_MARK, pack::is_name).await?;

@@ -1,9 +1,10 @@
-//! Locks on an archive, as in restic: `prune` needs an exclusive lock, and the other commands share one.
+//! Locks on an archive, as in restic: `prune` needs an exclusive lock, and the other commands share
+//! one.
 //!
-//! A command writes its lock file and then looks for others, so of two that start together at least one sees the other.
-//! The lock file is never written again, and signs of life go to a second file. A lock ends when its file is deleted,
-//! or else when a third file says so, because the credentials may not allow deleting. So if neither has happened, no
-//! command has taken its owner for dead.
+//! A command writes its lock file and then looks for others, so of two that start together at least
+//! one sees the other. The lock file is never written again, and signs of life go to a second file.
+//! A lock ends when its file is deleted, or else when a third file says so, because the credentials
+//! may not allow deleting. So if neither has happened, no command has taken its owner for dead.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -48,7 +49,8 @@ pub(crate) enum Access {
     /// It continues without a lock if the archive cannot be written.
     Read,
     Add,
-    /// If the archive is full, it starts without a lock, and takes one as soon as it has freed space.
+    /// If the archive is full, it starts without a lock, and takes one as soon as it has freed
+    /// space.
     Delete,
 }
 
@@ -57,7 +59,8 @@ pub(crate) enum Access {
 struct Owner {
     host: String,
     pid: u32,
-    /// The boot, the PID namespace and the user for which `/proc` shows the process. Empty if they are unknown.
+    /// The boot, the PID namespace and the user for which `/proc` shows the process. Empty if they
+    /// are unknown.
     process_table: String,
 }
 
@@ -142,8 +145,8 @@ impl Context<'_> {
 }
 
 impl Lock<'_> {
-    /// Fails if another command may have taken over. Call it after each write that relies on the lock, because the
-    /// process can stall between a check and the write.
+    /// Fails if another command may have taken over. Call it after each write that relies on the
+    /// lock, because the process can stall between a check and the write.
     pub(crate) async fn check(&self) -> Result<()> {
         if !self.is_held.get() {
             return self.acquire(Duration::ZERO, Access::Delete).await.map(drop);
@@ -158,7 +161,8 @@ impl Lock<'_> {
         }
     }
 
-    /// Waits until no live lock excludes this one. Returns the cause if the lock file cannot be written.
+    /// Waits until no live lock excludes this one. Returns the cause if the lock file cannot be
+    /// written.
     async fn acquire(&self, timeout: Duration, access: Access) -> Result<Option<String>> {
         let began = Instant::now();
         let owner = serde_json::to_vec(&Owner::this_process()).unwrap_or_default();
@@ -173,7 +177,8 @@ impl Lock<'_> {
             };
             if self.is_held.get() {
                 match self.archive.delete(LOCK, &self.name).await {
-                    // A shared lock may stay while it waits, because it does not disturb a prune that is running.
+                    // A shared lock may stay while it waits, because it does not disturb a prune
+                    // that is running.
                     Err(Error::Storage(_)) if access != Access::Delete => {}
                     deleted => deleted.map(|()| self.is_held.set(false))?,
                 }
@@ -189,14 +194,16 @@ impl Lock<'_> {
     /// Ends the stale locks that exclude this one, and describes a live one.
     async fn conflict(&self) -> Result<Option<String>> {
         let files = self.archive.list(LOCK, |_| true).await?;
-        // Ages are measured by the storage's clock if possible, so that the clocks of the machines do not matter.
+        // Ages are measured by the storage's clock if possible, so that the clocks of the machines
+        // do not matter.
         let now = match files.get(&self.name) {
             Some(own) => own.modified_at,
             None if self.is_held.get() => return Err(Error::LockLost),
             None => jiff::Timestamp::now().as_second(),
         };
         let is_exclusive = self.name.ends_with(EXCLUSIVE);
-        // Only a prune clears away the locks that have ended, and it stops trying at the first refusal.
+        // Only a prune clears away the locks that have ended, and it stops trying at the first
+        // refusal.
         let mut clears = is_exclusive;
         for (name, file) in files.iter().filter(|(name, _)| **name != self.name) {
             if !(name.ends_with(EXCLUSIVE) || name.ends_with(SHARED) && is_exclusive) {
@@ -207,8 +214,9 @@ impl Lock<'_> {
                 continue;
             }
             let heartbeat = files.get(&format!("{name}{HEARTBEAT}")).unwrap_or(file);
-            // A date far in the future stems from a clock that was wrong, and a live owner's next heartbeat corrects it.
-            // A prune without a lock does not know the storage's clock, so it cannot tell.
+            // A date far in the future stems from a clock that was wrong, and a live owner's next
+            // heartbeat corrects it. A prune without a lock does not know the storage's clock, so
+            // it cannot tell.
             let is_recent = |at: i64| {
                 now - at < STALE_AFTER_SECONDS
                     && (at - now < STALE_AFTER_SECONDS || is_exclusive && !self.is_held.get())
@@ -232,7 +240,8 @@ impl Lock<'_> {
                 }
             }
             match self.end(name).await {
-                // If its owner has only stalled, the last checks of `create` and `prune` still keep them apart.
+                // If its owner has only stalled, the last checks of `create` and `prune` still keep
+                // them apart.
                 Err(Error::Storage(_)) => {}
                 ended => ended?,
             }

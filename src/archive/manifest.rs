@@ -1,4 +1,5 @@
-//! Manifests. Each lists the pins of one run in the format of [`cluster_compat::backup`], and is stored twice.
+//! Manifests. Each lists the pins of one run in the format of [`cluster_compat::backup`], and is
+//! stored twice.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,7 +31,8 @@ const MAX_SETTINGS_BYTES: usize = 8 << 10;
 /// The two places of a manifest, in the order in which they are written.
 pub(crate) const COPIES: [Kind; 2] = [MANIFEST, MANIFEST_COPY];
 
-/// The start of a run's ID: its time in UTC. Milliseconds, a random number and the run's line follow.
+/// The start of a run's ID: its time in UTC. Milliseconds, a random number and the run's line
+/// follow.
 const ID_TIME: &str = "%Y%m%d-%H%M%S";
 
 /// The summary of a run.
@@ -144,8 +146,8 @@ pub(crate) struct Manifest {
     pub(crate) text: Scratch,
 }
 
-/// Returns the ID of a run that begins now, without its line. It sorts after `newest` even if a clock is wrong, because
-/// `restore` and `prune` take the last ID for the latest run.
+/// Returns the ID of a run that begins now, without its line. It sorts after `newest` even if a
+/// clock is wrong, because `restore` and `prune` take the last ID for the latest run.
 pub(crate) fn new_id(newest: &str) -> String {
     let next = time_of(newest)
         .and_then(|time| Timestamp::from_millisecond(time.as_millisecond() + 1).ok());
@@ -173,7 +175,8 @@ pub(crate) fn is_id(text: &str) -> bool {
     time_of(text).is_some()
 }
 
-/// Returns the IDs of all runs, oldest first, with the sizes of those of their [`COPIES`] that exist.
+/// Returns the IDs of all runs, oldest first, with the sizes of those of their [`COPIES`] that
+/// exist.
 pub(crate) async fn list(archive: &Archive) -> Result<BTreeMap<String, [Option<u64>; 2]>> {
     let mut runs = BTreeMap::<String, [Option<u64>; 2]>::new();
     for (n, kind) in COPIES.into_iter().enumerate() {
@@ -206,8 +209,8 @@ pub(crate) async fn no_run(archive: &Archive) -> Error {
     Error::NoArchive(archive.location().to_owned())
 }
 
-/// Lists the runs, oldest first, from the first lines of their manifests. A run whose manifest cannot be read is an
-/// error with its ID. A manifest that is marked as damaged is read completely.
+/// Lists the runs, oldest first, from the first lines of their manifests. A run whose manifest
+/// cannot be read is an error with its ID. A manifest that is marked as damaged is read completely.
 pub async fn ls(archive: &Archive) -> Result<Vec<Result<Run, String>>> {
     let mut runs = Vec::new();
     let marks = archive.list(DAMAGE_MARK, is_id).await?;
@@ -317,7 +320,8 @@ impl Manifest {
                 header: Header { archive_format, .. },
                 ..
             }) if archive_format != FORMAT => Err(Error::Invalid(format!(
-                "run {id} has format {archive_format}, and this program reads format {FORMAT}; use a newer release"
+                "run {id} has format {archive_format}, and this program reads format {FORMAT}; \
+                 use a newer release"
             ))),
             verified => Ok(verified.map_err(|cause| format!("has changed ({cause})"))),
         }

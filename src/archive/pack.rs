@@ -33,7 +33,8 @@ pub(crate) struct Index {
     pub(crate) n_bytes: u32,
 }
 
-/// Returns the header of every CAR file. Its root is `bafkqaaa`, which the specification recommends for "no root".
+/// Returns the header of every CAR file. Its root is `bafkqaaa`, which the specification recommends
+/// for "no root".
 pub(crate) fn header() -> Bytes {
     car_header(crate::source::no_pin())
 }
@@ -115,7 +116,8 @@ impl Index {
         (u64::from(index.n_bytes) <= MAX_FILE_BYTES).then_some(index)
     }
 
-    /// Hashes every block of the CAR file, and marks those that differ as lost. Returns what is wrong with the file.
+    /// Hashes every block of the CAR file, and marks those that differ as lost. Returns what is
+    /// wrong with the file.
     pub(crate) fn compare(&mut self, car: &Bytes) -> Option<String> {
         for record in &mut self.records {
             let range = record.offset as usize..record.offset as usize + record.len as usize;
@@ -143,7 +145,8 @@ impl Index {
         }
     }
 
-    /// Finds the valid blocks of a CAR file that has no index. Also returns what is wrong with the file.
+    /// Finds the valid blocks of a CAR file that has no index. Also returns what is wrong with the
+    /// file.
     pub(crate) fn rebuild(car: &Bytes) -> (Self, Option<String>) {
         let mut index = Self::new();
         let mut is_sound = car.starts_with(&header());

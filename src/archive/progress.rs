@@ -12,6 +12,7 @@ pub trait Progress {
     fn warn(&self, message: &str);
     /// Reports a damaged or missing file of the archive.
     fn on_damaged_file(&self, file: &str, message: &str);
-    /// Reports a pin that is not archived or restored completely. `name` is its name or else its file name.
+    /// Reports a pin that is not archived or restored completely. `name` is its name or else its
+    /// file name.
     fn on_failed_pin(&self, pin: &Pin, name: &str, message: &str);
 }

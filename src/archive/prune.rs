@@ -26,12 +26,14 @@ const MAX_DELETING: usize = 8;
 /// Maximum size of the blocks that are copied before their old packs are deleted.
 const MAX_REWRITTEN_BYTES: u64 = 4 * PACK_BYTES as u64;
 
-/// The options of [`prune`]. They apply to each line. A run is kept if either rule keeps it, and the last always is.
+/// The options of [`prune`]. They apply to each line. A run is kept if either rule keeps it, and
+/// the last always is.
 #[derive(Debug, Clone, Default)]
 pub struct PruneOptions {
     /// The number of newest runs to keep.
     pub keep_last: usize,
-    /// Keeps the runs that are at most this much older than the newest, so that none ages while no new ones are made.
+    /// Keeps the runs that are at most this much older than the newest, so that none ages while no
+    /// new ones are made.
     pub keep_within: Option<Duration>,
     /// Whether `keep_within` counts from now instead, because full storage accepts no newer run.
     pub counts_from_now: bool,
@@ -69,7 +71,8 @@ pub async fn prune(context: &Context<'_>, options: &PruneOptions) -> Result<Prun
         .await
 }
 
-/// Returns how many runs of a line the options remove. The IDs are sorted, and the oldest are removed.
+/// Returns how many runs of a line the options remove. The IDs are sorted, and the oldest are
+/// removed.
 fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
     if options.keep_last == 0 && options.keep_within.is_none() && options.dropped_line.is_some() {
         return 0;
@@ -105,7 +108,8 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
     {
         let names: Vec<&str> = by_name.into_keys().collect();
         return Err(Error::Invalid(format!(
-            "the line {name:?} cannot be dropped: it must be one of several, and the archive has {}",
+            "the line {name:?} cannot be dropped: it must be one of several, and the archive has \
+             {}",
             names.join(", ")
         )));
     }
@@ -138,7 +142,8 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
     if by_name.len() > 1 && options.dropped_line.is_none() {
         let names: Vec<&str> = by_name.into_keys().collect();
         context.progress.warn(&format!(
-            "each of the lines {} keeps its own runs; --drop-line removes one that is no longer needed",
+            "each of the lines {} keeps its own runs; --drop-line removes one that is no longer \
+             needed",
             names.join(", ")
         ));
     }
@@ -208,8 +213,8 @@ async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> 
     Ok(pruned)
 }
 
-/// Flags the blocks that a run needs, and adds their sizes to those of their packs. Returns whether the archive
-/// lacks one that the cluster once had.
+/// Flags the blocks that a run needs, and adds their sizes to those of their packs. Returns whether
+/// the archive lacks one that the cluster once had.
 async fn mark(
     archive: &Archive,
     catalog: &Catalog,
@@ -224,15 +229,17 @@ async fn mark(
         } else {
             NEEDED
         };
-        // A pin that was never complete must not hide a gap from a pin that shares its blocks and should be.
+        // A pin that was never complete must not hide a gap from a pin that shares its blocks and
+        // should be.
         let mut walk = Walk::new(catalog, pin.cid, is_recursive(&pin), ALL_NEEDED);
         let mut has_gap = false;
         while let Some((cid, entry)) = walk.next().await? {
             let Some(entry) = entry else {
                 if notes.archive_error.is_empty() {
                     return Err(Error::Invalid(format!(
-                        "nothing was removed, because the archive lacks block {cid} of pin {} in run {id}, and what \
-                         that block links to is unknown; run \"archive create\" to fetch it again, or keep fewer runs",
+                        "nothing was removed, because the archive lacks block {cid} of pin {} in \
+                         run {id}, and what that block links to is unknown; run \"archive \
+                         create\" to fetch it again, or keep fewer runs",
                         pin.cid
                     )));
                 }
@@ -293,14 +300,15 @@ impl Sweeper<'_> {
         }
     }
 
-    /// Deletes the unneeded packs, and then rewrites the others, a few at a time. `packs` are sorted by their needed
-    /// bytes. Returns whether all of them are gone.
+    /// Deletes the unneeded packs, and then rewrites the others, a few at a time. `packs` are
+    /// sorted by their needed bytes. Returns whether all of them are gone.
     async fn sweep(&self, packs: &[Doomed], pruned: &mut Pruned) -> Result<bool> {
         let Context {
             archive, progress, ..
         } = *self.context;
         if !packs.is_empty() {
-            // Credentials that cannot delete would leave a deletion list, and later runs would store its packs again.
+            // Credentials that cannot delete would leave a deletion list, and later runs would
+            // store its packs again.
             archive.delete(CAR, &pack::new_name()).await?;
         }
         let (unneeded, mut rest) = packs.split_at(packs.partition_point(|pack| pack.needed == 0));
@@ -320,7 +328,8 @@ impl Sweeper<'_> {
             let copied = match self.copy_needed(batch).await {
                 Err(Error::Storage(cause)) => {
                     progress.warn(&format!(
-                        "{} partly used CAR files stay until a later prune can rewrite them: {cause}",
+                        "{} partly used CAR files stay until a later prune can rewrite them: \
+                         {cause}",
                         rest.len()
                     ));
                     return Ok(false);
@@ -334,7 +343,8 @@ impl Sweeper<'_> {
         Ok(is_complete)
     }
 
-    /// Copies the needed blocks of packs to new ones, and returns the packs that can now be deleted.
+    /// Copies the needed blocks of packs to new ones, and returns the packs that can now be
+    /// deleted.
     async fn copy_needed<'p>(&self, packs: &'p [Doomed]) -> Result<Vec<&'p Doomed>> {
         let copied = writer::write(self.context.archive, self.catalog, async |writer| {
             let mut copied = Vec::new();
@@ -353,9 +363,10 @@ impl Sweeper<'_> {
         Ok(copied.await?.0)
     }
 
-    /// Announces the deletion of packs, and then deletes them. If this process stalls after its check, a run that takes
-    /// over sees the announcement, and does not rely on them. While there is no space for the announcement, the packs
-    /// are deleted one by one, each right after a check.
+    /// Announces the deletion of packs, and then deletes them. If this process stalls after its
+    /// check, a run that takes over sees the announcement, and does not rely on them. While there
+    /// is no space for the announcement, the packs are deleted one by one, each right after a
+    /// check.
     async fn delete(&self, mut packs: &[&Doomed], pruned: &mut Pruned) -> Result<()> {
         let Context {
             archive, progress, ..

@@ -27,7 +27,8 @@ pub(crate) enum Failed {
     Outage(Error),
 }
 
-/// The storage, and what the requests of one command have learned about it. Nothing is borrowed across an await.
+/// The storage, and what the requests of one command have learned about it. Nothing is borrowed
+/// across an await.
 pub(crate) struct Requests {
     pub(crate) store: Arc<dyn ObjectStore>,
     /// Receives the cause of a wait.
@@ -64,8 +65,8 @@ impl Requests {
         }
     }
 
-    /// Runs a request until it succeeds or has failed for good. `read` is the file that it reads, if it does. The request
-    /// sets its argument once the content has begun to arrive.
+    /// Runs a request until it succeeds or has failed for good. `read` is the file that it reads,
+    /// if it does. The request sets its argument once the content has begun to arrive.
     pub(crate) async fn run<T>(
         &self,
         read: Option<&Path>,
@@ -140,7 +141,8 @@ impl Requests {
 
     /// Decides whether a permanent error concerns only the file that was read.
     async fn blame(&self, read: Option<&Path>, error: Error) -> Failed {
-        // An object in cold storage is intact. Marking it as damaged would upload all of its content again.
+        // An object in cold storage is intact. Marking it as damaged would upload all of its
+        // content again.
         if let Some(path) = read.filter(|_| !error.to_string().contains("InvalidObjectState")) {
             for _ in 0..MAX_PROBES {
                 if self.probe(path).await {
@@ -151,7 +153,8 @@ impl Requests {
         Failed::Refused(error)
     }
 
-    /// Returns whether one other file can be read. After a failure, the next call tries another one.
+    /// Returns whether one other file can be read. After a failure, the next call tries another
+    /// one.
     async fn probe(&self, except: &Path) -> bool {
         let is_other =
             |path: &&Path| *path != except && !self.unreadable.borrow().contains_key(*path);

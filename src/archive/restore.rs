@@ -46,7 +46,8 @@ pub struct RestoreOptions {
 pub struct Restored {
     /// Pins whose content was sent.
     pub restored_pins: u64,
-    /// Pins that the cluster had. They got the claims that they lacked, and corrupt blocks were replaced.
+    /// Pins that the cluster had. They got the claims that they lacked, and corrupt blocks were
+    /// replaced.
     pub present_pins: u64,
     /// Pins that were left out because they have expired.
     pub expired_pins: u64,
@@ -74,7 +75,8 @@ enum Phase {
     Sharded,
     /// Older versions of published names, which must not overtake the current ones.
     OldVersions,
-    /// Pins that lack blocks. The daemons search for those for minutes, which would hold up other pins.
+    /// Pins that lack blocks. The daemons search for those for minutes, which would hold up other
+    /// pins.
     Incomplete,
     IncompleteSharded,
 }
@@ -108,8 +110,8 @@ pub(crate) async fn restore_to(
         .await
 }
 
-/// Calls `visit` with each pin of a run, its name, and the reason why its content was not archived, if there is one.
-/// It stops when `visit` returns `false`.
+/// Calls `visit` with each pin of a run, its name, and the reason why its content was not archived,
+/// if there is one. It stops when `visit` returns `false`.
 pub async fn each_pin(
     archive: &Archive,
     run: &str,
@@ -193,8 +195,8 @@ async fn run(
         restored.unconfirmed = header.run.unconfirmed;
         if restored.shorter_pins > 0 && !is_recorded {
             progress.warn(&format!(
-                "run {} is not recorded as restored, because this cluster keeps some pins less than it does; \"archive \
-                 prune\" keeps its line until you drop it",
+                "run {} is not recorded as restored, because this cluster keeps some pins less \
+                 than it does; \"archive prune\" keeps its line until you drop it",
                 restored.run
             ));
         } else if restored.failed_pins == 0 && !restored.unconfirmed && own.is_some() {
@@ -245,7 +247,8 @@ impl<T: Target> Restorer<'_, T> {
             _ => first_phase,
         };
         self.awaited.borrow_mut().extend([first_phase, own_phase]);
-        // A pin that is current for one name and old for another is sent twice, and counted the second time.
+        // A pin that is current for one name and old for another is sent twice, and counted the
+        // second time.
         if phase != own_phase && !(is_current && phase == first_phase) {
             return Ok(());
         }
@@ -255,7 +258,8 @@ impl<T: Target> Restorer<'_, T> {
             .filter(|_| phase == own_phase)
         {
             progress.warn(&format!(
-                "{} is restored as a plain pin, because it is an old version of {name}, whose current one is not restored",
+                "{} is restored as a plain pin, because it is an old version of {name}, whose \
+                 current one is not restored",
                 pin.cid
             ));
         }
@@ -309,7 +313,8 @@ impl<T: Target> Restorer<'_, T> {
         progress.advance(1, 0);
     }
 
-    /// Describes the first part of a sharded pin that has failed, or that the cluster has no pin for.
+    /// Describes the first part of a sharded pin that has failed, or that the cluster has no pin
+    /// for.
     async fn find_missing_part(&self, meta: &Pin) -> Result<Option<String>> {
         let Some(index) = meta.reference else {
             return Ok(None);
@@ -348,11 +353,12 @@ impl<T: Target> Restorer<'_, T> {
             (is_sharded(pin) || is_sharded(own)) && own.reference != pin.reference
         });
         if is_reshaped && (!is_present || self.read_back(pin).await?.is_some()) {
-            let cause = "the cluster keeps it in other shards or as another kind of pin, without all of the content; \
-                         remove that pin first";
+            let cause = "the cluster keeps it in other shards or as another kind of pin, without \
+                all of the content; remove that pin first";
             return Ok(Ok(Outcome::Failed(cause.into())));
         }
-        // The content goes even to peers that report it as pinned, because storing a block replaces a corrupt copy.
+        // The content goes even to peers that report it as pinned, because storing a block replaces
+        // a corrupt copy.
         let catalog = self.reader.catalog;
         let walks = match pin.pin_type {
             _ if is_reshaped => Vec::new(),
@@ -366,7 +372,8 @@ impl<T: Target> Restorer<'_, T> {
             }
             _ => vec![Walk::new(catalog, pin.cid, pin.max_depth != 0, 0)],
         };
-        // One chunk waits while the next is read. If reading fails, the request is dropped before its body ends.
+        // One chunk waits while the next is read. If reading fails, the request is dropped before
+        // its body ends.
         let (chunks, mut queue) = mpsc::channel(1);
         let car = stream::poll_fn(move |cx| queue.poll_recv(cx))
             .map(Ok)
@@ -391,7 +398,8 @@ impl<T: Target> Restorer<'_, T> {
             .await?))
     }
 
-    /// Decides how a pin that the peer has accepted has fared. `gap` is what the archive could not supply.
+    /// Decides how a pin that the peer has accepted has fared. `gap` is what the archive could not
+    /// supply.
     async fn judge(
         &self,
         pin: &Pin,
@@ -405,7 +413,8 @@ impl<T: Target> Restorer<'_, T> {
         } else {
             None
         };
-        // A daemon may keep the corrupt copy that it has. The content of a sharded pin is read with its shards.
+        // A daemon may keep the corrupt copy that it has. The content of a sharded pin is read with
+        // its shards.
         let is_covered =
             gap.is_none() && matches!(pin.pin_type, PinType::Meta | PinType::ClusterDag);
         if is_present && !is_covered {
@@ -414,8 +423,8 @@ impl<T: Target> Restorer<'_, T> {
                 Some(_) if gap.is_some() => {}
                 Some(fault) => {
                     return Ok(Outcome::Failed(format!(
-                        "its daemons have kept a damaged block; with Kubo, run \"ipfs repo verify --drop\" and restore it \
-                         again: {fault}"
+                        "its daemons have kept a damaged block; with Kubo, run \"ipfs repo \
+                         verify --drop\" and restore it again: {fault}"
                     )));
                 }
             }
@@ -430,7 +439,8 @@ impl<T: Target> Restorer<'_, T> {
         })
     }
 
-    /// Returns the cluster's pin, and whether it claims to have all the content that the archived pin asks for.
+    /// Returns the cluster's pin, and whether it claims to have all the content that the archived
+    /// pin asks for.
     async fn look_up(&self, pin: &Pin) -> client::Result<(Option<Pin>, bool)> {
         let Some(existing) = self.target.existing_pin(pin.cid).await? else {
             return Ok((None, false));
@@ -441,7 +451,8 @@ impl<T: Target> Restorer<'_, T> {
         Ok((Some(existing), is_present))
     }
 
-    /// Reads the known blocks of a pin through the peer, which hashes them. Describes the first failure.
+    /// Reads the known blocks of a pin through the peer, which hashes them. Describes the first
+    /// failure.
     async fn read_back(&self, pin: &Pin) -> Result<Option<String>> {
         let mut walk = Walk::new(self.reader.catalog, pin.cid, is_recursive(pin), 0);
         loop {
@@ -498,9 +509,15 @@ impl<T: Target> Restorer<'_, T> {
             let cid = pin.cid;
             let end = written.options.expire_at;
             self.reader.context.progress.warn(&if end.unix() > 0 {
-                format!("{cid} expires at {end}, earlier than in the archive; \"pin edit --expire-in never\" keeps it")
+                format!(
+                    "{cid} expires at {end}, earlier than in the archive; \"pin edit \
+                    --expire-in never\" keeps it"
+                )
             } else {
-                format!("{cid} is pinned less deeply or for a shorter time than in the archive; pin it again")
+                format!(
+                    "{cid} is pinned less deeply or for a shorter time than in the archive; \
+                    pin it again"
+                )
             });
         }
         let n_peers = written.allocations.as_ref().map_or(0, Vec::len) as i64;

@@ -1,7 +1,9 @@
-//! Decides whether a failed request to the storage is repeated, and whether one file or the whole storage is at fault.
+//! Decides whether a failed request to the storage is repeated, and whether one file or the whole
+//! storage is at fault.
 //!
-//! A status does not tell the two apart, because MinIO reports a corrupt object as 503. So a file counts as unreadable
-//! only if it keeps failing while another file can be read. There is no I/O here.
+//! A status does not tell the two apart, because MinIO reports a corrupt object as 503. So a file
+//! counts as unreadable only if it keeps failing while another file can be read. There is no I/O
+//! here.
 
 use std::error::Error as StdError;
 use std::time::Duration;
@@ -111,7 +113,8 @@ pub(crate) enum Next {
 #[derive(Default)]
 pub(crate) struct Retries {
     n_failures: u32,
-    /// The number of failures in a row for which the rest of the storage has worked, and when that row began.
+    /// The number of failures in a row for which the rest of the storage has worked, and when that
+    /// row began.
     n_strikes: u32,
     strikes_since: Duration,
 }

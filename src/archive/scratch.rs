@@ -1,4 +1,5 @@
-//! Bytes that stay in memory while they are few, and move to an unnamed temporary file beyond a limit.
+//! Bytes that stay in memory while they are few, and move to an unnamed temporary file beyond a
+//! limit.
 
 use std::fs::File;
 use std::io;
@@ -7,7 +8,8 @@ use std::os::unix::fs::FileExt as _;
 /// Number of bytes that [`Scratch::chunks`] reads at once.
 const CHUNK_BYTES: u64 = 256 << 10;
 
-/// A growable array of bytes. Its methods perform blocking I/O, which the page cache usually absorbs.
+/// A growable array of bytes. Its methods perform blocking I/O, which the page cache usually
+/// absorbs.
 pub(crate) struct Scratch {
     memory: Vec<u8>,
     file: Option<File>,
@@ -85,8 +87,8 @@ impl Scratch {
         })
     }
 
-    /// Returns the lines without their line feeds. A line that has none, or more than `max_bytes`, is an error of the
-    /// kind `InvalidData`.
+    /// Returns the lines without their line feeds. A line that has none, or more than `max_bytes`,
+    /// is an error of the kind `InvalidData`.
     pub(crate) fn lines(&self, max_bytes: u64) -> impl Iterator<Item = io::Result<Vec<u8>>> {
         use io::{BufRead as _, Read as _};
         let mut reader = io::BufReader::with_capacity(

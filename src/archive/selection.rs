@@ -21,7 +21,8 @@ pub(crate) enum Choice {
     Skip,
 }
 
-/// The pins that the user wants, and the parts that those need. It grows only with sharded and published pins.
+/// The pins that the user wants, and the parts that those need. It grows only with sharded and
+/// published pins.
 pub(crate) struct Selection {
     /// The CIDs and names that the user has given. If there are none, all pins are wanted.
     terms: HashSet<String>,
@@ -80,7 +81,8 @@ impl Selection {
         if let Some(term) = terms.iter().find(|term| unmatched.contains(*term)) {
             let id = &manifest.header.run.id;
             return Err(Error::Invalid(format!(
-                "run {id} has no pin with the CID or name {term:?}; see \"archive ls --run\", or choose another run"
+                "run {id} has no pin with the CID or name {term:?}; see \"archive ls --run\", or \
+                 choose another run"
             )));
         }
         if !published.is_empty() {
@@ -108,7 +110,8 @@ impl Selection {
         Ok(this)
     }
 
-    /// Returns the terms that name a pin: by its CID, its file name, the name of a claim, or a published name.
+    /// Returns the terms that name a pin: by its CID, its file name, the name of a claim, or a
+    /// published name.
     fn matches(&self, pin: &Pin, notes: &Notes) -> Vec<String> {
         if self.terms.is_empty() || is_part(pin) {
             return Vec::new();
@@ -166,7 +169,8 @@ impl Selection {
         Ok(parts)
     }
 
-    /// Returns the blocks of a cluster DAG, its root last. It has a second level if there are thousands of shards.
+    /// Returns the blocks of a cluster DAG, its root last. It has a second level if there are
+    /// thousands of shards.
     pub(crate) fn index_nodes(&self, catalog: &Catalog, index: Cid) -> Result<Vec<Cid>> {
         let mut nodes = links(catalog, &index)?;
         if nodes.iter().any(|node| self.shards.contains(node)) {

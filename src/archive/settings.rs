@@ -6,7 +6,8 @@ use cluster_compat::types::ClusterSettings;
 
 use crate::{Error, Progress, Result};
 
-/// Fails if the content was private, and the cluster is not known to be. `old` and `new` are `None` if they are unknown.
+/// Fails if the content was private, and the cluster is not known to be. `old` and `new` are `None`
+/// if they are unknown.
 pub(crate) fn check_privacy(
     old: Option<bool>,
     new: Option<bool>,
@@ -20,15 +21,16 @@ pub(crate) fn check_privacy(
         (None, Some(false) | None) => {
             let verb = if new.is_some() { "is" } else { "may be" };
             progress.warn(&format!(
-                "this cluster {verb} public, and the run does not say whether its content was private"
+                "this cluster {verb} public, and the run does not say whether its content was \
+                 private"
             ));
             return Ok(());
         }
         _ => return Ok(()),
     };
     Err(Error::Invalid(format!(
-        "the content comes from a private cluster, but this one {state}; form the cluster with \"up --private\", or use \
-         --allow-public"
+        "the content comes from a private cluster, but this one {state}; form the cluster with \
+         \"up --private\", or use --allow-public"
     )))
 }
 
@@ -39,7 +41,10 @@ pub(crate) fn lacking(
     progress: &dyn Progress,
 ) -> BTreeMap<&'static str, Vec<String>> {
     if old.as_ref().is_none_or(|old| old.partial) {
-        progress.warn("the run does not list all tokens, host names, access rules and IPNS keys of its cluster; check them yourself");
+        progress.warn(
+            "the run does not list all tokens, host names, access rules and IPNS keys of \
+            its cluster; check them yourself",
+        );
     }
     let mut old = old.unwrap_or_default();
     let mut new = new.unwrap_or_default();

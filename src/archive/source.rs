@@ -9,7 +9,8 @@ use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::{Error, Progress, Result};
 
-pub(crate) const UNSUPPORTED: &str = "this peer runs the Go implementation or an older release; contact a peer with this release of ipfs-cluster-rs";
+pub(crate) const UNSUPPORTED: &str = "this peer runs the Go implementation or an older release; \
+    contact a peer with this release of ipfs-cluster-rs";
 
 /// The cluster that is archived.
 pub(crate) trait Source {
@@ -21,11 +22,13 @@ pub(crate) trait Source {
     async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>>;
     /// Fails if the peer serves no request at all.
     async fn probe(&self) -> Result<()>;
-    /// Returns what the cluster knows about its archives, or `None` if the peer is too old to keep a record.
+    /// Returns what the cluster knows about its archives, or `None` if the peer is too old to keep
+    /// a record.
     async fn state(&self) -> Result<Option<ArchiveState>>;
     /// Adds a run to that record.
     async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()>;
-    /// Returns whether a majority of the members is online, which an older CRDT peer does not check for its backups.
+    /// Returns whether a majority of the members is online, which an older CRDT peer does not check
+    /// for its backups.
     async fn has_majority(&self) -> Result<bool>;
 }
 
@@ -72,7 +75,8 @@ impl Source for RestClient {
     }
 }
 
-/// Returns a root for [`Source::read`] with which the peer searches only its cluster's daemons, and waits for nothing.
+/// Returns a root for [`Source::read`] with which the peer searches only its cluster's daemons, and
+/// waits for nothing.
 pub(crate) fn no_pin() -> Cid {
     Cid::new_v1(ipld::RAW, cid::multihash::Multihash::default())
 }
@@ -88,7 +92,8 @@ pub(crate) async fn record(
         return true;
     };
     progress.warn(&format!(
-        "the cluster has not recorded this run, which needs the scope write, so it cannot report the archive's age: {}",
+        "the cluster has not recorded this run, which needs the scope write, so it cannot report \
+         the archive's age: {}",
         error.message
     ));
     false

@@ -1,4 +1,5 @@
-//! The files of an archive, in a directory or an S3 bucket. A file appears completely or not at all.
+//! The files of an archive, in a directory or an S3 bucket. A file appears completely or not at
+//! all.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -61,12 +62,14 @@ pub(crate) struct Listed {
 pub(crate) enum Found<T> {
     Present(T),
     Missing,
-    /// The storage works, but cannot read this file. The text says so with the cause, and follows the file's name.
+    /// The storage works, but cannot read this file. The text says so with the cause, and follows
+    /// the file's name.
     Unreadable(String),
 }
 
 impl<T> Found<T> {
-    /// Returns the content, for a caller that has another source for a file that is missing or unreadable.
+    /// Returns the content, for a caller that has another source for a file that is missing or
+    /// unreadable.
     pub(crate) fn present(self) -> Option<T> {
         match self {
             Self::Present(content) => Some(content),
@@ -84,8 +87,8 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Opens a directory or `s3://BUCKET/PREFIX`. A missing directory is created if `creates` is set. Performs blocking
-    /// I/O.
+    /// Opens a directory or `s3://BUCKET/PREFIX`. A missing directory is created if `creates` is
+    /// set. Performs blocking I/O.
     pub fn open(location: &str, creates: bool, env: Env<'_>) -> Result<Self> {
         Self::open_with(location, creates, env, ReqwestConnector::default())
     }
@@ -96,7 +99,8 @@ impl Archive {
         env: Env<'_>,
         http: impl HttpConnector,
     ) -> Result<Self> {
-        // A remote location of another tool, such as `sftp:host:/path`, must not become a local directory.
+        // A remote location of another tool, such as `sftp:host:/path`, must not become a local
+        // directory.
         let scheme = location
             .split_once(':')
             .filter(|(scheme, rest)| !scheme.contains('/') || rest.starts_with("//"));
@@ -112,8 +116,9 @@ impl Archive {
         let is_valid = aws::is_plain(bucket, "-_.") && !prefix.contains(['@', '?']);
         let Some(prefix) = Path::parse(prefix).ok().filter(|_| is_valid) else {
             return Err(Error::Invalid(
-                "the archive must be a directory or s3://BUCKET/PREFIX; give the server in AWS_ENDPOINT_URL, and \
-                 credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; put ./ before a directory with a colon"
+                "the archive must be a directory or s3://BUCKET/PREFIX; give the server in \
+                 AWS_ENDPOINT_URL, and credentials in AWS_ACCESS_KEY_ID and \
+                 AWS_SECRET_ACCESS_KEY; put ./ before a directory with a colon"
                     .into(),
             ));
         };
@@ -271,7 +276,8 @@ impl Archive {
             .await
     }
 
-    /// Reads a part of an unreadable file in pieces, because a bad sector spares the rest. A piece that fails is zeros.
+    /// Reads a part of an unreadable file in pieces, because a bad sector spares the rest. A piece
+    /// that fails is zeros.
     pub(crate) async fn salvage(&self, kind: Kind, name: &str, range: Range<u64>) -> Result<Bytes> {
         let step = (range.end - range.start).div_ceil(SALVAGED_PIECES).max(1);
         let pieces = range
@@ -378,8 +384,8 @@ impl Archive {
         }
     }
 
-    /// Deletes the half-written files, named `FILE#NUMBER`, that killed commands have left in a directory. Listings
-    /// omit them. Performs blocking I/O.
+    /// Deletes the half-written files, named `FILE#NUMBER`, that killed commands have left in a
+    /// directory. Listings omit them. Performs blocking I/O.
     pub(crate) fn delete_unfinished(&self) -> Result<()> {
         let Some(dir) = &self.dir else { return Ok(()) };
         for Kind(subdir, suffix) in [CAR, INDEX, MANIFEST, MANIFEST_COPY, DELETION_LIST] {
@@ -402,8 +408,8 @@ impl Archive {
     }
 }
 
-/// Removes credentials from an error. S3 repeats the request's headers in its error documents, so only their code and
-/// message are kept.
+/// Removes credentials from an error. S3 repeats the request's headers in its error documents, so
+/// only their code and message are kept.
 fn redact(text: &str, secrets: &[String]) -> String {
     let field = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
     let fields: Vec<&str> = ["Code", "Message"].into_iter().filter_map(field).collect();

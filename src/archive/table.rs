@@ -75,9 +75,11 @@ impl<const N: usize> Table<N> {
         ((high << 64) | low | 1).to_be_bytes()
     }
 
-    /// Returns the position and the value of a key, or else the position of the empty slot that it would take.
+    /// Returns the position and the value of a key, or else the position of the empty slot that it
+    /// would take.
     fn find(&self, key: &Key) -> io::Result<(u64, Option<[u8; N]>)> {
-        // The leading bits choose the slot, so that growing writes the new table from front to back.
+        // The leading bits choose the slot, so that growing writes the new table from front to
+        // back.
         let mut n = (u128::from_be_bytes(*key) >> (128 - self.n_slots.ilog2())) as u64;
         let mut slot = [0; MAX_SLOT_BYTES];
         loop {

@@ -11,9 +11,11 @@ use crate::source::Source;
 pub(crate) trait Target: Source {
     /// Returns the cluster's pin of a CID.
     async fn existing_pin(&self, cid: Cid) -> Result<Option<Pin>>;
-    /// Returns whether a replica of a pin counts. A daemon that cannot verify its blocks may still have corrupt ones.
+    /// Returns whether a replica of a pin counts. A daemon that cannot verify its blocks may still
+    /// have corrupt ones.
     async fn has_replica(&self, pin: &Pin) -> Result<bool>;
-    /// Stores a CAR file, which may be empty, and adds the claims that the pinset lacks. Returns the pin of the pinset.
+    /// Stores a CAR file, which may be empty, and adds the claims that the pinset lacks. Returns
+    /// the pin of the pinset.
     async fn write(&self, pin: &Pin, car: Items<Bytes>) -> Result<Pin>;
     /// Gives a pin its file names, unless it has one.
     async fn name_file(&self, cid: Cid, names: &[&str], is_new: bool) -> Result<()>;

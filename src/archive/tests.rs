@@ -1,4 +1,5 @@
-//! Tests the commands against a fake cluster, with packs of 4 KiB. The tests in this file use a directory.
+//! Tests the commands against a fake cluster, with packs of 4 KiB. The tests in this file use a
+//! directory.
 
 mod bucket;
 mod cluster;
@@ -62,7 +63,8 @@ struct World {
     bucket: Option<Bucket>,
     /// `None` for a peer of an earlier release.
     state: RefCell<Option<ArchiveState>>,
-    /// The number of the peer that responds. A successor has peer 0 again, as if the identities were kept.
+    /// The number of the peer that responds. A successor has peer 0 again, as if the identities
+    /// were kept.
     peer: Cell<usize>,
     /// The warning in its backups.
     warning: RefCell<String>,

@@ -1,5 +1,5 @@
-//! The HTTP layer below the S3 client. It adds a checksum to uploads, and keeps what [`crate::retry`] needs to know
-//! about a response and what the client would drop.
+//! The HTTP layer below the S3 client. It adds a checksum to uploads, and keeps what
+//! [`crate::retry`] needs to know about a response and what the client would drop.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ pub(crate) struct Unavailable {
 }
 
 impl Unavailable {
-    /// Returns whether the server blames the object. MinIO does so if too few of its disks have intact parts of it.
+    /// Returns whether the server blames the object. MinIO does so if too few of its disks have
+    /// intact parts of it.
     pub(crate) fn blames_object(&self) -> bool {
         self.body.contains("SlowDownRead") || self.body.contains("is unreadable")
     }
@@ -48,7 +49,8 @@ impl<T: HttpConnector> HttpConnector for Transport<T> {
 #[async_trait]
 impl HttpService for Transport<HttpClient> {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // Object Lock requires a checksum. Not every provider knows `x-amz-checksum-*`, but `Content-MD5` is as old as S3.
+        // Object Lock requires a checksum. Not every provider knows `x-amz-checksum-*`, but
+        // `Content-MD5` is as old as S3.
         let has_checksum = request
             .headers()
             .keys()

@@ -37,8 +37,9 @@ pub(crate) struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Sends a CAR file with the readable blocks of `walks`, or nothing if there are none. Children come before their
-    /// parents, which is how the receiving peers find the root. Describes the first block that is left out.
+    /// Sends a CAR file with the readable blocks of `walks`, or nothing if there are none. Children
+    /// come before their parents, which is how the receiving peers find the root. Describes the
+    /// first block that is left out.
     pub(crate) async fn send(
         &self,
         root: Cid,

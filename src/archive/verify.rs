@@ -81,7 +81,8 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
             progress.on_damaged_file(&file, fault);
             verified.damaged_files += 1;
         };
-        // An index without a CAR file is no damage unless a run needs its blocks: an interrupted command leaves one.
+        // An index without a CAR file is no damage unless a run needs its blocks: an interrupted
+        // command leaves one.
         if pack.n_bytes.is_none() && pack.is_missed {
             report(CAR.file(&pack.name), "is missing");
             marks.push(pack.name.clone());
@@ -105,7 +106,8 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
     Ok(verified)
 }
 
-/// Returns whether an earlier command has marked a file as damaged, and no run has replaced it since.
+/// Returns whether an earlier command has marked a file as damaged, and no run has replaced it
+/// since.
 pub async fn has_known_damage(archive: &Archive) -> Result<bool> {
     Ok(!archive.list(DAMAGE_MARK, |_| true).await?.is_empty())
 }

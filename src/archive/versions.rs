@@ -1,7 +1,8 @@
 //! Makes each published name point to the version that was current in the archive.
 //!
-//! The active claim with the highest stamp wins. So the claims are restored as they are, and those of older versions
-//! are sent only once the cluster has one that outranks them. Otherwise a withdrawn version would go live.
+//! The active claim with the highest stamp wins. So the claims are restored as they are, and those
+//! of older versions are sent only once the cluster has one that outranks them. Otherwise a
+//! withdrawn version would go live.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -67,8 +68,8 @@ impl Versions {
         }
     }
 
-    /// Removes the claims with which an older version would become current, and returns their names. If no claim is
-    /// left, the pin is kept for the users.
+    /// Removes the claims with which an older version would become current, and returns their
+    /// names. If no claim is left, the pin is kept for the users.
     pub(crate) fn hold_back(&self, pin: &mut Pin) -> Vec<String> {
         if !self.has_old(pin) {
             return Vec::new();

@@ -12,8 +12,8 @@ use crate::table::Table;
 /// Memory for the visited blocks of one walk. The rest is in a temporary file.
 pub(crate) const MAX_SEEN_BYTES: u64 = 1 << 20;
 
-/// Returns whether a run needs the blocks below a pin's root. The root and the cluster DAG of a sharded pin have depth
-/// 0, but stand for all of its content.
+/// Returns whether a run needs the blocks below a pin's root. The root and the cluster DAG of a
+/// sharded pin have depth 0, but stand for all of its content.
 pub(crate) fn is_recursive(pin: &Pin) -> bool {
     pin.max_depth != 0 || pin.pin_type != PinType::Data
 }
@@ -45,7 +45,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Returns the next block, with its entry if the catalog has one. The links of a lost block are followed too.
+    /// Returns the next block, with its entry if the catalog has one. The links of a lost block are
+    /// followed too.
     pub(crate) async fn next(&mut self) -> Result<Option<(Cid, Option<Entry>)>> {
         loop {
             // A long walk must not hold up the heartbeat of the lock.
@@ -75,7 +76,8 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// Checks that the archive has all blocks of a pin. Otherwise describes the first one that it lacks.
+/// Checks that the archive has all blocks of a pin. Otherwise describes the first one that it
+/// lacks.
 pub(crate) async fn find_gap(catalog: &Catalog, pin: &Pin) -> Result<Option<String>> {
     let mut walk = Walk::new(catalog, pin.cid, is_recursive(pin), COMPLETE);
     let mut gap = None;

@@ -17,7 +17,8 @@ use crate::{Error, Result};
 /// Size at which a pack is full. It is the unit of retries and of rewriting.
 pub(crate) const PACK_BYTES: u32 = if cfg!(test) { 4 << 10 } else { 16 << 20 };
 
-/// Number of blocks at which a pack is full, because each takes about 250 bytes of memory beside its data.
+/// Number of blocks at which a pack is full, because each takes about 250 bytes of memory beside
+/// its data.
 const PACK_BLOCKS: usize = 32 << 10;
 
 /// Number of packs that are written concurrently. One more can wait, and one is being filled.
@@ -30,7 +31,8 @@ struct OpenPack {
     sections: Vec<Bytes>,
 }
 
-/// Adds blocks to an archive. The catalog has a block at once, but it is durable only when [`write`] has returned.
+/// Adds blocks to an archive. The catalog has a block at once, but it is durable only when
+/// [`write`] has returned.
 pub(crate) struct Writer<'a> {
     archive: &'a Archive,
     catalog: &'a Catalog,
@@ -66,7 +68,8 @@ pub(crate) async fn write<T>(
     };
     let packs = stream::poll_fn(|cx| queue.poll_recv(cx)).map(Ok);
     let writing = packs.try_for_each_concurrent(MAX_WRITING, |pack: OpenPack| async move {
-        // In this order, a CAR file without an index is always damage, and never the trace of a killed command.
+        // In this order, a CAR file without an index is always damage, and never the trace of a
+        // killed command.
         archive
             .put(INDEX, &pack.name, pack.index.encode(&pack.name))
             .await?;
@@ -120,8 +123,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Copies blocks of pack `n` to new packs: those whose chosen copy it has, and that have all of the `flags`. Returns
-    /// `false` and copies nothing if one of them has no readable copy.
+    /// Copies blocks of pack `n` to new packs: those whose chosen copy it has, and that have all of
+    /// the `flags`. Returns `false` and copies nothing if one of them has no readable copy.
     pub(crate) async fn copy_from(&self, n: usize, flags: u8) -> Result<bool> {
         let pack = self.catalog.pack(n).clone();
         let index = read_index(self.archive, &pack.name).await?;

@@ -1,7 +1,8 @@
 //! The memory budget of uploads, lists and downloads (`cluster.memory_limit`).
 //!
-//! A request that needs a lot of memory first reserves a share of the limit, and releases the share when it ends. The
-//! [`Pool`] decides the order of the requests that do not fit, and ends those of stalled clients.
+//! A request that needs a lot of memory first reserves a share of the limit, and releases the share
+//! when it ends. The [`Pool`] decides the order of the requests that do not fit, and ends those of
+//! stalled clients.
 
 use cluster_compat::http::admission::Pool;
 pub use cluster_compat::http::admission::Share;
@@ -40,8 +41,8 @@ impl Memory {
         self.pool.clone()
     }
 
-    /// Waits for memory. A client's request keeps it until the response is complete, and any other caller until it drops
-    /// the share.
+    /// Waits for memory. A client's request keeps it until the response is complete, and any other
+    /// caller until it drops the share.
     pub async fn take(&self, n_bytes: u64) -> Share {
         match &self.pool {
             Some(pool) => pool.reserve(n_bytes).await,

@@ -40,7 +40,8 @@ pub enum Value<'a> {
     Group,
 }
 
-/// Reads the fields of a protobuf message in order. The caller is responsible for ignoring unknown fields.
+/// Reads the fields of a protobuf message in order. The caller is responsible for ignoring unknown
+/// fields.
 pub struct Fields<'a> {
     rest: &'a [u8],
 }
@@ -164,12 +165,14 @@ pub fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-/// Returns the encoded length of a `bytes` field, including its one-byte tag (field numbers 1 to 15).
+/// Returns the encoded length of a `bytes` field, including its one-byte tag (field numbers 1 to
+/// 15).
 pub const fn bytes_field_len(length: usize) -> usize {
     1 + varint_len(length as u64) + length
 }
 
-/// Writes the tag and length of a `bytes` field (field numbers 1 to 15). The caller appends the content.
+/// Writes the tag and length of a `bytes` field (field numbers 1 to 15). The caller appends the
+/// content.
 pub fn put_bytes_head(out: &mut Vec<u8>, field: u8, length: usize) {
     out.push(field << 3 | 2);
     put_varint(out, length as u64);
@@ -200,7 +203,8 @@ pub fn put_number_if_any(out: &mut Vec<u8>, field: u8, number: u64) {
     }
 }
 
-/// Writes a zigzag-encoded `sint32` field unless it is zero. Wider values are truncated, as in the Go implementation.
+/// Writes a zigzag-encoded `sint32` field unless it is zero. Wider values are truncated, as in the
+/// Go implementation.
 pub fn put_sint32_if_any(out: &mut Vec<u8>, field: u8, number: i64) {
     let number = number as i32;
     put_number_if_any(out, field, u64::from((number << 1 ^ number >> 31) as u32));

@@ -1,8 +1,9 @@
 //! Structured task management: every Tokio task has a name and an owner.
 //!
-//! Each component spawns its tasks through a [`Tasks`]. Shutdown has two steps. [`Tasks::stop`] cancels the token that
-//! every loop selects on. [`Tasks::join`] then waits, and logs and aborts the tasks that outlast the grace period.
-//! [`Tasks::panicked`] reports a panic in any task immediately.
+//! Each component spawns its tasks through a [`Tasks`]. Shutdown has two steps. [`Tasks::stop`]
+//! cancels the token that every loop selects on. [`Tasks::join`] then waits, and logs and aborts
+//! the tasks that outlast the grace period. [`Tasks::panicked`] reports a panic in any task
+//! immediately.
 
 pub mod wake_order;
 
@@ -26,8 +27,9 @@ pub const GRACE: Duration = Duration::from_secs(30);
 /// The result of [`spawn_blocking`].
 pub type Blocking<R> = Either<JoinHandle<R>, Ready<Result<R, JoinError>>>;
 
-/// Starts `job` on a blocking thread. A simulation runs it in place instead, because another thread would make the order
-/// of events depend on more than the seed. So the job must not wait for a task.
+/// Starts `job` on a blocking thread. A simulation runs it in place instead, because another thread
+/// would make the order of events depend on more than the seed. So the job must not wait for a
+/// task.
 pub fn spawn_blocking<R: Send + 'static>(job: impl FnOnce() -> R + Send + 'static) -> Blocking<R> {
     if wake_order::is_seeded() {
         Either::Right(future::ready(Ok(job())))
@@ -36,7 +38,8 @@ pub fn spawn_blocking<R: Send + 'static>(job: impl FnOnce() -> R + Send + 'stati
     }
 }
 
-/// Returns a random number that is at least 0 and less than 1. In a simulation, the seed determines it.
+/// Returns a random number that is at least 0 and less than 1. In a simulation, the seed determines
+/// it.
 pub fn jitter() -> f64 {
     wake_order::seeded_fraction().unwrap_or_else(rand::random)
 }
@@ -119,11 +122,13 @@ impl Tasks {
             future.await;
         };
         let handle = tokio::spawn(wake_order::apply(Box::pin(task)));
-        // If the task has already finished, its cleanup is blocked on the lock held here and removes this entry later.
+        // If the task has already finished, its cleanup is blocked on the lock held here and
+        // removes this entry later.
         running.tasks.insert(id, (name, handle));
     }
 
-    /// Like [`Tasks::spawn`], but drops the future when the group stops. The future must be cancellation-safe.
+    /// Like [`Tasks::spawn`], but drops the future when the group stops. The future must be
+    /// cancellation-safe.
     pub fn spawn_until_stopped(
         &self,
         name: impl Into<String>,
@@ -135,8 +140,9 @@ impl Tasks {
         });
     }
 
-    /// Prefetches up to `n_ahead` items of a stream in a separate task, until the returned stream is dropped. If the
-    /// task group stops first, the returned stream stays pending, so that a truncated stream never looks complete.
+    /// Prefetches up to `n_ahead` items of a stream in a separate task, until the returned stream
+    /// is dropped. If the task group stops first, the returned stream stays pending, so that a
+    /// truncated stream never looks complete.
     pub fn read_ahead<T: Send + 'static>(
         &self,
         name: &str,
@@ -148,7 +154,8 @@ impl Tasks {
             let forward = async {
                 while let Some(item) = items.next().await {
                     tx.send(Some(item)).await?;
-                    // Yield, because the consumer that was just woken may be queued on this worker thread.
+                    // Yield, because the consumer that was just woken may be queued on this worker
+                    // thread.
                     tokio::task::yield_now().await;
                 }
                 tx.send(None).await
@@ -163,8 +170,8 @@ impl Tasks {
             .boxed()
     }
 
-    /// Runs `job` periodically until the group stops, starting immediately if `at_once` is set. The interval `every`
-    /// counts from the end of the previous run.
+    /// Runs `job` periodically until the group stops, starting immediately if `at_once` is set. The
+    /// interval `every` counts from the end of the previous run.
     pub fn every<F, R>(&self, name: impl Into<String>, every: Duration, at_once: bool, mut job: F)
     where
         F: FnMut() -> R + Send + 'static,
@@ -185,8 +192,8 @@ impl Tasks {
         });
     }
 
-    /// Returns a guard that makes [`Tasks::panicked`] report a panic in a task that a library spawns. That task must
-    /// own the guard or a clone of it.
+    /// Returns a guard that makes [`Tasks::panicked`] report a panic in a task that a library
+    /// spawns. That task must own the guard or a clone of it.
     pub fn panic_guard(&self, name: &'static str) -> PanicGuard {
         PanicGuard {
             panicked: self.inner.panicked.clone(),

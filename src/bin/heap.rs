@@ -1,13 +1,14 @@
-//! Selects jemalloc for the programs that run a peer. After a burst of allocations, glibc's allocator keeps most of the
-//! freed memory until the process exits.
+//! Selects jemalloc for the programs that run a peer. After a burst of allocations, glibc's
+//! allocator keeps most of the freed memory until the process exits.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 #[global_allocator]
 static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Options of jemalloc. A background thread returns free pages to the operating system within two seconds, even while
-/// the peer is idle. Every arena and thread cache retains some memory, so arenas are few and caches are small.
+/// Options of jemalloc. A background thread returns free pages to the operating system within two
+/// seconds, even while the peer is idle. Every arena and thread cache retains some memory, so
+/// arenas are few and caches are small.
 #[allow(
     unsafe_code,
     reason = "jemalloc reads its options from the C string of this name"

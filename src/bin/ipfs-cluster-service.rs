@@ -1,5 +1,5 @@
-//! Entry point of `ipfs-cluster-service`. When invoked through a link named after another program, it runs that
-//! program.
+//! Entry point of `ipfs-cluster-service`. When invoked through a link named after another program,
+//! it runs that program.
 
 mod heap;
 

@@ -1,11 +1,13 @@
-//! The block store: blocks in append-only pack files, and an index of their locations. See `docs/design/blockstore.md`.
+//! The block store: blocks in append-only pack files, and an index of their locations. See
+//! `docs/design/blockstore.md`.
 //!
 //! Invariants:
-//! - A block matches its multihash when it is indexed, and each read verifies the checksum that was taken then. A block
-//!   that fails is dropped and counts as missing.
-//! - A block is indexed only after its pack has been synced or marked as damaged. The index can be recomputed from the packs.
-//! - Data is destroyed only after the index that no longer points to it is durable, or by cutting a pack short, which
-//!   makes the entries beyond its end invalid.
+//! - A block matches its multihash when it is indexed, and each read verifies the checksum that was
+//!   taken then. A block that fails is dropped and counts as missing.
+//! - A block is indexed only after its pack has been synced or marked as damaged. The index can be
+//!   recomputed from the packs.
+//! - Data is destroyed only after the index that no longer points to it is durable, or by cutting a
+//!   pack short, which makes the entries beyond its end invalid.
 //!
 //! All methods perform blocking I/O.
 
@@ -43,7 +45,8 @@ use super::record::MAX_DATA_BYTES;
 use crate::Error;
 use crate::lease::{Leases, key};
 
-/// The codecs for which a record's flags can say that the block has no links. The flags are the position plus one.
+/// The codecs for which a record's flags can say that the block has no links. The flags are the
+/// position plus one.
 const LEAF_CODECS: [u64; 3] = [ipld::DAG_PB, ipld::DAG_CBOR, ipld::DAG_JSON];
 
 /// Lost DAG nodes may exceed the limit of a directory by one part in this number.
@@ -185,7 +188,8 @@ impl Blocks {
             .or_else(|| self.index.merge_fault.get())
     }
 
-    /// Returns a fault if every directory that takes new blocks is out of use. Freeing space does not help then.
+    /// Returns a fault if every directory that takes new blocks is out of use. Freeing space does
+    /// not help then.
     pub(crate) fn outage(&self) -> Option<String> {
         let outages = self
             .disks
@@ -204,7 +208,8 @@ impl Blocks {
                 let dir = disk.dir.display();
                 let n_left = cluster_compat::go::size::bytes(n_left);
                 faults.push(format!(
-                    "The other block directories lack space for the {n_left} in {dir}. Raise their limits."
+                    "The other block directories lack space for the {n_left} in {dir}. Raise \
+                     their limits."
                 ));
             }
         }
@@ -228,7 +233,8 @@ impl Blocks {
         faults
     }
 
-    /// Looks up a block without reading it. If the index is incomplete and lacks the block, waits for the index.
+    /// Looks up a block without reading it. If the index is incomplete and lacks the block, waits
+    /// for the index.
     pub fn lookup(&self, key: &[u8]) -> Result<Lookup, Error> {
         loop {
             let coverage = self.health.coverage();
@@ -281,7 +287,8 @@ impl Blocks {
         key: &[u8],
         is_right: &dyn Fn(&Entry, &[u8]) -> bool,
     ) -> Result<Option<Bytes>, Error> {
-        // A read also fails if the block was moved or removed after the lookup, so the lookup is repeated.
+        // A read also fails if the block was moved or removed after the lookup, so the lookup is
+        // repeated.
         while let Lookup::Present(entry) = self.lookup(key)? {
             match self.read(entry.location) {
                 Ok(data) if is_right(&entry, &data) => return Ok(Some(data)),
@@ -295,8 +302,8 @@ impl Blocks {
         Ok(None)
     }
 
-    /// Stores blocks durably, or returns why there is no space for them. A stored copy is compared with the new one, and
-    /// is replaced if it differs.
+    /// Stores blocks durably, or returns why there is no space for them. A stored copy is compared
+    /// with the new one, and is replaced if it differs.
     pub(crate) fn put(
         &self,
         blocks: &[Block],
@@ -350,7 +357,8 @@ impl Blocks {
             .submit(job, &self.writer, |writer, jobs| writer.commit(self, &jobs))
     }
 
-    /// Records in the index that blocks are leaves, without storing them. Those that it lacks count as lost.
+    /// Records in the index that blocks are leaves, without storing them. Those that it lacks count
+    /// as lost.
     pub(crate) fn record_leaves(&self, leaves: &[Block]) -> Result<(), Error> {
         let mut writer = self.writer.lock();
         if self.health.coverage() < Coverage::Complete {
@@ -416,7 +424,8 @@ impl Blocks {
         }
     }
 
-    /// Takes the lock under which data is destroyed. Fails if packs have been scanned since `generation`.
+    /// Takes the lock under which data is destroyed. Fails if packs have been scanned since
+    /// `generation`.
     fn lock_reclaiming(&self, generation: u64) -> Result<MutexGuard<'_, ()>, Error> {
         let guard = self.reclaiming.lock();
         let is_current =
@@ -467,8 +476,8 @@ impl Blocks {
         self.disks[disk].pack_path(id)
     }
 
-    /// Reads unverified data. The file is opened for each read, which costs little, needs no cache of
-    /// descriptors, and notices a deleted file.
+    /// Reads unverified data. The file is opened for each read, which costs little, needs no cache
+    /// of descriptors, and notices a deleted file.
     fn read(&self, location: Location) -> io::Result<Bytes> {
         let file = File::open(self.pack_path(location.pack))?;
         let mut data = Vec::with_capacity(location.n_bytes as usize);
@@ -499,8 +508,8 @@ impl Blocks {
         }
     }
 
-    /// Makes a block missing after a read has failed or, without a `cause`, has returned wrong bytes. Returns false if
-    /// the block has been moved or removed meanwhile.
+    /// Makes a block missing after a read has failed or, without a `cause`, has returned wrong
+    /// bytes. Returns false if the block has been moved or removed meanwhile.
     fn drop_damaged(
         &self,
         key: &[u8],
@@ -568,7 +577,8 @@ fn index_incomplete() -> Error {
     Error::message("the block index is being built from the stored blocks; try again later")
 }
 
-/// Returns whether data has the multihash `key`. A hash function that this program lacks cannot be checked.
+/// Returns whether data has the multihash `key`. A hash function that this program lacks cannot be
+/// checked.
 fn is_intact(key: &[u8], data: &[u8]) -> bool {
     let verify = |hash| {
         !matches!(
@@ -586,8 +596,8 @@ pub(crate) fn is_encoded_leaf(Block { cid, data, .. }: &Block) -> bool {
         && leaf_flags(cid.codec(), data) != 0
 }
 
-/// Computes the flags of a block's record. Blocks are also linked under other codecs than they are stored with, so a
-/// raw block is tried as DAG-PB.
+/// Computes the flags of a block's record. Blocks are also linked under other codecs than they are
+/// stored with, so a raw block is tried as DAG-PB.
 fn leaf_flags(codec: u64, data: &[u8]) -> u8 {
     let position = LEAF_CODECS
         .iter()

@@ -1,8 +1,10 @@
-//! The catalog: the rows that cannot be recomputed from blocks, such as pins, the MFS root and IPNS records.
+//! The catalog: the rows that cannot be recomputed from blocks, such as pins, the MFS root and IPNS
+//! records.
 //!
-//! Changes are appended to a journal of which there are two copies. The first is synced before a change is
-//! acknowledged. The second only guards against damage, so it is synced later. Records are numbered consecutively, and
-//! loading takes each one from whichever copy has it intact. The rows are then served from a temporary [`Lsm`].
+//! Changes are appended to a journal of which there are two copies. The first is synced before a
+//! change is acknowledged. The second only guards against damage, so it is synced later. Records
+//! are numbered consecutively, and loading takes each one from whichever copy has it intact. The
+//! rows are then served from a temporary [`Lsm`].
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -87,7 +89,8 @@ impl Transaction<'_> {
 }
 
 impl Catalog {
-    /// Loads or creates the catalog, and also returns whether it was created. That counts as a loss if `has_blocks`.
+    /// Loads or creates the catalog, and also returns whether it was created. That counts as a loss
+    /// if `has_blocks`.
     pub(crate) fn open(dir: &Path, has_blocks: bool, ballast: Ballast) -> io::Result<(Self, bool)> {
         let (rows, mut journal, has_loss) = load(dir)?;
         let is_new = journal.next_number == 0;
@@ -95,7 +98,8 @@ impl Catalog {
             error!(target: "node", "both copies of the catalog in {} are damaged, so pins may be lost", dir.display());
             rows.set_and_spill(LOSS_KEY.to_vec(), Some(Vec::new()));
         }
-        // A node on a full disk must still start. The rewrite is then tried again before the first change.
+        // A node on a full disk must still start. The rewrite is then tried again before the first
+        // change.
         let fault = WriteFault::default();
         if journal.needs_rewrite
             && let Err(cause) = ballast.spend(|| journal.rewrite(&rows))
@@ -135,8 +139,8 @@ impl Catalog {
             .map_err(|cause| self.unreadable(&cause))
     }
 
-    /// Returns a page of the rows whose keys start with `prefix` and are greater than `prefix` followed by `after`. The
-    /// returned keys lack the prefix.
+    /// Returns a page of the rows whose keys start with `prefix` and are greater than `prefix`
+    /// followed by `after`. The returned keys lack the prefix.
     pub(crate) fn page(&self, prefix: &[u8], after: &[u8]) -> Result<Vec<Row>, Error> {
         let rows = self
             .rows()
@@ -148,7 +152,8 @@ impl Catalog {
             .collect())
     }
 
-    /// Runs `job` in a transaction, which is durable when this returns. A job that fails must not have changed anything.
+    /// Runs `job` in a transaction, which is durable when this returns. A job that fails must not
+    /// have changed anything.
     pub(crate) fn write(
         &self,
         job: impl FnOnce(&mut Transaction<'_>) -> Result<(), Error> + Send + 'static,
@@ -419,7 +424,8 @@ impl Journal {
             .is_ok_and(|file| file.len() == self.ends[copy])
     }
 
-    /// Fails if the first copy does. Returns the error of the second, without which the changes are durable too.
+    /// Fails if the first copy does. Returns the error of the second, without which the changes are
+    /// durable too.
     fn append(&mut self, changes: &[Change]) -> io::Result<Option<io::Error>> {
         assert!(
             !self.needs_rewrite && self.next_number > 0,

@@ -38,7 +38,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// The start of the message of an [`Error::Write`] at the storage limit or on a full disk. Go: Kubo `core/corerepo/gc.go`.
+    /// The start of the message of an [`Error::Write`] at the storage limit or on a full disk. Go:
+    /// Kubo `core/corerepo/gc.go`.
     pub const FULL: &str = "maximum storage limit exceeded. Try to unpin some files";
 
     pub(crate) fn message(text: impl Into<String>) -> Self {

@@ -1,4 +1,5 @@
-//! File operations of the repository: syncs, atomic replacement, holes and the space reserved for a full disk.
+//! File operations of the repository: syncs, atomic replacement, holes and the space reserved for a
+//! full disk.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
@@ -37,7 +38,8 @@ pub(crate) fn create(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// Locks a directory until the returned handle is dropped. A repository that is just closing gets a moment to finish.
+/// Locks a directory until the returned handle is dropped. A repository that is just closing gets a
+/// moment to finish.
 pub(crate) fn lock(dir: &Path) -> io::Result<File> {
     let handle = File::open(dir)?;
     let until = Instant::now() + LOCK_TIMEOUT;
@@ -49,7 +51,8 @@ pub(crate) fn lock(dir: &Path) -> io::Result<File> {
             Err(TryLockError::WouldBlock) => {
                 return Err(io::Error::other("another IPFS node is using it"));
             }
-            // Some network file systems cannot lock a directory. The lock of the configuration directory remains.
+            // Some network file systems cannot lock a directory. The lock of the configuration
+            // directory remains.
             Ok(()) | Err(TryLockError::Error(_)) => return Ok(handle),
         }
     }
@@ -91,7 +94,8 @@ pub(crate) fn replace(
     sync_parent(path)
 }
 
-/// Returns the free space of the file system. If it is not reported, a full disk shows up as a failed write.
+/// Returns the free space of the file system. If it is not reported, a full disk shows up as a
+/// failed write.
 pub(crate) fn free_bytes(dir: &Path) -> u64 {
     rustix::fs::statvfs(dir).map_or(u64::MAX, |stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
@@ -104,8 +108,8 @@ pub(crate) fn is_full(cause: &io::Error) -> bool {
     )
 }
 
-/// Returns whether an error is about this process or the machine, such as too many open files. It says nothing about a
-/// file or its disk.
+/// Returns whether an error is about this process or the machine, such as too many open files. It
+/// says nothing about a file or its disk.
 pub(crate) fn is_shortage(cause: &io::Error) -> bool {
     let errors = [
         Errno::MFILE,
@@ -118,7 +122,8 @@ pub(crate) fn is_shortage(cause: &io::Error) -> bool {
     is_full(cause) || Errno::from_io_error(cause).is_some_and(|errno| errors.contains(&errno))
 }
 
-/// Returns whether a read failed because the file is missing, has the wrong content or cannot be delivered.
+/// Returns whether a read failed because the file is missing, has the wrong content or cannot be
+/// delivered.
 pub(crate) fn is_damage(cause: &io::Error) -> bool {
     matches!(
         cause.kind(),
@@ -126,8 +131,8 @@ pub(crate) fn is_damage(cause: &io::Error) -> bool {
     ) || is_disk_error(cause)
 }
 
-/// Returns whether the system cannot deliver a file that exists. File systems report this with many error numbers, so
-/// every one counts that is not known to mean something else.
+/// Returns whether the system cannot deliver a file that exists. File systems report this with many
+/// error numbers, so every one counts that is not known to mean something else.
 pub(crate) fn is_disk_error(cause: &io::Error) -> bool {
     cause.raw_os_error().is_some()
         && !is_shortage(cause)
@@ -176,7 +181,8 @@ pub(crate) fn evict(file: &File, offset: u64, n_bytes: u64) {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn evict(_file: &File, _offset: u64, _n_bytes: u64) {}
 
-/// The message for the operator about a failed write of the catalog or the index, until such a write succeeds.
+/// The message for the operator about a failed write of the catalog or the index, until such a
+/// write succeeds.
 #[derive(Default)]
 pub(crate) struct WriteFault(Mutex<Option<String>>);
 
@@ -185,7 +191,10 @@ impl WriteFault {
     pub(crate) fn record(&self, what: &str, dir: &Path, cause: Option<&io::Error>) {
         *self.0.lock() = cause.map(|cause| {
             let dir = dir.display();
-            format!("Writing the {what} in {dir} failed: {cause}. The node offers no space. Check its file system.")
+            format!(
+                "Writing the {what} in {dir} failed: {cause}. The node offers no space. Check \
+                its file system."
+            )
         });
     }
 
@@ -194,7 +203,8 @@ impl WriteFault {
     }
 }
 
-/// A file that only occupies space. Freeing space needs a few writes, so it is deleted when one of them fails.
+/// A file that only occupies space. Freeing space needs a few writes, so it is deleted when one of
+/// them fails.
 #[derive(Clone)]
 pub(crate) struct Ballast {
     path: PathBuf,

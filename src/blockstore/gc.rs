@@ -1,10 +1,12 @@
 //! Mark-and-sweep garbage collection. Pins and the mutable file system (MFS) are the roots.
 //!
-//! Adding and pinning continue during a collection, and leases protect their blocks (see [`super::lease`]). The marks are
-//! a sorted table that spills to disk, and the sweep joins it with the index.
+//! Adding and pinning continue during a collection, and leases protect their blocks (see
+//! [`super::lease`]). The marks are a sorted table that spills to disk, and the sweep joins it with
+//! the index.
 //!
-//! If a DAG node of a pin is missing, the blocks below it look like garbage. All of them were written before the pin was
-//! complete, so the collection keeps the blocks of that age and removes only newer garbage.
+//! If a DAG node of a pin is missing, the blocks below it look like garbage. All of them were
+//! written before the pin was complete, so the collection keeps the blocks of that age and removes
+//! only newer garbage.
 
 mod auto;
 
@@ -78,8 +80,9 @@ impl Collector {
     }
 }
 
-/// Removes all unreachable blocks. Calls `removed` for each with a CID of the raw codec, as Kubo reports it. If a pin is
-/// incomplete, it removes what is safe and then fails. Performs blocking I/O.
+/// Removes all unreachable blocks. Calls `removed` for each with a CID of the raw codec, as Kubo
+/// reports it. If a pin is incomplete, it removes what is safe and then fails. Performs blocking
+/// I/O.
 pub fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), Error> {
     let collector = repo.collector();
     if collector.is_requested.swap(true, Ordering::SeqCst) {
@@ -100,8 +103,8 @@ pub fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), Error> {
     result
 }
 
-/// Marks the local blocks of a DAG as live if a garbage collection is running, because the DAG is about to become
-/// reachable. Performs blocking I/O.
+/// Marks the local blocks of a DAG as live if a garbage collection is running, because the DAG is
+/// about to become reachable. Performs blocking I/O.
 pub fn protect(repo: &Repo, root: Cid) -> Result<(), Error> {
     if !repo.leases().is_collecting() {
         return Ok(());
@@ -112,14 +115,16 @@ pub fn protect(repo: &Repo, root: Cid) -> Result<(), Error> {
     walk.add(root, ()).and_then(|()| walk.finish())
 }
 
-/// Converts a block's storage key to the raw-codec CID that garbage collection and `refs/local` report.
+/// Converts a block's storage key to the raw-codec CID that garbage collection and `refs/local`
+/// report.
 pub fn raw_cid(key: &[u8]) -> Option<Cid> {
     Multihash::from_bytes(key)
         .ok()
         .map(|hash| Cid::new_v1(ipld::RAW, hash))
 }
 
-/// Names the pins that lack DAG nodes, and tells the operator what to do. Returns `None` if there are none.
+/// Names the pins that lack DAG nodes, and tells the operator what to do. Returns `None` if there
+/// are none.
 pub fn describe_obstacles(pins: impl IntoIterator<Item = Cid>) -> Option<String> {
     let mut pins = pins.into_iter();
     let named = Vec::from_iter(
@@ -135,8 +140,9 @@ pub fn describe_obstacles(pins: impl IntoIterator<Item = Cid>) -> Option<String>
     };
     (!named.is_empty()).then(|| {
         format!(
-            "Older garbage cannot be collected while these pins lack DAG nodes: {named}{others}. If no other node has \
-             them, add their content again or unpin them, and then run \"ipfs-cluster-ctl ipfs gc\"."
+            "Older garbage cannot be collected while these pins lack DAG nodes: {named}{others}. \
+             If no other node has them, add their content again or unpin them, and then run \
+             \"ipfs-cluster-ctl ipfs gc\"."
         )
     })
 }
@@ -169,12 +175,14 @@ struct Collection<'a> {
     start: CollectionStart,
     /// The keys are a multihash, followed by a stamp until which the block was in use.
     marks: Lsm,
-    /// The stamp up to which blocks may lie below a missing DAG node, and the error that names this node.
+    /// The stamp up to which blocks may lie below a missing DAG node, and the error that names this
+    /// node.
     gap: Option<(u64, Error)>,
 }
 
 impl<'a> Collection<'a> {
-    /// Starts a collection, and marks what is reachable or was unpinned since the stamp `unpinned_since`.
+    /// Starts a collection, and marks what is reachable or was unpinned since the stamp
+    /// `unpinned_since`.
     fn mark(repo: &'a Repo, unpinned_since: Option<u64>) -> Result<Self, Error> {
         repo.blocks().wait_for(Coverage::Complete)?;
         let start = repo.leases().start_collection().ok_or(Error::Collecting)?;
@@ -218,8 +226,8 @@ impl<'a> Collection<'a> {
             };
             if gap.as_ref().is_none_or(|(other, _)| *other < stamp) {
                 let message = format!(
-                    "could not walk {what}: ipld: could not find {cid}; garbage that is older than it was kept, so add \
-                     the content again or remove it"
+                    "could not walk {what}: ipld: could not find {cid}; garbage that is older \
+                     than it was kept, so add the content again or remove it"
                 );
                 gap = Some((stamp, message));
             }
@@ -233,7 +241,8 @@ impl<'a> Collection<'a> {
                 }
             }
         }
-        // A DAG node is visited once, so each kind of root must be done before a weaker kind starts.
+        // A DAG node is visited once, so each kind of root must be done before a weaker kind
+        // starts.
         walk.finish()?;
         if let Some(mfs) = repo.mfs_root()? {
             walk.add(mfs, Rc::new(Root::Mfs(mfs, repo.mfs_stamp()?)))

@@ -1,4 +1,5 @@
-//! Group commit without a thread: the caller that gets the lock commits the jobs of all callers that wait for it.
+//! Group commit without a thread: the caller that gets the lock commits the jobs of all callers
+//! that wait for it.
 
 use std::sync::mpsc::{SyncSender, sync_channel};
 
@@ -20,7 +21,8 @@ impl<J, R> GroupCommit<J, R> {
         }
     }
 
-    /// Returns the result of `job`. `commit` gets a batch of jobs and must return their results in order.
+    /// Returns the result of `job`. `commit` gets a batch of jobs and must return their results in
+    /// order.
     pub(crate) fn submit<W>(
         &self,
         job: J,

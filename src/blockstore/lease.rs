@@ -1,14 +1,16 @@
-//! Leases protect blocks that are being added and DAGs that are being pinned from concurrent garbage collection.
+//! Leases protect blocks that are being added and DAGs that are being pinned from concurrent
+//! garbage collection.
 //!
-//! Every write gets a *stamp*: the time in microseconds, made strictly increasing. The index has the stamp of each
-//! block's last write, and a [`Lease`] records the stamp at which it was acquired. A collection removes only blocks written
-//! before its *horizon*, which is the start of the collection or of the oldest lease held at that time. Putting an
-//! existing block again updates its stamp.
+//! Every write gets a *stamp*: the time in microseconds, made strictly increasing. The index has
+//! the stamp of each block's last write, and a [`Lease`] records the stamp at which it was
+//! acquired. A collection removes only blocks written before its *horizon*, which is the start of
+//! the collection or of the oldest lease held at that time. Putting an existing block again updates
+//! its stamp.
 //!
-//! A traversal that finds its blocks locally writes nothing, so a lease may also name a root CID. A collection marks
-//! all blocks reachable from leased roots. While a collection runs, a pin traversal marks each block before reading it
-//! ([`Leases::mark`]). Marking waits for a batch of removals in progress, so a block that is found after it was
-//! marked will not be removed.
+//! A traversal that finds its blocks locally writes nothing, so a lease may also name a root CID. A
+//! collection marks all blocks reachable from leased roots. While a collection runs, a pin
+//! traversal marks each block before reading it ([`Leases::mark`]). Marking waits for a batch of
+//! removals in progress, so a block that is found after it was marked will not be removed.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -32,8 +34,8 @@ pub struct Leases {
 struct Inner {
     /// The latest stamp.
     stamp: AtomicU64,
-    /// The active leases and the garbage collector's marks. A collection holds this lock while it removes a batch of
-    /// blocks. It is never held across an await.
+    /// The active leases and the garbage collector's marks. A collection holds this lock while it
+    /// removes a batch of blocks. It is never held across an await.
     state: Mutex<State>,
 }
 
@@ -87,8 +89,9 @@ pub fn stamp_before(age: Duration) -> u64 {
     u64::try_from(now.saturating_sub(age).as_micros()).unwrap_or(0)
 }
 
-/// Returns the last 64 bits of a multihash, which identify a block in the garbage collector's set of live blocks. A
-/// collision is harmless, because it only keeps a garbage block from being removed.
+/// Returns the last 64 bits of a multihash, which identify a block in the garbage collector's set
+/// of live blocks. A collision is harmless, because it only keeps a garbage block from being
+/// removed.
 fn mark_of(key: &[u8]) -> u64 {
     key.last_chunk::<8>()
         .map_or(0, |bytes| u64::from_le_bytes(*bytes))
@@ -121,8 +124,8 @@ impl Leases {
         self.inner.stamp.fetch_max(stamp, Ordering::SeqCst);
     }
 
-    /// Acquires a lease, which protects the DAG below `root` and all blocks written from now on from garbage
-    /// collection.
+    /// Acquires a lease, which protects the DAG below `root` and all blocks written from now on
+    /// from garbage collection.
     pub fn acquire(&self, root: Option<Cid>) -> Lease {
         let mut state = self.inner.state.lock();
         let id = state.next_id;
@@ -142,7 +145,8 @@ impl Leases {
         }
     }
 
-    /// Acquires a lease that also delays the collections that are requested from now on, as Kubo's GC lock does.
+    /// Acquires a lease that also delays the collections that are requested from now on, as Kubo's
+    /// GC lock does.
     pub fn lock_gc(&self) -> Lease {
         let lease = self.acquire(None);
         self.inner

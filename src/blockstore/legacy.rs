@@ -1,4 +1,5 @@
-//! Takes over the LMDB repository of an earlier release: moves its file aside and imports everything but the blocks.
+//! Takes over the LMDB repository of an earlier release: moves its file aside and imports
+//! everything but the blocks.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -15,8 +16,8 @@ use super::{LIFETIMES, MFS_ROOT, NAMES, files, pins};
 use crate::Error;
 
 const DATA_FILE: &str = "data.mdb";
-/// The content of the file that takes the database's place. An earlier release fails to open it, and so does not start
-/// with an empty repository.
+/// The content of the file that takes the database's place. An earlier release fails to open it,
+/// and so does not start with an empty repository.
 const NOTICE: &str =
     "This repository keeps its blocks in pack files. Earlier releases cannot open it.\n";
 /// An LMDB file has at least two pages.
@@ -34,7 +35,8 @@ pub(crate) fn open(dir: &Path) -> Result<Option<Reader>, Error> {
     let open = |dir: &Path| {
         Reader::open(dir).map_err(|cause| {
             Error::Start(format!(
-                "{cause}; move that file away to start without its blocks, which are then fetched from other peers"
+                "{cause}; move that file away to start without its blocks, which are then \
+                 fetched from other peers"
             ))
         })
     };
@@ -57,7 +59,8 @@ pub(crate) fn open(dir: &Path) -> Result<Option<Reader>, Error> {
             .and_then(|()| files::sync_parent(&path))
             .map_err(failed)?;
         let _ = fs::remove_file(dir.join("lock.mdb"));
-        // Earlier releases preallocate space beyond the end of the file, which a full disk needs for the import.
+        // Earlier releases preallocate space beyond the end of the file, which a full disk needs
+        // for the import.
         let _ = fs::File::options()
             .write(true)
             .open(aside.join(DATA_FILE))
@@ -79,8 +82,8 @@ fn is_imported(catalog: &Catalog) -> Result<bool, Error> {
     Ok(catalog.get(IMPORTED_KEY)?.is_some())
 }
 
-/// Copies the pins, the MFS root and the IPNS records into the catalog. Without a database, it forgets an earlier
-/// import, so that one restored from a backup is imported again.
+/// Copies the pins, the MFS root and the IPNS records into the catalog. Without a database, it
+/// forgets an earlier import, so that one restored from a backup is imported again.
 pub(crate) fn import(reader: Option<&Reader>, catalog: &Catalog, stamp: u64) -> Result<(), Error> {
     let reader = match (reader, is_imported(catalog)?) {
         (Some(reader), false) => reader,

@@ -1,22 +1,24 @@
-//! The block store, which keeps the embedded IPFS node's blocks and pins on disk. It knows no network. See
-//! `docs/design/blockstore.md`.
+//! The block store, which keeps the embedded IPFS node's blocks and pins on disk. It knows no
+//! network. See `docs/design/blockstore.md`.
 //!
 //! ```text
 //!   get, put ──▶ blocks ──▶ pack files, and an index that can be rebuilt from them
 //!   pins, MFS root, IPNS records ──▶ catalog ──▶ a journal in two copies
 //! ```
 //!
-//! [`Repo`] is the handle to both. [`gc`] collects garbage concurrently with other work, which a [`lease`] protects.
-//! [`upkeep`] runs the collection, the compaction and the scrub in the background.
+//! [`Repo`] is the handle to both. [`gc`] collects garbage concurrently with other work, which a
+//! [`lease`] protects. [`upkeep`] runs the collection, the compaction and the scrub in the
+//! background.
 //!
 //! Invariants:
 //! - [`Repo::put`] and all changes of pins are durable when they return.
-//! - [`Repo::get`] returns only the bytes that were stored, which the writer has verified against their CID.
+//! - [`Repo::get`] returns only the bytes that were stored, which the writer has verified against
+//!   their CID.
 //! - A block is stored once, keyed by its multihash. Blocks of identity CIDs are never stored.
 //! - No file is mapped into memory, so damage to a file is an error and never a signal.
 //!
-//! What the code itself guarantees is asserted, also in release builds, because stopping is safer than writing on. The
-//! content of a file is checked instead, and never causes a panic.
+//! What the code itself guarantees is asserted, also in release builds, because stopping is safer
+//! than writing on. The content of a file is checked instead, and never causes a panic.
 //!
 //! The methods perform blocking I/O, so async code must call them through `spawn_blocking`.
 
@@ -69,7 +71,8 @@ const NAMES: &[u8] = store::meta::NODE_IPNS_RECORD_PREFIX;
 const LIFETIMES: &[u8] = store::meta::NODE_IPNS_LIFETIME_PREFIX;
 const MFS_STAMP: &[u8] = b"mfs stamp";
 const SCRUB: &[u8] = b"scrub";
-/// Key prefix of the directories that have been in use, followed by the SHA-256 hash of the configured path.
+/// Key prefix of the directories that have been in use, followed by the SHA-256 hash of the
+/// configured path.
 const DIRECTORIES: &[u8] = b"directory/";
 
 /// Number and total size of stored blocks.
@@ -178,7 +181,8 @@ impl Repo {
         }
     }
 
-    /// Ends the long jobs and saves the index, so that the next start need not scan the blocks that were written last.
+    /// Ends the long jobs and saves the index, so that the next start need not scan the blocks that
+    /// were written last.
     pub fn stop(&self) -> Result<(), Error> {
         self.blocks().health.stop();
         recovery::checkpoint(self.blocks())
@@ -255,15 +259,15 @@ impl Repo {
             .or_else(indexed)
     }
 
-    /// Stores blocks durably. The caller must have verified them against their CIDs. If they do not fit and automatic
-    /// collection is on, garbage is collected first.
+    /// Stores blocks durably. The caller must have verified them against their CIDs. If they do not
+    /// fit and automatic collection is on, garbage is collected first.
     pub fn put(&self, blocks: &[Block]) -> Result<(), Error> {
         self.put_within(blocks, false)
     }
 
-    /// Like [`Repo::put`], for lost DAG nodes. They may use reserved space, because no older garbage can be collected
-    /// until they are back. A block that turns out to be a leaf may not. If it does not fit, it stays missing, and the index
-    /// only records that it has no links.
+    /// Like [`Repo::put`], for lost DAG nodes. They may use reserved space, because no older
+    /// garbage can be collected until they are back. A block that turns out to be a leaf may not.
+    /// If it does not fit, it stays missing, and the index only records that it has no links.
     pub fn put_from_reserve(&self, blocks: &[Block]) -> Result<(), Error> {
         let (leaves, nodes): (Vec<Block>, Vec<Block>) =
             blocks.iter().cloned().partition(blocks::is_encoded_leaf);
@@ -290,8 +294,9 @@ impl Repo {
         gc::make_space(self, refusal.n_bytes);
         match self.blocks().put(&all, uses_reserve)? {
             Some(refusal) if self.collector().has_kept_garbage() => Err(Error::Write(format!(
-                "{}; a pin or the MFS lacks blocks, which keeps older garbage from being collected, so add its content again or \
-         remove it (see `ipfs-cluster-ctl health summary`)",
+                "{}; a pin or the MFS lacks blocks, which keeps older garbage from being \
+                 collected, so add its content again or remove it (see `ipfs-cluster-ctl health \
+                 summary`)",
                 refusal.error
             ))),
             refusal => refusal.map_or(Ok(()), |refusal| Err(refusal.error)),
@@ -305,7 +310,8 @@ impl Repo {
         remover.finish()
     }
 
-    /// Returns one page of the multihashes and sizes of stored blocks, starting after the given multihash.
+    /// Returns one page of the multihashes and sizes of stored blocks, starting after the given
+    /// multihash.
     pub fn blocks_after(&self, after: Option<&[u8]>) -> Result<Vec<(Vec<u8>, u64)>, Error> {
         let mut after = after.unwrap_or_default().to_vec();
         loop {
@@ -333,7 +339,8 @@ impl Repo {
         self.inner.catalog.get(MFS_ROOT)?.map(decode).transpose()
     }
 
-    /// Returns the stamp of the last change of the mutable file system. That of an earlier release is 1.
+    /// Returns the stamp of the last change of the mutable file system. That of an earlier release
+    /// is 1.
     pub(crate) fn mfs_stamp(&self) -> Result<u64, Error> {
         Ok(self
             .inner
@@ -382,7 +389,8 @@ impl Repo {
         ])
     }
 
-    /// Describes the failed write of the catalog or the index, unless one has succeeded since. It does not block.
+    /// Describes the failed write of the catalog or the index, unless one has succeeded since. It
+    /// does not block.
     pub fn write_fault(&self) -> Option<String> {
         self.inner
             .catalog
@@ -468,7 +476,8 @@ impl Inner {
             .clone()
             .try_for_each(|other| disk::claim(&other, &args.owner))
             .map_err(Error::Start)?;
-        // A directory that cannot be created is reported as offline. If it is damaged, it may hide packs.
+        // A directory that cannot be created is reported as offline. If it is damaged, it may hide
+        // packs.
         let may_hide_packs =
             disk::initialize(&dir).is_err_and(|cause| files::is_disk_error(&cause));
         let has_packs = may_hide_packs
@@ -523,8 +532,8 @@ impl Inner {
     }
 }
 
-/// Initializes a further directory at its first use, and returns its path and limit. Later it is never created again,
-/// because its disk may just not be mounted.
+/// Initializes a further directory at its first use, and returns its path and limit. Later it is
+/// never created again, because its disk may just not be mounted.
 fn prepare(
     args: &RepoArgs,
     directory: &BlockDirectory,
@@ -566,7 +575,8 @@ fn prepare(
     Ok((dir, directory.max_bytes))
 }
 
-/// The maintenance thread. Its work does not wait for other long jobs, such as a collection, which may depend on it.
+/// The maintenance thread. Its work does not wait for other long jobs, such as a collection, which
+/// may depend on it.
 fn maintain(blocks: &Blocks, catalog: &Catalog) {
     let mut probed_at = Instant::now();
     let mut last_error = None;

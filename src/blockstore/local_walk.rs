@@ -1,7 +1,7 @@
 //! Traverses stored DAGs of any size with bounded memory, without reading their leaves.
 //!
-//! The index says which blocks have no links. Links are looked up in sorted batches, so that the blocks of one index
-//! page share a read. The set of visited DAG nodes spills to disk.
+//! The index says which blocks have no links. Links are looked up in sorted batches, so that the
+//! blocks of one index page share a read. The set of visited DAG nodes spills to disk.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use super::Error;
 use crate::lsm::Lsm;
 use crate::{Lookup, Repo};
 
-/// Number of links that are looked up together. The traversal keeps at most one batch per level of the DAG.
+/// Number of links that are looked up together. The traversal keeps at most one batch per level of
+/// the DAG.
 const BATCH: usize = 16_384;
 
 /// What the repository has of a linked block.
@@ -20,22 +21,25 @@ const BATCH: usize = 16_384;
 pub enum Found {
     /// The block is stored, or it is a raw block that was not looked up.
     Present,
-    /// `was_stored` tells a lost block from one that was never fetched, as far as the index remembers.
+    /// `was_stored` tells a lost block from one that was never fetched, as far as the index
+    /// remembers.
     Missing {
         was_stored: bool,
         may_have_links: bool,
     },
 }
 
-/// Returns the value for the links of a DAG node, given its CID, its block and its own value. `None` skips the links.
+/// Returns the value for the links of a DAG node, given its CID, its block and its own value.
+/// `None` skips the links.
 pub type Follow<R> = fn(&Cid, &[u8], &R) -> Option<R>;
 
-/// A traversal of several DAGs that visits each DAG node once. `R` describes how a block was reached. By default a block
-/// inherits it from its parent.
+/// A traversal of several DAGs that visits each DAG node once. `R` describes how a block was
+/// reached. By default a block inherits it from its parent.
 pub struct LocalWalk<R, V> {
     repo: Repo,
     looks_up_raw_blocks: bool,
-    /// Called for each block at least once. A DAG node that turns out to be corrupt is reported again as missing.
+    /// Called for each block at least once. A DAG node that turns out to be corrupt is reported
+    /// again as missing.
     visit: V,
     follow: Follow<R>,
     visited: Arc<Lsm>,
@@ -108,7 +112,8 @@ impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
             let Some(root) = (self.follow)(&cid, &block, &root) else {
                 continue;
             };
-            // The block matches its CID, so if it cannot be decoded, nobody can follow further links of it.
+            // The block matches its CID, so if it cannot be decoded, nobody can follow further
+            // links of it.
             let _ = ipld::each_link(&cid, &block, &mut |link| {
                 self.links.push((link.cid, root.clone()));
                 Ok(())

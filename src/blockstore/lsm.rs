@@ -1,9 +1,12 @@
-//! A log-structured merge tree: a sorted map whose recent changes are in memory and whose older rows are in runs.
+//! A log-structured merge tree: a sorted map whose recent changes are in memory and whose older
+//! rows are in runs.
 //!
-//! It serves as the block index, and as a temporary map that may outgrow memory. It has no log of its own, because its
-//! users can recompute its content. Every page is read with a positioned read and verified, so damage is an error.
+//! It serves as the block index, and as a temporary map that may outgrow memory. It has no log of
+//! its own, because its users can recompute its content. Every page is read with a positioned read
+//! and verified, so damage is an error.
 //!
-//! Changes and flushes must come from one thread at a time. Reads and one merge may run beside them. Keys are not empty.
+//! Changes and flushes must come from one thread at a time. Reads and one merge may run beside
+//! them. Keys are not empty.
 
 mod run;
 
@@ -23,7 +26,8 @@ use super::files;
 
 /// Number of changes in memory at which they are written to a run. They take about 5 MB.
 const MAX_UNFLUSHED: usize = if cfg!(test) { 64 } else { 32_768 };
-/// Minimum number of runs in a merge. A higher number rewrites rows less often, but a lookup reads more runs.
+/// Minimum number of runs in a merge. A higher number rewrites rows less often, but a lookup reads
+/// more runs.
 const MIN_MERGED: usize = 4;
 /// Number of rows per page of a scan.
 const PAGE: usize = if cfg!(test) { 50 } else { 1024 };
@@ -105,8 +109,8 @@ impl Lsm {
         is_new && memtable.len().is_multiple_of(MAX_UNFLUSHED)
     }
 
-    /// Sets or deletes a row of a temporary map. If the disk is full, the rows stay in memory, because the map may be
-    /// needed to free space.
+    /// Sets or deletes a row of a temporary map. If the disk is full, the rows stay in memory,
+    /// because the map may be needed to free space.
     pub fn set_and_spill(&self, key: Vec<u8>, value: Option<Vec<u8>>) {
         assert!(
             self.is_temporary,
@@ -170,8 +174,9 @@ impl Lsm {
         Ok(())
     }
 
-    /// Merges the newest runs if they have together grown as large as an older one, and returns the IDs of the runs
-    /// that were replaced. The merge fails with `Interrupted` once `is_stopped` returns true.
+    /// Merges the newest runs if they have together grown as large as an older one, and returns the
+    /// IDs of the runs that were replaced. The merge fails with `Interrupted` once `is_stopped`
+    /// returns true.
     pub(crate) fn merge(&self, is_stopped: &dyn Fn() -> bool) -> io::Result<Vec<u64>> {
         let runs = Arc::clone(&self.state.read().runs);
         let bytes_from = |i: usize| runs[i..].iter().map(|run| run.n_bytes).sum::<u64>();
@@ -231,7 +236,8 @@ impl Lsm {
     }
 }
 
-/// Iterates over the rows after a key, given a function that reads a page of them. It ends after an error.
+/// Iterates over the rows after a key, given a function that reads a page of them. It ends after an
+/// error.
 pub(crate) fn paged<T, E>(
     mut after: Vec<u8>,
     mut page: impl FnMut(&[u8]) -> Result<Vec<(Vec<u8>, T)>, E>,
@@ -250,7 +256,8 @@ pub(crate) fn paged<T, E>(
     pages.flatten()
 }
 
-/// Merges runs and newer changes into one sorted sequence, in which the newest row of each key wins.
+/// Merges runs and newer changes into one sorted sequence, in which the newest row of each key
+/// wins.
 fn merged<'a>(
     runs: &'a [Arc<Run>],
     recent: Vec<Change>,

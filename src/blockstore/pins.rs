@@ -13,7 +13,8 @@ use crate::lease::Leases;
 
 /// Key prefix of pins, followed by the CID. The value is a stamp, the kind and the name.
 const PINS: &[u8] = b"p";
-/// Key prefix of removed pins, followed by the complement of the stamp, so that the newest is first, and the CID.
+/// Key prefix of removed pins, followed by the complement of the stamp, so that the newest is
+/// first, and the CID.
 const UNPINS: &[u8] = b"u";
 
 /// Number of new pins by which a subscriber may fall behind.
@@ -122,8 +123,8 @@ impl Pins {
         Ok(())
     }
 
-    /// Pins `to` with the same pin name as `from`, which must be pinned recursively. If `unpins` is set, then unpins
-    /// `from`.
+    /// Pins `to` with the same pin name as `from`, which must be pinned recursively. If `unpins` is
+    /// set, then unpins `from`.
     pub fn update(&self, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
         let stamp = self.leases.next_stamp();
         let removal = if unpins {

@@ -4,9 +4,10 @@
 //!   "IPK1" | CRC-32 | stamp u64 | data length u32 | flags u8 | key length u8 | key | data
 //! ```
 //!
-//! Numbers are big-endian. The checksum covers the rest of the header, the key, the record's offset and a salt that
-//! identifies the file. A scanner that searches for the next record after damage therefore does not mistake a record
-//! that is merely the content of a block for one of its own. The data has no checksum: a block is verified by its key.
+//! Numbers are big-endian. The checksum covers the rest of the header, the key, the record's offset
+//! and a salt that identifies the file. A scanner that searches for the next record after damage
+//! therefore does not mistake a record that is merely the content of a block for one of its own.
+//! The data has no checksum: a block is verified by its key.
 
 use std::fs::File;
 use std::io;
@@ -38,7 +39,8 @@ impl Header {
         (FIXED_BYTES + key.len()) as u64
     }
 
-    /// Appends the header of a record that starts at `offset`. Keys are CIDs or shorter, so their length fits a byte.
+    /// Appends the header of a record that starts at `offset`. Keys are CIDs or shorter, so their
+    /// length fits a byte.
     pub(crate) fn encode(&self, salt: u64, offset: u64, out: &mut Vec<u8>) {
         assert!(
             self.key.len() <= usize::from(u8::MAX),
@@ -108,7 +110,8 @@ pub(crate) struct Scanner {
 }
 
 impl Scanner {
-    /// Scans `file` from `start`, which must be the start of a record, up to `end` or the end of the file.
+    /// Scans `file` from `start`, which must be the start of a record, up to `end` or the end of
+    /// the file.
     pub(crate) fn new(
         file: File,
         salt: u64,

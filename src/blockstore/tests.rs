@@ -80,7 +80,8 @@ pub(crate) fn corrupt(dir: &Path, block: &Block) {
         .unwrap();
 }
 
-/// Opens a repository without its maintenance thread, so that all writes come from the calling thread.
+/// Opens a repository without its maintenance thread, so that all writes come from the calling
+/// thread.
 fn open_paused(args: &RepoArgs) -> Repo {
     let repo = Repo {
         inner: Arc::new(Inner::open(args, false).unwrap()),

@@ -1,4 +1,5 @@
-//! The background jobs of the block store: automatic collection, conversion, compaction and the paced scrub.
+//! The background jobs of the block store: automatic collection, conversion, compaction and the
+//! paced scrub.
 
 use std::time::Duration;
 
@@ -14,9 +15,11 @@ use crate::blocks::{Coverage, compaction, conversion};
 
 /// Interval at which the use of space is compared with the watermark.
 const CHECK_SPACE_EVERY: Duration = Duration::from_secs(1);
-/// Interval at which packs are checked for whether they must be moved, and the delay after a failure.
+/// Interval at which packs are checked for whether they must be moved, and the delay after a
+/// failure.
 const REARRANGE_EVERY: Duration = Duration::from_secs(30);
-/// Lowest rate of the scrub, so that a small store is done soon instead of being read a little all the time.
+/// Lowest rate of the scrub, so that a small store is done soon instead of being read a little all
+/// the time.
 const MIN_SCRUB_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
 /// Interval at which the progress of the scrub is saved.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
@@ -63,7 +66,8 @@ async fn run<R: Send + 'static>(
     None
 }
 
-/// Converts the blocks of an earlier release, and empties the packs that are damaged or whose directory has no limit left.
+/// Converts the blocks of an earlier release, and empties the packs that are damaged or whose
+/// directory has no limit left.
 async fn rearrange(repo: Repo) {
     loop {
         run(&repo, |repo| conversion::convert(repo.blocks())).await;

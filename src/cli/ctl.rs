@@ -4,8 +4,8 @@
 //! arguments ─ app (table) ─ connect ─ run_command ─ RestClient ─ Output ─ exit code
 //! ```
 //!
-//! The command table, the commands and their output are in `cluster_repl::cli::ctl`, because the shell runs them too.
-//! This module sets up the process: arguments, logging, runtime and exit code.
+//! The command table, the commands and their output are in `cluster_repl::cli::ctl`, because the
+//! shell runs them too. This module sets up the process: arguments, logging, runtime and exit code.
 
 mod libp2p;
 
@@ -71,12 +71,14 @@ pub fn main() -> ExitCode {
         run_command(client, &run, &mut output).await
     });
     let code = output.finish(result);
-    // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for it.
+    // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for
+    // it.
     runtime.shutdown_background();
     ExitCode::from(code)
 }
 
-/// Sets up logging. The interactive shell draws on the terminal, so it logs only if the user asks for a log.
+/// Sets up logging. The interactive shell draws on the terminal, so it logs only if the user asks
+/// for a log.
 pub(in crate::cli) fn start_log(env: &dyn Fn(&str) -> Option<String>, debug: bool, is_shell: bool) {
     let is_asked_for = ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"]
         .into_iter()

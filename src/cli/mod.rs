@@ -6,11 +6,15 @@
 //! ```
 //!
 //! - [`table`] defines programs, commands and flags once, for parsing, help pages and tests.
-//! - [`exit`] prints the final `error <operation>: <cause>` message and sets the exit codes that scripts depend on.
-//! - [`service`], [`ctl`], [`follow`] and [`repl`] each implement the `ipfs-cluster-*` program of that name.
-//! - `help`, `complete` and `man` generate help pages, shell completions and manual pages from the same tables.
+//! - [`exit`] prints the final `error <operation>: <cause>` message and sets the exit codes that
+//!   scripts depend on.
+//! - [`service`], [`ctl`], [`follow`] and [`repl`] each implement the `ipfs-cluster-*` program of
+//!   that name.
+//! - `help`, `complete` and `man` generate help pages, shell completions and manual pages from the
+//!   same tables.
 //!
-//! The tables and the commands of `ipfs-cluster-ctl` are shared with the shell, and are defined in `cluster_repl::cli`.
+//! The tables and the commands of `ipfs-cluster-ctl` are shared with the shell, and are defined in
+//! `cluster_repl::cli`.
 //!
 //! This module contains no cluster logic.
 
@@ -28,8 +32,8 @@ pub mod service;
 #[cfg(test)]
 mod tests;
 
-/// Runs the program that matches the name of the executable. Packages can therefore ship `ipfs-cluster-service` alone,
-/// with links for the other programs.
+/// Runs the program that matches the name of the executable. Packages can therefore ship
+/// `ipfs-cluster-service` alone, with links for the other programs.
 pub fn main() -> ExitCode {
     let called = std::env::args_os().next().unwrap_or_default();
     match Path::new(&called)
@@ -43,7 +47,8 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Passes the commit that `build.rs` found to [`cluster_compat::build`]. Each program calls this first.
+/// Passes the commit that `build.rs` found to [`cluster_compat::build`]. Each program calls this
+/// first.
 fn set_build_commit() {
     cluster_compat::set_build_commit(env!("IPFS_CLUSTER_COMMIT"));
 }

@@ -2,7 +2,8 @@
 
 use std::path::{Component, Path, PathBuf};
 
-/// Returns the path `name` under the user's home directory, for use as the default configuration directory.
+/// Returns the path `name` under the user's home directory, for use as the default configuration
+/// directory.
 pub(super) fn home(name: &str) -> PathBuf {
     let home = std::env::var_os("HOME")
         .filter(|home| !home.is_empty())
@@ -12,7 +13,8 @@ pub(super) fn home(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// Converts `text` to an absolute path without `.` and `..`. An empty `text` yields the working directory.
+/// Converts `text` to an absolute path without `.` and `..`. An empty `text` yields the working
+/// directory.
 pub(super) fn absolute(text: &str) -> std::io::Result<PathBuf> {
     Ok(clean(&std::env::current_dir()?.join(text)))
 }

@@ -19,7 +19,8 @@ fn has_word(text: &str, word: &str) -> bool {
         .any(|other| other == word)
 }
 
-/// The manual page and the bash completion script of a program, and a function that returns its help pages.
+/// The manual page and the bash completion script of a program, and a function that returns its
+/// help pages.
 struct Documents<'a> {
     help: &'a dyn Fn(&[&str]) -> String,
     manual: String,
@@ -27,7 +28,8 @@ struct Documents<'a> {
 }
 
 impl Documents<'_> {
-    /// Checks that the documents list the flags and subcommands of the command at `path`, and all those below them.
+    /// Checks that the documents list the flags and subcommands of the command at `path`, and all
+    /// those below them.
     fn check(&self, path: &[&str], flags: &[Flag], commands: &[Command]) {
         let page = (self.help)(path);
         // `commands` is a tool for developers, which the Go implementation hides too.

@@ -1,12 +1,14 @@
-//! Announces this peer's DAG heads on the gossip topic, and receives the announcements of other peers.
+//! Announces this peer's DAG heads on the gossip topic, and receives the announcements of other
+//! peers.
 //!
-//! A Go peer drops announcements when its buffer of 32 is full. Announcements are therefore coalesced: the newest heads
-//! are sent at most twenty times a second. In case the last announcement was lost, it is repeated with exponential
-//! backoff until the periodic rebroadcast takes over. A new subscriber gets the heads immediately.
+//! A Go peer drops announcements when its buffer of 32 is full. Announcements are therefore
+//! coalesced: the newest heads are sent at most twenty times a second. In case the last
+//! announcement was lost, it is repeated with exponential backoff until the periodic rebroadcast
+//! takes over. A new subscriber gets the heads immediately.
 //!
-//! A Go peer that follows heads into compacted history waits two minutes for a deleted block, and merges nothing
-//! meanwhile. So while a new subscriber waits for a checkpoint (DAG nodes that contain the whole pinset), heads are
-//! announced only after a local write.
+//! A Go peer that follows heads into compacted history waits two minutes for a deleted block, and
+//! merges nothing meanwhile. So while a new subscriber waits for a checkpoint (DAG nodes that
+//! contain the whole pinset), heads are announced only after a local write.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -32,8 +34,8 @@ const FIRST_REPEAT: Duration = Duration::from_secs(1);
 /// Factor by which the delay grows with each repetition of an announcement.
 const BACKOFF_FACTOR: u32 = 4;
 
-/// Maximum number of announced heads that are remembered between rebroadcasts, to avoid repeating them. Heads beyond
-/// this limit may be announced redundantly.
+/// Maximum number of announced heads that are remembered between rebroadcasts, to avoid repeating
+/// them. Heads beyond this limit may be announced redundantly.
 const MAX_SEEN: usize = 10_000;
 
 /// Publishes a payload on the CRDT gossip topic without blocking.
@@ -51,21 +53,24 @@ pub(super) struct Announcer {
     /// Queue that passes the heads which other peers announce to the thread that merges them.
     pub(super) inbox: Arc<Inbox>,
     pub(super) unfetched: Arc<UnfetchedHeads>,
-    /// Triggers a retry of stalled fetches when a peer subscribes, because the new peer may have the missing blocks.
+    /// Triggers a retry of stalled fetches when a peer subscribes, because the new peer may have
+    /// the missing blocks.
     pub(super) repair: Arc<Notify>,
     /// Number of other peers subscribed to the gossip topic.
     pub(super) subscribers: watch::Receiver<usize>,
     pub(super) rebroadcast_interval: Duration,
-    /// Given the number of gossip subscribers, returns whether one of them may be a Go peer that cannot synchronize
-    /// yet. After old history has been deleted, a Go peer needs a checkpoint (DAG nodes that contain the whole pinset).
+    /// Given the number of gossip subscribers, returns whether one of them may be a Go peer that
+    /// cannot synchronize yet. After old history has been deleted, a Go peer needs a checkpoint
+    /// (DAG nodes that contain the whole pinset).
     pub(super) awaits_checkpoint: Box<dyn Fn(usize) -> bool + Send + Sync>,
-    /// Maximum time for which announcements are held back after a Go peer subscribes, while a replacement for the
-    /// deleted history is being written for that peer.
+    /// Maximum time for which announcements are held back after a Go peer subscribes, while a
+    /// replacement for the deleted history is being written for that peer.
     pub(super) max_hold: Duration,
 }
 
 impl Announcer {
-    /// Announces heads until `stop` is cancelled, then sends a final announcement if one is pending.
+    /// Announces heads until `stop` is cancelled, then sends a final announcement if one is
+    /// pending.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let mut schedule = Schedule::new(self.rebroadcast_interval, Instant::now(), rand::random());
         let mut n_subscribers = 0;
@@ -76,8 +81,8 @@ impl Announcer {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                // While an announcement is scheduled, further writes need not wake this task: the announcement will
-                // include them.
+                // While an announcement is scheduled, further writes need not wake this task: the
+                // announcement will include them.
                 changed = self.n_created.changed(), if schedule.changed_at.is_none() => match changed {
                     Ok(()) => {
                         has_write = true;
@@ -87,8 +92,9 @@ impl Announcer {
                 },
                 () = tokio::time::sleep_until(schedule.next()) => {
                     if schedule.changed_at.is_some() {
-                        // The CRDT's worker thread updates the heads before it increments its counter of created DAG
-                        // nodes. So the heads that are read below cover every counted DAG node.
+                        // The CRDT's worker thread updates the heads before it increments its
+                        // counter of created DAG nodes. So the heads that are read below cover
+                        // every counted DAG node.
                         has_write |= self.n_created.has_changed().unwrap_or(true);
                         self.n_created.mark_unchanged();
                     }
@@ -129,8 +135,8 @@ impl Announcer {
                 if n_dropped > 0 {
                     warn!(
                         target: "crdt",
-                        "{} announced {n_dropped} heads more than can wait; they are left out until they are \
-                         announced again",
+                        "{} announced {n_dropped} heads more than can wait; they are left out \
+                         until they are announced again",
                         message.source
                     );
                 }
@@ -148,7 +154,8 @@ impl Announcer {
     }
 }
 
-/// Decides when to announce which heads. The current time and random numbers are arguments, so tests can control them.
+/// Decides when to announce which heads. The current time and random numbers are arguments, so
+/// tests can control them.
 struct Schedule {
     rebroadcast_interval: Duration,
     /// When to announce the heads after a change.
@@ -264,7 +271,8 @@ mod tests {
     }
 
     impl Fixture {
-        /// Advances the clock to the next announcement. Returns the time since the start and the announced heads.
+        /// Advances the clock to the next announcement. Returns the time since the start and the
+        /// announced heads.
         fn next(&mut self) -> (Duration, Vec<Cid>) {
             loop {
                 let now = self.schedule.next();

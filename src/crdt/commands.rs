@@ -18,19 +18,21 @@ pub(super) enum Cmd {
         value: Option<Vec<u8>>,
         respond_to: oneshot::Sender<Result<(), Error>>,
     },
-    /// Writes each value if its key still has the value that the caller read. Responds with one success flag per item.
+    /// Writes each value if its key still has the value that the caller read. Responds with one
+    /// success flag per item.
     Replace {
         items: Vec<OwnedReplacement>,
         respond_to: oneshot::Sender<Result<Vec<bool>, Error>>,
     },
-    /// Applies a user's edit of a pin, if the pin still has the value that the caller read ([`Event::Edit`]).
+    /// Applies a user's edit of a pin, if the pin still has the value that the caller read
+    /// ([`Event::Edit`]).
     Edit {
         item: OwnedReplacement,
         survives_deletes: bool,
         respond_to: oneshot::Sender<Result<Vec<bool>, Error>>,
     },
-    /// Resolves a conflict between a repair or edit of a pin and a concurrent write or delete of the same pin
-    /// ([`Event::Settle`]).
+    /// Resolves a conflict between a repair or edit of a pin and a concurrent write or delete of
+    /// the same pin ([`Event::Settle`]).
     ResolveConflict {
         key: String,
         respond_to: oneshot::Sender<Result<(), Error>>,
@@ -40,8 +42,8 @@ pub(super) enum Cmd {
         key: Option<String>,
         respond_to: oneshot::Sender<Result<(), Error>>,
     },
-    /// Signals that the pending batch of writes has reached its maximum age. The field is the batch's deadline, so that
-    /// a late signal for an earlier batch can be ignored.
+    /// Signals that the pending batch of writes has reached its maximum age. The field is the
+    /// batch's deadline, so that a late signal for an earlier batch can be ignored.
     BatchAge(Instant),
     /// Compacts the DAG history, or performs related maintenance.
     History(HistoryCmd),
@@ -58,12 +60,14 @@ pub(super) enum HistoryCmd {
     EnableCompaction,
     /// Deletes the blocks of the DAG nodes that already existed `n_kept` compaction rounds ago.
     Compact { n_kept: usize },
-    /// Writes a checkpoint: DAG nodes that contain the whole set and replace the deleted history for Go peers.
+    /// Writes a checkpoint: DAG nodes that contain the whole set and replace the deleted history
+    /// for Go peers.
     Checkpoint,
     /// Removes superseded adds, the older versions of rewritten pins ([`Event::Prune`]).
     Prune(Plan),
-    /// Writes DAG nodes that correct the outdated pins of Go peers which were offline during a history compaction
-    /// ([`Event::Reconcile`]). Missing old blocks are requested from `go_peers` first.
+    /// Writes DAG nodes that correct the outdated pins of Go peers which were offline during a
+    /// history compaction ([`Event::Reconcile`]). Missing old blocks are requested from `go_peers`
+    /// first.
     Reconcile {
         heads: Vec<Cid>,
         go_peers: Vec<PeerId>,
@@ -110,8 +114,8 @@ impl OwnedReplacement {
     }
 }
 
-/// Sends the result of a command to its caller, who may no longer be waiting. `replaced` yields the success flags of
-/// the `Replace` and `Edit` commands, in command order.
+/// Sends the result of a command to its caller, who may no longer be waiting. `replaced` yields the
+/// success flags of the `Replace` and `Edit` commands, in command order.
 pub(super) fn respond(
     command: Cmd,
     result: Result<(), Error>,
@@ -129,7 +133,8 @@ pub(super) fn respond(
     }
 }
 
-/// Sends [`Cmd::BatchAge`] to the worker thread whenever the pending batch of writes reaches its maximum age.
+/// Sends [`Cmd::BatchAge`] to the worker thread whenever the pending batch of writes reaches its
+/// maximum age.
 pub(super) async fn watch_age(
     mut due: watch::Receiver<Option<Instant>>,
     commands: mpsc::Sender<Cmd>,

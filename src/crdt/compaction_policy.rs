@@ -1,12 +1,12 @@
 //! Decides when to compact the history, based on whether all cluster members are Rust peers.
 //!
-//! Go peers, and Rust releases without snapshot transfer, can only synchronize from DAG nodes. No node is deleted while
-//! such a peer is a member. If nodes have already been deleted, one Rust peer writes a checkpoint that contains the
-//! whole set. An offline member that was never identified as a Rust peer counts as a Go peer until it is removed
-//! (`DELETE /peers/{peer}`).
+//! Go peers, and Rust releases without snapshot transfer, can only synchronize from DAG nodes. No
+//! node is deleted while such a peer is a member. If nodes have already been deleted, one Rust peer
+//! writes a checkpoint that contains the whole set. An offline member that was never identified as
+//! a Rust peer counts as a Go peer until it is removed (`DELETE /peers/{peer}`).
 //!
-//! Each periodic check may also remove the older versions of rewritten pins ([`core::prune`]), or correct the outdated
-//! pins of Go peers that were offline during a compaction.
+//! Each periodic check may also remove the older versions of rewritten pins ([`core::prune`]), or
+//! correct the outdated pins of Go peers that were offline during a compaction.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,27 +28,31 @@ use super::trust::Trust;
 use super::{confirm, core};
 use crate::protocol::set_pb::PROTOCOL;
 
-/// Maximum number of peers, and of heads per peer, whose announcements are remembered between two compaction rounds.
+/// Maximum number of peers, and of heads per peer, whose announcements are remembered between two
+/// compaction rounds.
 const MAX_ANNOUNCERS: usize = 1024;
 const MAX_ANNOUNCED_HEADS: usize = 256;
 
 /// Upper bound on the time until a new member's first ping arrives, at the default ping interval.
 const FIRST_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Number of compaction rounds for which a DAG node is kept, so that lagging peers can still fetch it.
+/// Number of compaction rounds for which a DAG node is kept, so that lagging peers can still fetch
+/// it.
 const ROUNDS_KEPT: usize = 2;
 
-/// Key prefix in [`Table::Meta`] for members that were identified as Rust peers. The peer ID follows.
+/// Key prefix in [`Table::Meta`] for members that were identified as Rust peers. The peer ID
+/// follows.
 const RUST_PEER_PREFIX: &[u8] = store::meta::CRDT_RUST_PEER_PREFIX;
 
-/// Free database pages are released to the file system once they make up at least 1/N of the database, where N is this
-/// constant.
+/// Free database pages are released to the file system once they make up at least 1/N of the
+/// database, where N is this constant.
 const MIN_FREE_DIVISOR: u64 = 4;
 
 /// Minimum amount of free database space that is worth releasing to the file system.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
-/// The periodic task that decides, from the kinds of peers in the cluster, whether old DAG history may be deleted.
+/// The periodic task that decides, from the kinds of peers in the cluster, whether old DAG history
+/// may be deleted.
 pub(super) struct CompactionPolicy {
     pub(super) me: PeerId,
     pub(super) network: Network,
@@ -61,12 +65,12 @@ pub(super) struct CompactionPolicy {
     pub(super) announced: Arc<AnnouncedHeads>,
 }
 
-/// The heads that each peer announced since the last compaction round. Untrusted peers are included, because a
-/// read-only follower can also be a Go peer whose stale pins need correcting.
+/// The heads that each peer announced since the last compaction round. Untrusted peers are
+/// included, because a read-only follower can also be a Go peer whose stale pins need correcting.
 #[derive(Default)]
 pub(super) struct AnnouncedHeads(
-    /// The latest heads of each peer. Locked when a gossip message is checked and once per compaction round; never held
-    /// across an await.
+    /// The latest heads of each peer. Locked when a gossip message is checked and once per
+    /// compaction round; never held across an await.
     Mutex<HashMap<PeerId, Vec<Cid>>>,
 );
 
@@ -88,22 +92,24 @@ impl AnnouncedHeads {
 struct RoundState {
     /// The time since which all members have been Rust peers.
     rust_only_since: Option<Instant>,
-    /// Connected members that did not advertise the snapshot protocol in the last compaction round, and so may be Go
-    /// peers.
+    /// Connected members that did not advertise the snapshot protocol in the last compaction round,
+    /// and so may be Go peers.
     without_protocol: Vec<PeerId>,
     /// The peer that was last logged as preventing compaction.
     logged: Option<PeerId>,
-    /// The position at which the next search for superseded adds (older versions of rewritten pins) resumes.
+    /// The position at which the next search for superseded adds (older versions of rewritten pins)
+    /// resumes.
     cursor: Vec<u8>,
-    /// The plan for removing old versions of pins that all members confirmed in the previous compaction round. Each
-    /// member responded with its own DAG heads. The plan runs one round later, so that this peer has time to merge
-    /// those heads.
+    /// The plan for removing old versions of pins that all members confirmed in the previous
+    /// compaction round. Each member responded with its own DAG heads. The plan runs one round
+    /// later, so that this peer has time to merge those heads.
     confirmed: Option<Plan>,
 }
 
 impl CompactionPolicy {
-    /// Builds the callback that tells the announcer whether a Go peer may be waiting for a checkpoint, the replacement
-    /// for deleted history ([`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint)).
+    /// Builds the callback that tells the announcer whether a Go peer may be waiting for a
+    /// checkpoint, the replacement for deleted history
+    /// ([`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint)).
     pub(super) fn awaits_checkpoint(&self) -> Box<dyn Fn(usize) -> bool + Send + Sync> {
         let network = self.network.clone();
         let db = self.db.clone();
@@ -113,13 +119,14 @@ impl CompactionPolicy {
                 .iter()
                 .filter(|peer| network.speaks(peer, PROTOCOL))
                 .count();
-            // A database read error can be ignored here, because the CRDT's worker thread reports database failures.
+            // A database read error can be ignored here, because the CRDT's worker thread reports
+            // database failures.
             n_subscribers > n_rust_peers && kv::read(&db, core::needs_checkpoint).unwrap_or(false)
         })
     }
 
-    /// Returns how long a new Go member may have to wait for a checkpoint (DAG nodes that contain the whole pinset):
-    /// the time until its first ping arrives, plus two compaction rounds.
+    /// Returns how long a new Go member may have to wait for a checkpoint (DAG nodes that contain
+    /// the whole pinset): the time until its first ping arrives, plus two compaction rounds.
     pub(super) fn checkpoint_delay(&self) -> Duration {
         self.config
             .check_interval
@@ -151,8 +158,8 @@ impl CompactionPolicy {
             .iter()
             .copied()
             .partition(|peer| self.network.speaks(peer, PROTOCOL));
-        // A peer advertises its protocols only shortly after connecting. So it counts as a Go peer only if it lacks the
-        // snapshot protocol in two consecutive compaction rounds.
+        // A peer advertises its protocols only shortly after connecting. So it counts as a Go peer
+        // only if it lacks the snapshot protocol in two consecutive compaction rounds.
         let connected = self.network.connected_peers();
         let without_protocol: Vec<_> = others
             .iter()
@@ -175,14 +182,15 @@ impl CompactionPolicy {
             if is_go_peer && round.logged.replace(*go_peer) != Some(*go_peer) {
                 info!(
                     target: "crdt",
-                    "{go_peer} is, or may be, a Go peer: the history of the pinset is kept while it is a member"
+                    "{go_peer} is, or may be, a Go peer: the history of the pinset is kept while \
+                     it is a member"
                 );
             }
             if is_compacted {
                 self.send(HistoryCmd::DisableCompaction).await;
             }
-            // Only the trusted Rust peer with the lowest ID writes checkpoints. The writer must be trusted, or the
-            // other peers would ignore its DAG nodes.
+            // Only the trusted Rust peer with the lowest ID writes checkpoints. The writer must be
+            // trusted, or the other peers would ignore its DAG nodes.
             if go_peers.is_empty()
                 || rust_peers
                     .iter()
@@ -218,9 +226,10 @@ impl CompactionPolicy {
             })
             .await;
             self.release_free_space().await;
-            // Pruning removes old versions of pins with tombstones, but a Go peer unpins at every tombstone, even if a
-            // newer version remains. So pruning waits until compaction has deleted blocks. A Go peer that joins after
-            // that gets the whole pinset instead of the history, and never sees those tombstones.
+            // Pruning removes old versions of pins with tombstones, but a Go peer unpins at every
+            // tombstone, even if a newer version remains. So pruning waits until compaction has
+            // deleted blocks. A Go peer that joins after that gets the whole pinset instead of the
+            // history, and never sees those tombstones.
             match confirmed {
                 Some(plan) => self.send(HistoryCmd::Prune(plan)).await,
                 None if needs_checkpoint => {
@@ -232,8 +241,8 @@ impl CompactionPolicy {
         Ok(())
     }
 
-    /// Finds the older versions of rewritten pins. Returns a plan for removing them if every trusted member confirms
-    /// that it has merged this peer's current heads.
+    /// Finds the older versions of rewritten pins. Returns a plan for removing them if every
+    /// trusted member confirms that it has merged this peer's current heads.
     async fn plan_pruning(
         &self,
         cursor: &mut Vec<u8>,
@@ -283,7 +292,8 @@ impl CompactionPolicy {
     }
 
     async fn send(&self, history: HistoryCmd) {
-        // Sending only fails if the CRDT's worker thread has stopped, and then the history needs no more maintenance.
+        // Sending only fails if the CRDT's worker thread has stopped, and then the history needs no
+        // more maintenance.
         let _ = self.commands.send(Cmd::History(history)).await;
     }
 

@@ -1,5 +1,5 @@
-//! Asks cluster members whether they have merged this peer's DAG heads. Older versions of rewritten pins may only be
-//! removed once all members have ([`core::prune`]).
+//! Asks cluster members whether they have merged this peer's DAG heads. Older versions of rewritten
+//! pins may only be removed once all members have ([`core::prune`]).
 
 use std::io;
 use std::sync::Arc;
@@ -19,11 +19,12 @@ use super::node_stream::{IO_TIMEOUT, answer_each, read_request};
 use super::trust::Trust;
 use crate::protocol::set_pb::CONFIRM_PROTOCOL;
 
-/// Maximum number of queued requests in which other peers ask whether this peer has merged their heads.
+/// Maximum number of queued requests in which other peers ask whether this peer has merged their
+/// heads.
 const MAX_QUEUED_REQUESTS: usize = 16;
 
-/// Limits on concurrently served requests to confirm that DAG heads have been merged. A peer sends at most one such
-/// request per compaction round.
+/// Limits on concurrently served requests to confirm that DAG heads have been merged. A peer sends
+/// at most one such request per compaction round.
 const REQUESTS: Quota = Quota {
     per_peer: 1,
     total: 8,
@@ -32,8 +33,9 @@ const REQUESTS: Quota = Quota {
 /// Maximum size of a confirmation request or response: about 6,000 heads.
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 
-/// Serves requests to confirm that DAG heads have been merged, which peers send before they remove old versions of
-/// pins. Untrusted peers are refused, because this peer would ignore their removals.
+/// Serves requests to confirm that DAG heads have been merged, which peers send before they remove
+/// old versions of pins. Untrusted peers are refused, because this peer would ignore their
+/// removals.
 pub(super) fn serve(
     network: &Network,
     db: Db,
@@ -66,9 +68,9 @@ async fn respond(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io:
     let remote_heads = decode_heads(&request).map_err(io::Error::other)?;
     let mut heads = complete_heads(&db, remote_heads).await?;
     if !heads.is_empty() {
-        // The requester must learn of every delete that this peer accepted before it merged the requester's heads. Such
-        // a delete may still be in the uncommitted batch, so commit the batch before reading the heads for the
-        // response.
+        // The requester must learn of every delete that this peer accepted before it merged the
+        // requester's heads. Such a delete may still be in the uncommitted batch, so commit the
+        // batch before reading the heads for the response.
         let (respond_to, flushed) = oneshot::channel();
         let sent = commands
             .send(Cmd::Flush {
@@ -96,7 +98,8 @@ async fn complete_heads(db: &Db, merged: Vec<Cid>) -> io::Result<Vec<Cid>> {
     Ok(heads.map_err(io::Error::other)?.unwrap_or_default())
 }
 
-/// Asks `peer` to confirm that it has merged `heads`. Returns the peer's own heads, or an error if it cannot confirm.
+/// Asks `peer` to confirm that it has merged `heads`. Returns the peer's own heads, or an error if
+/// it cannot confirm.
 pub(super) async fn request_confirmation(
     network: &Network,
     peer: PeerId,

@@ -6,8 +6,8 @@ use wire::{key, pin_pb};
 
 use super::core::Change;
 
-/// If a change gave an existing pin different allocations, returns the event that reports the reallocation. It is sent
-/// in addition to the ordinary pin event.
+/// If a change gave an existing pin different allocations, returns the event that reports the
+/// reallocation. It is sent in addition to the ordinary pin event.
 pub(super) fn reallocated(change: &Change) -> Option<PinsetEvent> {
     let Change::Put {
         key,
@@ -22,7 +22,8 @@ pub(super) fn reallocated(change: &Change) -> Option<PinsetEvent> {
     PinsetEvent::of_peers(&pin(before)?, &pin(value)?)
 }
 
-/// Converts a change into a pin or unpin event. Logs and skips keys that are not CIDs and values that are not pins.
+/// Converts a change into a pin or unpin event. Logs and skips keys that are not CIDs and values
+/// that are not pins.
 pub(super) fn to_event(change: Change, is_logged: bool) -> Option<PinsetEvent> {
     let Some(cid) = key::to_cid(change.key().as_bytes()) else {
         let key = change.key();

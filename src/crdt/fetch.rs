@@ -7,9 +7,10 @@
 //!     └───── prefetch buffer: streamed ancestors that were not requested yet
 //! ```
 //!
-//! Each DAG node contains the hashes of its parents, so fetching a chain block by block takes one round trip per node.
-//! Rust peers therefore respond with a *node stream*: the requested node followed by its ancestors. While such a stream
-//! is open, a new request waits briefly in case the stream delivers its node.
+//! Each DAG node contains the hashes of its parents, so fetching a chain block by block takes one
+//! round trip per node. Rust peers therefore respond with a *node stream*: the requested node
+//! followed by its ancestors. While such a stream is open, a new request waits briefly in case the
+//! stream delivers its node.
 //!
 //! Invariants:
 //! - Requesting a node never blocks, and each node has at most one fetch in progress.
@@ -42,7 +43,8 @@ pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum number of concurrent fetches, across all DAG branches and announcing peers.
 const MAX_FETCHES: usize = 256;
 
-/// Maximum number of concurrent fetches for the heads of one announcing peer, so that bogus heads delay only that peer.
+/// Maximum number of concurrent fetches for the heads of one announcing peer, so that bogus heads
+/// delay only that peer.
 const MAX_FETCHES_PER_PEER: usize = 16;
 
 /// Maximum size of the buffer for DAG nodes that a peer has sent ahead of their being requested.
@@ -51,33 +53,35 @@ const MAX_PREFETCHED_BYTES: usize = 16 << 20;
 /// How long prefetched DAG nodes are kept once the fetcher is idle.
 const PREFETCH_TTL: Duration = Duration::from_secs(5);
 
-/// Initial byte limit when a peer is asked for a DAG node and its ancestors. It is small because the peer only stops at
-/// the heads that the request lists as known. If the peer's traversal misses those heads, it sends already merged
-/// history up to this limit.
+/// Initial byte limit when a peer is asked for a DAG node and its ancestors. It is small because
+/// the peer only stops at the heads that the request lists as known. If the peer's traversal misses
+/// those heads, it sends already merged history up to this limit.
 const MIN_STREAM_BYTES: u64 = 64 << 10;
 
 /// Largest byte limit when a peer is asked for a DAG node and its ancestors in one response.
 const MAX_STREAM_BYTES: u64 = 64 << 20;
 
-/// Factor by which the byte limit for a response of DAG nodes grows, after a response has filled at least half of its
-/// limit with unmerged DAG nodes.
+/// Factor by which the byte limit for a response of DAG nodes grows, after a response has filled at
+/// least half of its limit with unmerged DAG nodes.
 const STREAM_GROWTH: u64 = 8;
 
-/// Idle timeout while a peer streams DAG nodes to this peer. Also the maximum wait for space in the prefetch buffer.
+/// Idle timeout while a peer streams DAG nodes to this peer. Also the maximum wait for space in the
+/// prefetch buffer.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// While a peer is streaming DAG nodes, a new request waits this long in case its DAG node is among them. After that,
-/// the DAG node is fetched separately.
+/// While a peer is streaming DAG nodes, a new request waits this long in case its DAG node is among
+/// them. After that, the DAG node is fetched separately.
 const STREAM_GRACE: Duration = Duration::from_millis(250);
 
-/// A stream of DAG nodes from a peer is closed after this many consecutive DAG nodes that are already merged.
+/// A stream of DAG nodes from a peer is closed after this many consecutive DAG nodes that are
+/// already merged.
 const MAX_KNOWN_IN_A_ROW: usize = 32;
 
 /// Delay before retrying a bitswap request that the network layer rejected.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Maximum number of Rust peers that are asked to stream a DAG node and its ancestors before the fetcher falls back to
-/// bitswap.
+/// Maximum number of Rust peers that are asked to stream a DAG node and its ancestors before the
+/// fetcher falls back to bitswap.
 const MAX_STREAM_ATTEMPTS: usize = 3;
 
 /// Timeouts of the fetcher. Tests use shorter values than [`Limits::default`].
@@ -129,8 +133,8 @@ pub(super) trait Exchange: Send + Sync + 'static {
     /// Requests a block from all peers, `likely` first, and waits until one of them sends it.
     async fn block(&self, cid: Cid, likely: &[PeerId]) -> Result<Vec<u8>, String>;
 
-    /// Returns the trusted peers in `likely` that can stream a DAG node together with its ancestors. Considers all
-    /// connected peers if none in `likely` is connected.
+    /// Returns the trusted peers in `likely` that can stream a DAG node together with its
+    /// ancestors. Considers all connected peers if none in `likely` is connected.
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId>;
 
     /// Opens a stream of DAG nodes from `peer`.
@@ -146,20 +150,20 @@ pub(super) trait NodeStream: Send {
 
 /// Tells the fetcher which DAG nodes are already merged, so that it does not download them again.
 pub(super) trait LocalDag: Send + Sync + 'static {
-    /// Returns the current and recent heads. Requests list them as already known, so that the serving peer stops at
-    /// them.
+    /// Returns the current and recent heads. Requests list them as already known, so that the
+    /// serving peer stops at them.
     fn have(&self) -> Vec<Cid>;
     /// Returns whether a DAG node has been merged.
     fn is_processed(&self, cid: &Cid) -> bool;
 }
 
-/// The queue of DAG nodes to fetch and the buffer of prefetched ones. Shared by the thread that merges DAG nodes and
-/// the task that downloads them.
+/// The queue of DAG nodes to fetch and the buffer of prefetched ones. Shared by the thread that
+/// merges DAG nodes and the task that downloads them.
 #[derive(Default)]
 pub(super) struct Fetcher {
     limits: Limits,
-    /// Locked briefly by the thread that merges DAG nodes and by the task that downloads them; never held across an
-    /// await.
+    /// Locked briefly by the thread that merges DAG nodes and by the task that downloads them;
+    /// never held across an await.
     state: Mutex<State>,
     /// Wakes the download task when a DAG node has been requested.
     wanted: Notify,
@@ -171,7 +175,8 @@ pub(super) struct Fetcher {
 #[derive(Default)]
 struct Queue {
     by_peer: HashMap<Option<PeerId>, Group>,
-    /// The peers that have waiting requests and are below their concurrency limit, in round-robin order.
+    /// The peers that have waiting requests and are below their concurrency limit, in round-robin
+    /// order.
     turns: VecDeque<Option<PeerId>>,
 }
 
@@ -222,8 +227,8 @@ struct State {
     queue: Queue,
     /// DAG nodes that have been requested and have not arrived or timed out yet.
     requested: HashSet<Cid>,
-    /// Requests that are held back because a running download of ancestors may include their DAG node, with the time at
-    /// which each started waiting.
+    /// Requests that are held back because a running download of ancestors may include their DAG
+    /// node, with the time at which each started waiting.
     parked: HashMap<Cid, (Want, Instant)>,
     n_streams: usize,
     /// Byte limit for the next request for a DAG node and its ancestors.
@@ -247,8 +252,8 @@ impl Default for State {
 }
 
 impl State {
-    /// Adapts the byte limit for the next download of DAG nodes. The finished download had the limit `requested`, and
-    /// delivered `new` bytes of unmerged DAG nodes.
+    /// Adapts the byte limit for the next download of DAG nodes. The finished download had the
+    /// limit `requested`, and delivered `new` bytes of unmerged DAG nodes.
     fn on_streamed(&mut self, requested: u64, new: u64) {
         let was_useful = new >= requested / 2;
         self.stream_bytes = if was_useful {
@@ -277,7 +282,8 @@ impl Fetcher {
         Some(data)
     }
 
-    /// Requests a DAG node. Duplicate requests for a node that is still being fetched produce only one [`Arrival`].
+    /// Requests a DAG node. Duplicate requests for a node that is still being fetched produce only
+    /// one [`Arrival`].
     pub(super) fn want(&self, want: Want) {
         let mut state = self.lock();
         if !state.requested.insert(want.cid) {
@@ -351,8 +357,8 @@ impl Fetcher {
             .min()
     }
 
-    /// Queues a separate fetch for each request that has waited too long for a running download of ancestors to include
-    /// its DAG node.
+    /// Queues a separate fetch for each request that has waited too long for a running download of
+    /// ancestors to include its DAG node.
     fn unpark(&self) {
         let now = Instant::now();
         let mut state = self.lock();
@@ -369,8 +375,8 @@ impl Fetcher {
         }
     }
 
-    /// Fetches a DAG node, first from Rust peers and then over bitswap. Returns the block if the caller must deliver
-    /// it, or `None` if it has already been sent to `arrivals`.
+    /// Fetches a DAG node, first from Rust peers and then over bitswap. Returns the block if the
+    /// caller must deliver it, or `None` if it has already been sent to `arrivals`.
     async fn fetch(
         &self,
         want: Want,
@@ -403,8 +409,8 @@ impl Fetcher {
         loop {
             match exchange.block(want.cid, &want.likely).await {
                 Ok(data) => return Some(data),
-                // The network is stopping or cannot accept the bitswap request now. Retry until the caller's timeout
-                // expires.
+                // The network is stopping or cannot accept the bitswap request now. Retry until the
+                // caller's timeout expires.
                 Err(cause) => {
                     debug!(target: "crdt", cid = %want.cid, "cannot fetch a block: {cause}")
                 }
@@ -418,8 +424,9 @@ impl Fetcher {
     }
 }
 
-/// Guards a running download of a DAG node and its ancestors. New requests wait while such a download runs, in case it
-/// includes their DAG node. Dropping the last guard queues a separate fetch for each waiting request.
+/// Guards a running download of a DAG node and its ancestors. New requests wait while such a
+/// download runs, in case it includes their DAG node. Dropping the last guard queues a separate
+/// fetch for each waiting request.
 struct Streaming<'a> {
     fetcher: &'a Fetcher,
 }
@@ -428,8 +435,8 @@ impl<'a> Streaming<'a> {
     fn begin(fetcher: &'a Fetcher) -> Self {
         let mut state = fetcher.lock();
         if state.n_streams == 0 {
-            // No other download is running, so the prefetched DAG nodes are left over from earlier downloads and are
-            // probably not needed.
+            // No other download is running, so the prefetched DAG nodes are left over from earlier
+            // downloads and are probably not needed.
             state.clear_prefetched();
         }
         state.n_streams += 1;
@@ -437,7 +444,8 @@ impl<'a> Streaming<'a> {
         Self { fetcher }
     }
 
-    /// Downloads the wanted DAG node and its ancestors from `peer`. Returns whether the wanted DAG node arrived.
+    /// Downloads the wanted DAG node and its ancestors from `peer`. Returns whether the wanted DAG
+    /// node arrived.
     async fn run(
         self,
         want: &Want,
@@ -447,8 +455,8 @@ impl<'a> Streaming<'a> {
         arrivals: &mpsc::Sender<Arrival>,
     ) -> Result<bool, String> {
         let idle_timeout = self.fetcher.limits.stream;
-        // If the DAG node is already merged and only its block is missing, request no ancestors: they are merged too
-        // and would be discarded.
+        // If the DAG node is already merged and only its block is missing, request no ancestors:
+        // they are merged too and would be discarded.
         let skips_ancestors = local_dag.is_processed(&want.cid);
         let max_bytes = if skips_ancestors {
             0
@@ -471,7 +479,8 @@ impl<'a> Streaming<'a> {
             let data = match timeout(idle_timeout, nodes.next()).await {
                 Ok(Ok(Some(data))) => data,
                 Ok(Ok(None)) => break,
-                // Once the requested DAG node has arrived, an error only ends the prefetching of its ancestors.
+                // Once the requested DAG node has arrived, an error only ends the prefetching of
+                // its ancestors.
                 Ok(Err(_)) | Err(_) if has_arrived => break,
                 Ok(Err(cause)) => return Err(cause),
                 Err(elapsed) => return Err(timed_out(elapsed)),
@@ -502,8 +511,9 @@ impl<'a> Streaming<'a> {
         Ok(has_arrived)
     }
 
-    /// Sends a downloaded DAG node to `arrivals` if a request is waiting for it, and otherwise puts it into the
-    /// prefetch buffer. Returns `false` if the buffer stays full or `arrivals` is closed.
+    /// Sends a downloaded DAG node to `arrivals` if a request is waiting for it, and otherwise puts
+    /// it into the prefetch buffer. Returns `false` if the buffer stays full or `arrivals` is
+    /// closed.
     async fn put(&self, cid: Cid, data: Vec<u8>, arrivals: &mpsc::Sender<Arrival>) -> bool {
         let data = match self.fetcher.offer(cid, data) {
             Offer::Buffered => return true,

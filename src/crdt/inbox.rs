@@ -1,7 +1,7 @@
 //! Queues the DAG heads that other peers announce, until the CRDT's worker thread handles them.
 //!
-//! Adding heads never blocks. The queue keeps each head once, in order of first arrival, however often it was
-//! announced.
+//! Adding heads never blocks. The queue keeps each head once, in order of first arrival, however
+//! often it was announced.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -9,8 +9,9 @@ use cluster_compat::types::{Cid, PeerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-/// Maximum number of queued heads; further heads are dropped until they are announced again. The queue is drained
-/// promptly, so the limit is only reached if thousands of peers write concurrently or a peer announces bogus heads.
+/// Maximum number of queued heads; further heads are dropped until they are announced again. The
+/// queue is drained promptly, so the limit is only reached if thousands of peers write concurrently
+/// or a peer announces bogus heads.
 const MAX_WAITING: usize = 16 * 1024;
 
 /// Maximum number of peers remembered as sources for one head.
@@ -20,7 +21,8 @@ const MAX_HOLDERS: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Announced {
     pub(super) head: Cid,
-    /// Peers that probably have the head's block: those that announced the head or forwarded the announcement.
+    /// Peers that probably have the head's block: those that announced the head or forwarded the
+    /// announcement.
     pub(super) holders: Vec<PeerId>,
 }
 

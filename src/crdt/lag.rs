@@ -1,7 +1,7 @@
 //! Tells whether this replica lags behind the others, and waits for it to catch up.
 //!
-//! DAG nodes that no peer serves do not count as lag. Every member may lack the same nodes, and all members would then
-//! be unready together.
+//! DAG nodes that no peer serves do not count as lag. Every member may lack the same nodes, and all
+//! members would then be unready together.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use super::inbox::Inbox;
 /// Time for connected peers to announce their heads to a new subscriber, and to repeat that once.
 const HEADS_DELAY: Duration = Duration::from_secs(3);
 
-/// How long the initial sync waits for DAG nodes that no peer serves. A snapshot may replace them meanwhile.
+/// How long the initial sync waits for DAG nodes that no peer serves. A snapshot may replace them
+/// meanwhile.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running replica lags if it has been fetching for this long without a break.
@@ -39,7 +40,8 @@ pub(super) fn record(since: &watch::Sender<Option<Instant>>, holds: bool) {
     });
 }
 
-/// Waits for the heads of the connected peers, and then until their history or a snapshot has been merged.
+/// Waits for the heads of the connected peers, and then until their history or a snapshot has been
+/// merged.
 pub(super) async fn wait_for_initial_sync(mut walking: Since, mut fetching: Since) {
     sleep(HEADS_DELAY).await;
     // The waits fail only if the worker thread has stopped.
@@ -52,7 +54,8 @@ pub(super) fn is_merged(db: &Db, node: &Cid) -> bool {
     kv::read(db, |view| core::is_merged(&blocks::key(node), view)).unwrap_or(false)
 }
 
-/// Treats `heads` as an announcement of `source`, and waits until they and their ancestors have been merged.
+/// Treats `heads` as an announcement of `source`, and waits until they and their ancestors have
+/// been merged.
 pub(super) async fn merge_heads(
     db: &Db,
     inbox: &Inbox,

@@ -1,5 +1,5 @@
-//! CRDT consensus: every peer writes to its own replica of the pinset, and the replicas converge by merging a Merkle
-//! DAG.
+//! CRDT consensus: every peer writes to its own replica of the pinset, and the replicas converge by
+//! merging a Merkle DAG.
 //!
 //! The design is described in `docs/design/crdt.md`.
 //!
@@ -12,23 +12,24 @@
 //!                  └───── fetched nodes
 //! ```
 //!
-//! [`core`] makes all decisions, and the worker thread applies them to the database. The [`Pinset`] reads the database
-//! directly.
+//! [`core`] makes all decisions, and the worker thread applies them to the database. The [`Pinset`]
+//! reads the database directly.
 //!
-//! If walking the DAG takes too long, the `snapshot` module downloads the set of a trusted Rust peer, and the worker
-//! joins it with the local set ([`core::snapshot_merge`]). The skipped blocks are backfilled in the background. While
-//! all members are Rust peers, `compaction_policy` has old blocks deleted. A Go peer that joins later gets a checkpoint
-//! with the whole set.
+//! If walking the DAG takes too long, the `snapshot` module downloads the set of a trusted Rust
+//! peer, and the worker joins it with the local set ([`core::snapshot_merge`]). The skipped blocks
+//! are backfilled in the background. While all members are Rust peers, `compaction_policy` has old
+//! blocks deleted. A Go peer that joins later gets a checkpoint with the whole set.
 //!
 //! Invariants:
 //! - A head is announced only after its block is durable, so other peers can fetch it.
-//! - Announcements are deduplicated instead of being dropped for arriving too fast. Merging the announced DAG nodes
-//!   delays a local write by at most one transaction.
-//! - An acknowledged write is durable. Without batching it is also visible. With batching it stays in a database table
-//!   (the journal) until its batch is committed, and a restart commits that batch before the pinset can be read.
+//! - Announcements are deduplicated instead of being dropped for arriving too fast. Merging the
+//!   announced DAG nodes delays a local write by at most one transaction.
+//! - An acknowledged write is durable. Without batching it is also visible. With batching it stays
+//!   in a database table (the journal) until its batch is committed, and a restart commits that
+//!   batch before the pinset can be read.
 //! - Events are sent in write order, after the writes are durable and before they are acknowledged.
-//! - Without batching, a single write becomes its own DAG node, as in Go. Concurrent writes in one group commit share a
-//!   node, because a Go peer needs about 20 ms for each node of a chain.
+//! - Without batching, a single write becomes its own DAG node, as in Go. Concurrent writes in one
+//!   group commit share a node, because a Go peer needs about 20 ms for each node of a chain.
 
 mod announce;
 mod commands;
@@ -89,22 +90,25 @@ pub use self::view::SetReads;
 use self::worker::{Batching, OnStored, SHUTTING_DOWN, Worker, WorkerArgs};
 use crate::protocol::set_pb;
 
-/// Maximum number of fetched DAG nodes (normally up to 4 MiB each) that wait to be merged. A full queue applies
-/// backpressure to fetches.
+/// Maximum number of fetched DAG nodes (normally up to 4 MiB each) that wait to be merged. A full
+/// queue applies backpressure to fetches.
 const MAX_QUEUED_NODES: usize = 32;
 
-/// Maximum number of commands queued for the CRDT's worker thread if batching is off. A full queue makes callers wait.
+/// Maximum number of commands queued for the CRDT's worker thread if batching is off. A full queue
+/// makes callers wait.
 const MAX_QUEUED_WRITES: usize = 1024;
 
-/// Maximum time to wait for missing DAG nodes to be merged when checking whether this peer has caught up.
+/// Maximum time to wait for missing DAG nodes to be merged when checking whether this peer has
+/// caught up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum time to wait for the last writes during shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Error message for a full batch queue. Go: `consensus/crdt/consensus.go`.
-const QUEUE_FULL: &str = "error batching item: batching max_queue_size reached. Too many operations are waiting to be \
-                          batched. Try increasing the max_queue_size or adjusting the batching options";
+const QUEUE_FULL: &str = "error batching item: batching max_queue_size reached. Too many \
+    operations are waiting to be batched. Try increasing the max_queue_size or adjusting the \
+    batching options";
 
 /// Error message for an attempt to remove a peer. Go: `consensus/crdt/consensus.go`.
 const NO_REMOVAL: &str = "crdt consensus component cannot remove peers";
@@ -143,9 +147,11 @@ pub struct Crdt {
     digests: Arc<Digests>,
     /// Number of other peers subscribed to the cluster's gossip topic.
     subscribers: watch::Receiver<usize>,
-    /// The time since which ancestors of announced heads have been missing, or `None` if none are missing.
+    /// The time since which ancestors of announced heads have been missing, or `None` if none are
+    /// missing.
     walking: watch::Receiver<Option<Instant>>,
-    /// The time since which missing DAG nodes or a snapshot have been downloading, or `None` if nothing is.
+    /// The time since which missing DAG nodes or a snapshot have been downloading, or `None` if
+    /// nothing is.
     fetching: lag::Since,
     inbox: Arc<Inbox>,
     stopped: watch::Receiver<bool>,
@@ -219,7 +225,8 @@ impl Crdt {
         let walking = worker.walking();
         let fetching = worker.fetching();
         if !worker.state().can_merge_snapshot() {
-            info!(target: "crdt", "the pinset of another peer was not taken whole when this one stopped: it is begun anew");
+            info!(target: "crdt", "the pinset of another peer was not taken whole when this one \
+                stopped: it is begun anew");
         }
         info!(
             target: "crdt",
@@ -244,7 +251,8 @@ impl Crdt {
         let network_handle = network.clone();
         let digests_handle = Arc::clone(&digests);
         if let Some(network) = &network {
-            // The reference is weak to avoid a cycle, because the `members` closure may own the network.
+            // The reference is weak to avoid a cycle, because the `members` closure may own the
+            // network.
             let trust = Arc::clone(&trust);
             let members = Arc::downgrade(&members);
             network.protect_members(Arc::new(move || {
@@ -375,8 +383,8 @@ impl Crdt {
         response.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 
-    /// Sends a command to the CRDT's worker thread and waits for the result. If the command queue is full, this waits
-    /// instead of failing as a batched write does.
+    /// Sends a command to the CRDT's worker thread and waits for the result. If the command queue
+    /// is full, this waits instead of failing as a batched write does.
     async fn command<T>(
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Cmd,
@@ -447,7 +455,8 @@ impl Consensus for Crdt {
                     .map(|row| row.priority),
             )
         });
-        // If the database cannot be read, report version 0. The edit of the pin that follows will report the failure.
+        // If the database cannot be read, report version 0. The edit of the pin that follows will
+        // report the failure.
         Some(version.ok().flatten().unwrap_or(0))
     }
 
@@ -562,7 +571,8 @@ impl Consensus for Crdt {
 
     async fn stop(&self) -> Result<(), Error> {
         info!(target: "crdt", "stopping Consensus component");
-        // Sending only fails if the worker thread has stopped, and then that thread has already committed its batch.
+        // Sending only fails if the worker thread has stopped, and then that thread has already
+        // committed its batch.
         let _ = self.commands.send(Cmd::Stop).await;
         let mut stopped = self.stopped.clone();
         if tokio::time::timeout(STOP_TIMEOUT, stopped.wait_for(|stopped| *stopped))
@@ -573,7 +583,8 @@ impl Consensus for Crdt {
                 "the last writes took longer than {STOP_TIMEOUT:?}"
             )));
         }
-        // Wait for other peers to fetch the last writes, which would otherwise be unavailable until this peer restarts.
+        // Wait for other peers to fetch the last writes, which would otherwise be unavailable until
+        // this peer restarts.
         self.unfetched.wait(self.subscribers.clone()).await;
         Ok(())
     }
@@ -592,8 +603,8 @@ fn batching(config: &config::Crdt) -> Option<Batching> {
         .then_some(Batching { max_size, max_age })
 }
 
-/// Runs the worker, which performs all CRDT writes, on a blocking thread. A panic in the worker is propagated to the
-/// owning task.
+/// Runs the worker, which performs all CRDT writes, on a blocking thread. A panic in the worker is
+/// propagated to the owning task.
 fn spawn_worker(tasks: &Tasks, worker: Worker, stopped: watch::Sender<bool>) {
     tasks.spawn("crdt worker", async move {
         let runtime = Handle::current();
@@ -607,8 +618,8 @@ fn spawn_worker(tasks: &Tasks, worker: Worker, stopped: watch::Sender<bool>) {
     });
 }
 
-/// Makes the worker thread commit its batch and exit even if the background tasks are stopped without
-/// [`Consensus::stop`].
+/// Makes the worker thread commit its batch and exit even if the background tasks are stopped
+/// without [`Consensus::stop`].
 fn spawn_stopper(tasks: &Tasks, commands: mpsc::Sender<Cmd>) {
     let stop = tasks.token();
     tasks.spawn("crdt stop", async move {
@@ -621,7 +632,8 @@ fn spawn_stopper(tasks: &Tasks, commands: mpsc::Sender<Cmd>) {
     });
 }
 
-/// Subscribes to the cluster's gossip topic. Messages from untrusted peers are neither delivered nor forwarded.
+/// Subscribes to the cluster's gossip topic. Messages from untrusted peers are neither delivered
+/// nor forwarded.
 fn join_topic(
     network: &Network,
     topic: &str,
@@ -660,12 +672,14 @@ fn spawn_fetcher(
     Ok(())
 }
 
-/// Starts the snapshot client. A transfer that is interrupted by shutdown starts from scratch in the next run.
+/// Starts the snapshot client. A transfer that is interrupted by shutdown starts from scratch in
+/// the next run.
 fn spawn_snapshot_client(tasks: &Tasks, snapshot_client: SnapshotClient) {
     tasks.spawn_until_stopped("crdt taker", async move { snapshot_client.run().await });
 }
 
-/// Triggers a DAG repair at startup and then every `interval`. As in Go, an interval of 0 disables the periodic repair.
+/// Triggers a DAG repair at startup and then every `interval`. As in Go, an interval of 0 disables
+/// the periodic repair.
 fn spawn_repair(tasks: &Tasks, interval: Duration, repair: Arc<Notify>) {
     repair.notify_one();
     if !interval.is_zero() {

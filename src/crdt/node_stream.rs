@@ -1,5 +1,6 @@
 //! Server and client of the protocol that streams a DAG node together with its ancestors
-//! ([`crate::protocol::nodes_pb`]). Also implements the fetcher's network interface, [`Exchange`], on libp2p.
+//! ([`crate::protocol::nodes_pb`]). Also implements the fetcher's network interface, [`Exchange`],
+//! on libp2p.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
@@ -38,8 +39,8 @@ const UNTRUSTED_REQUESTS: Quota = Quota {
 /// Bytes of blocks that are read in one transaction and buffered until they are sent.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Maximum number of visited DAG nodes that the server remembers for one response, at about 100 bytes each. A client
-/// that needs more nodes sends another request.
+/// Maximum number of visited DAG nodes that the server remembers for one response, at about 100
+/// bytes each. A client that needs more nodes sends another request.
 const MAX_NODES: usize = 32 * 1024;
 
 /// Timeout for one read or write on a libp2p stream of the CRDT protocols.
@@ -64,7 +65,8 @@ pub(super) fn serve(
     Ok(())
 }
 
-/// Serves each incoming libp2p stream in its own task, within the limits on concurrent requests, and logs failures.
+/// Serves each incoming libp2p stream in its own task, within the limits on concurrent requests,
+/// and logs failures.
 pub(super) async fn answer_each<F: Future<Output = io::Result<()>> + Send + 'static>(
     requests: mpsc::Receiver<(PeerId, net::Stream)>,
     what: &'static str,
@@ -90,7 +92,8 @@ pub(super) async fn answer_each<F: Future<Output = io::Result<()>> + Send + 'sta
     .await;
 }
 
-/// Reads until the remote side closes its half of the stream. Fails if the message exceeds `max_bytes`.
+/// Reads until the remote side closes its half of the stream. Fails if the message exceeds
+/// `max_bytes`.
 pub(super) async fn read_request(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,
@@ -154,7 +157,8 @@ impl Ancestry {
         }
     }
 
-    /// Appends the next length-prefixed blocks to `chunk`. Appends nothing once the traversal is finished.
+    /// Appends the next length-prefixed blocks to `chunk`. Appends nothing once the traversal is
+    /// finished.
     fn read(&mut self, view: &dyn KvRead, chunk: &mut Vec<u8>) -> Result<(), store::Error> {
         while chunk.len() < CHUNK_BYTES
             && let Some(cid) = self.queue.pop_front()
@@ -201,8 +205,9 @@ impl Exchange for Network {
         let connected = self.connected_peers();
         let is_any = !likely.iter().any(|peer| connected.contains(peer));
         let candidates: &[PeerId] = if is_any { &connected } else { likely };
-        // Only trusted peers are asked to stream DAG nodes. Peers are tried one after another, so an unresponsive
-        // untrusted peer would delay the fetch. The bitswap fallback still asks untrusted peers.
+        // Only trusted peers are asked to stream DAG nodes. Peers are tried one after another, so
+        // an unresponsive untrusted peer would delay the fetch. The bitswap fallback still asks
+        // untrusted peers.
         let is_streamer =
             |peer: &&PeerId| self.speaks(peer, PROTOCOL) && self.has_trusted_quota(peer);
         candidates.iter().filter(is_streamer).copied().collect()
@@ -238,7 +243,8 @@ impl<S: AsyncRead + Unpin> BlockReader<S> {
     }
 }
 
-/// Reads a message that is prefixed with its length as an unsigned varint. Returns `None` at the end of the stream.
+/// Reads a message that is prefixed with its length as an unsigned varint. Returns `None` at the
+/// end of the stream.
 pub(super) async fn read_length_prefixed(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,

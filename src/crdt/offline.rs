@@ -16,9 +16,10 @@ use super::core::{self, Event, State};
 
 /// Replaces the whole pinset and starts a new DAG. Returns the number of pins read.
 ///
-/// All pins are read and sorted before anything is written, so an invalid pin leaves the old pinset intact. If a CID
-/// occurs several times, its last pin wins. The import uses several transactions to bound memory. To make it atomic,
-/// pass a database that is not in use yet ([`store::Db::rebuild`]).
+/// All pins are read and sorted before anything is written, so an invalid pin leaves the old pinset
+/// intact. If a CID occurs several times, its last pin wins. The import uses several transactions
+/// to bound memory. To make it atomic, pass a database that is not in use yet
+/// ([`store::Db::rebuild`]).
 pub fn import<E: std::fmt::Display>(
     kv: &(impl Kv + ?Sized),
     pins: impl IntoIterator<Item = Result<Pin, E>>,
@@ -75,8 +76,8 @@ fn handle(state: &mut State, event: Event<'_>, transaction: &mut dyn KvWrite) ->
     Ok(effects.apply(transaction)?)
 }
 
-/// Commits the batch of writes that a crash left uncommitted in the database, so that an export has every acknowledged
-/// write.
+/// Commits the batch of writes that a crash left uncommitted in the database, so that an export has
+/// every acknowledged write.
 pub fn replay(kv: &dyn Kv) -> Result<(), Error> {
     if kv::read(kv, |view| view.len(Table::Journal))? > 0 {
         super::worker::replay(kv, &mut kv::read(kv, State::load).map_err(message)?)?;
@@ -84,8 +85,8 @@ pub fn replay(kv: &dyn Kv) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes the pinset, its history and its index. Also deletes the stored member list, requests to move pins,
-/// tokens, and the record of archive runs.
+/// Deletes the pinset, its history and its index. Also deletes the stored member list, requests to
+/// move pins, tokens, and the record of archive runs.
 pub fn clean(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     Ok(kv::write(kv, |transaction| {
         members::clean(transaction)?;

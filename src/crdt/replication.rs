@@ -1,4 +1,5 @@
-//! Bookkeeping for replication: which peers have which DAG heads, and which fetched DAG nodes wait to be merged.
+//! Bookkeeping for replication: which peers have which DAG heads, and which fetched DAG nodes wait
+//! to be merged.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use super::fetch::{Arrival, FETCH_TIMEOUT, Fetcher, LocalDag, Want};
 use super::inbox::Announced;
 use super::snapshot::install::InstallRequest;
 
-/// Maximum number of heads whose source peers are remembered. Fetches for older heads ask all peers.
+/// Maximum number of heads whose source peers are remembered. Fetches for older heads ask all
+/// peers.
 const MAX_HOLDERS: usize = 4096;
 
 /// Maximum number of recent heads that a request for DAG nodes lists as already known.
@@ -26,15 +28,16 @@ const LOG_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// Maximum number of peers for which the time of the last error log is remembered.
 const MAX_LOGGED: usize = 1024;
 
-/// Delay before the merging of other peers' DAG nodes resumes after a database transaction has failed.
+/// Delay before the merging of other peers' DAG nodes resumes after a database transaction has
+/// failed.
 pub(super) const STORE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The state for fetching and merging the DAG nodes of other peers.
 pub(super) struct Replication {
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) recent: Arc<RecentHeads>,
-    /// Fetch results that did not fit into the last merge transaction. No further results are accepted until these are
-    /// merged.
+    /// Fetch results that did not fit into the last merge transaction. No further results are
+    /// accepted until these are merged.
     pub(super) backlog: VecDeque<Arrival>,
     /// For each announced head, the peers that probably have the head and its ancestors.
     holders: HashMap<Cid, Vec<PeerId>>,
@@ -43,8 +46,8 @@ pub(super) struct Replication {
     pub(super) go_peers: Vec<PeerId>,
     /// For each announcing peer, when an unavailable DAG node was last logged.
     logged: HashMap<Option<PeerId>, Instant>,
-    /// The number of DAG nodes merged since this peer began catching up with other peers, and the time at which it
-    /// began.
+    /// The number of DAG nodes merged since this peer began catching up with other peers, and the
+    /// time at which it began.
     pub(super) sync: Option<(usize, Instant)>,
 }
 
@@ -84,7 +87,8 @@ impl Replication {
         }
     }
 
-    /// Rate-limits error logs about unavailable DAG nodes. Returns whether to log an error for this announcing peer.
+    /// Rate-limits error logs about unavailable DAG nodes. Returns whether to log an error for this
+    /// announcing peer.
     fn should_log(&mut self, announced_by: Option<PeerId>) -> bool {
         let now = Instant::now();
         self.logged
@@ -109,14 +113,15 @@ impl Replication {
         } else if cid == tip {
             error!(
                 target: "crdt",
-                "error processing new head: nobody served {cid}, announced by {announced_by}, within \
-                 {FETCH_TIMEOUT:?}; it is taken up when it is announced again"
+                "error processing new head: nobody served {cid}, announced by {announced_by}, \
+                 within {FETCH_TIMEOUT:?}; it is taken up when it is announced again"
             );
         } else {
             error!(
                 target: "crdt",
-                "error processing new head: nobody served {cid}, which lies beneath {tip}, announced by \
-                 {announced_by}, within {FETCH_TIMEOUT:?}; it is looked for again later"
+                "error processing new head: nobody served {cid}, which lies beneath {tip}, \
+                 announced by {announced_by}, within {FETCH_TIMEOUT:?}; it is looked for again \
+                 later"
             );
         }
     }
@@ -134,7 +139,8 @@ impl Replication {
     }
 }
 
-/// The current and recent heads. Other peers only need to send the DAG nodes that are newer than these.
+/// The current and recent heads. Other peers only need to send the DAG nodes that are newer than
+/// these.
 pub(super) struct RecentHeads {
     db: Db,
     /// Locked when DAG nodes are requested and after each commit; never held across an await.
@@ -169,7 +175,8 @@ impl LocalDag for RecentHeads {
     }
 }
 
-/// The announcements, fetch results and other replication input that have arrived since the last merge transaction.
+/// The announcements, fetch results and other replication input that have arrived since the last
+/// merge transaction.
 #[derive(Default)]
 pub(super) struct RemoteInput {
     pub(super) announced: Vec<Announced>,

@@ -1,7 +1,9 @@
-//! Takes over the history in a Go peer's datastore, while the peer is stopped. `docs/design/takeover.md` has the design.
+//! Takes over the history in a Go peer's datastore, while the peer is stopped.
+//! `docs/design/takeover.md` has the design.
 //!
-//! [`copy`] fills an empty database in key order, without replaying the DAG. [`merge`] gives the Go peer's heads and
-//! blocks to the ordinary walk, so it works on any database. All functions perform blocking I/O.
+//! [`copy`] fills an empty database in key order, without replaying the DAG. [`merge`] gives the Go
+//! peer's heads and blocks to the ordinary walk, so it works on any database. All functions perform
+//! blocking I/O.
 
 use cluster_compat::types::Cid;
 use gostore::crdt::{Dag, History, Source};
@@ -13,16 +15,19 @@ use wire::crdt_pb;
 use super::core::{self, Event, State, takeover};
 use super::transaction::apply_effects;
 
-/// Number of rows or DAG nodes that one transaction handles, unless they exceed [`MAX_WRITE_BYTES`].
+/// Number of rows or DAG nodes that one transaction handles, unless they exceed
+/// [`MAX_WRITE_BYTES`].
 const STEPS_PER_WRITE: usize = 16_384;
 
 /// Number of heads that are given to the walk at a time. It ignores more than 1,024.
 const HEADS_PER_WALK: usize = 512;
 
-/// The fractions of a copy's time after which the datastore has been read, and the DAG has been written.
+/// The fractions of a copy's time after which the datastore has been read, and the DAG has been
+/// written.
 const PHASE_ENDS: [f64; 2] = [0.6, 0.8];
 
-// The tags of the facts about a DAG node, in the order in which they are sorted after the node's hash.
+// The tags of the facts about a DAG node, in the order in which they are sorted after the node's
+// hash.
 const MERGED: u8 = 0;
 const HEAD: u8 = 1;
 /// The hash of a child follows.
@@ -49,8 +54,8 @@ pub enum Error {
     Replica(#[from] core::Error),
 }
 
-/// Copies the history into an empty database that is not in use yet, and returns the Go peer's heads. `progress` is
-/// called often, with the fraction that is done.
+/// Copies the history into an empty database that is not in use yet, and returns the Go peer's
+/// heads. `progress` is called often, with the fraction that is done.
 pub fn copy(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<Cid>, Error> {
     let mut facts = Facts::new(source);
     let mut set = History::open(source)?.read(
@@ -97,7 +102,8 @@ pub fn copy(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<
         }
     })?;
     walk(kv, &mut state, &heads)?;
-    // A peer that has not reached the first node of any branch was stopped during its first synchronisation.
+    // A peer that has not reached the first node of any branch was stopped during its first
+    // synchronisation.
     kv::write(kv, |t| sync_state::set(t, has_root))?;
     Ok(heads)
 }
@@ -132,7 +138,8 @@ impl Facts {
                 self.push(&cid, HEAD, b"", &height.to_be_bytes())
             }
             Dag::Block(cid, block) => {
-                // A peer may have announced a block that is no DAG node. The Go peer stored it without merging it.
+                // A peer may have announced a block that is no DAG node. The Go peer stored it
+                // without merging it.
                 let Ok(node) = crdt_pb::decode_node(block) else {
                     return Ok(());
                 };
@@ -262,8 +269,9 @@ pub fn compare(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<C
     })
 }
 
-/// Merges a Go peer's history into the replica in `kv`, as if another peer had announced it, and returns the Go peer's
-/// heads. An interrupted merge can be repeated. Blocks that the Go peer lacks are fetched after the start.
+/// Merges a Go peer's history into the replica in `kv`, as if another peer had announced it, and
+/// returns the Go peer's heads. An interrupted merge can be repeated. Blocks that the Go peer lacks
+/// are fetched after the start.
 pub fn merge(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<Cid>, Error> {
     let mut new_blocks = Sorter::new(&source.scratch);
     let mut heads = Vec::new();
@@ -296,7 +304,8 @@ pub fn merge(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec
     Ok(heads)
 }
 
-/// Merges `heads` and their ancestors, and continues the unfinished walks, as far as the blocks are stored.
+/// Merges `heads` and their ancestors, and continues the unfinished walks, as far as the blocks are
+/// stored.
 fn walk(kv: &dyn Kv, state: &mut State, heads: &[Cid]) -> Result<(), Error> {
     let mut announcements = heads.chunks(HEADS_PER_WALK);
     write_in_steps(kv, |t| {
@@ -331,7 +340,8 @@ fn for_each_row(
     })
 }
 
-/// Calls `step` in transactions of bounded size until it returns `None`. Otherwise it returns how much it has written.
+/// Calls `step` in transactions of bounded size until it returns `None`. Otherwise it returns how
+/// much it has written.
 fn write_in_steps(
     kv: &dyn Kv,
     mut step: impl FnMut(&mut dyn KvWrite) -> Result<Option<usize>, Error>,

@@ -1,4 +1,5 @@
-//! Applies the effects of the CRDT core in a write transaction, and collects what must be published after the commit.
+//! Applies the effects of the CRDT core in a write transaction, and collects what must be published
+//! after the commit.
 
 use cluster_compat::types::Cid;
 use state::consensus::PinsetEvent;
@@ -23,8 +24,8 @@ pub struct Committed {
     pub(super) unsettled: Vec<String>,
     /// For each compare-and-swap command, which of its items were applied.
     pub(super) replaced: Vec<Vec<bool>>,
-    /// Whether the changes come from a snapshot. Such changes are not logged individually, because there may be
-    /// millions.
+    /// Whether the changes come from a snapshot. Such changes are not logged individually, because
+    /// there may be millions.
     pub(super) is_from_snapshot: bool,
     /// Keys for which this transaction added or removed a version.
     pub(super) touched: Vec<String>,
@@ -32,8 +33,8 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// Passes an event to the CRDT state machine, applies the resulting writes, and collects what must be published
-    /// after the commit. Returns the remaining effects for the caller to handle.
+    /// Passes an event to the CRDT state machine, applies the resulting writes, and collects what
+    /// must be published after the commit. Returns the remaining effects for the caller to handle.
     pub fn handle(
         &mut self,
         state: &mut State,
@@ -101,8 +102,9 @@ impl MaintenanceStats {
     }
 }
 
-/// Applies the writes of an event and updates the pin search index. Also stores each changed key for the pin tracker,
-/// so that the change reaches IPFS even if the peer crashes before the tracker is notified.
+/// Applies the writes of an event and updates the pin search index. Also stores each changed key
+/// for the pin tracker, so that the change reaches IPFS even if the peer crashes before the tracker
+/// is notified.
 pub(super) fn apply_effects(
     effects: &Effects,
     transaction: &mut dyn KvWrite,

@@ -13,27 +13,29 @@ pub(super) struct Trust {
     trusts_all: bool,
     /// The allowlist. Locked for one lookup or update; never held across an await.
     peers: RwLock<HashSet<PeerId>>,
-    /// Peers whose updates were rejected. Locked while an update is checked; never held across an await.
+    /// Peers whose updates were rejected. Locked while an update is checked; never held across an
+    /// await.
     untrusted: Mutex<HashMap<PeerId, Untrusted>>,
 }
 
 /// The logging state of a peer whose updates are rejected.
 enum Untrusted {
-    /// A head that the untrusted peer announced and that was not merged locally, with the time of the announcement. If
-    /// the head stays unmerged, that peer probably wrote it.
+    /// A head that the untrusted peer announced and that was not merged locally, with the time of
+    /// the announcement. If the head stays unmerged, that peer probably wrote it.
     Announced(Cid, Instant),
     /// A warning about the peer has been logged.
     Logged,
 }
 
-/// Maximum number of untrusted peers that are tracked. Updates of further peers are rejected without a warning.
+/// Maximum number of untrusted peers that are tracked. Updates of further peers are rejected
+/// without a warning.
 const MAX_UNTRUSTED: usize = 1024;
 
 /// Maximum number of heads that are checked in an untrusted peer's announcement.
 const MAX_HEADS: usize = 64;
 
-/// If a head that an untrusted peer announced has not arrived from a trusted peer within this time, a warning is logged
-/// that the untrusted peer is writing to the pinset.
+/// If a head that an untrusted peer announced has not arrived from a trusted peer within this time,
+/// a warning is logged that the untrusted peer is writing to the pinset.
 const LOG_AFTER: Duration = Duration::from_secs(60);
 
 impl Trust {
@@ -54,9 +56,9 @@ impl Trust {
         self.trusts_all || *peer == self.me || self.peers.read().contains(peer)
     }
 
-    /// Returns whether to accept an announcement from `peer`. An untrusted peer that writes is logged once. A follower,
-    /// which only repeats the heads of trusted peers, is not logged. `is_known` returns whether a DAG node has been
-    /// merged locally.
+    /// Returns whether to accept an announcement from `peer`. An untrusted peer that writes is
+    /// logged once. A follower, which only repeats the heads of trusted peers, is not logged.
+    /// `is_known` returns whether a DAG node has been merged locally.
     pub(super) fn accepts_update_of(
         &self,
         peer: &PeerId,
@@ -78,7 +80,8 @@ impl Trust {
                 untrusted.insert(*peer, Untrusted::Logged);
                 warn!(
                     target: "crdt",
-                    "ignoring the pinset updates of {peer}: it is not among the trusted_peers of this peer"
+                    "ignoring the pinset updates of {peer}: it is not among the trusted_peers of \
+                     this peer"
                 );
                 return false;
             }

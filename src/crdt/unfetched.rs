@@ -1,4 +1,5 @@
-//! Tracks local heads that no other peer has fetched yet, so that shutdown can wait for them to be replicated.
+//! Tracks local heads that no other peer has fetched yet, so that shutdown can wait for them to be
+//! replicated.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,8 +8,8 @@ use cluster_compat::types::Cid;
 use tokio::sync::watch;
 use tracing::warn;
 
-/// Maximum time that shutdown waits for local heads to be fetched. Peers normally fetch an announced head within
-/// milliseconds.
+/// Maximum time that shutdown waits for local heads to be fetched. Peers normally fetch an
+/// announced head within milliseconds.
 const FETCH_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The heads created by this process that no other peer is known to have.
@@ -25,8 +26,9 @@ impl Default for UnfetchedHeads {
 }
 
 impl UnfetchedHeads {
-    /// Updates the tracked heads after a commit that created the DAG nodes `made`. Replaced heads are no longer
-    /// tracked, because a peer that fetches the new heads also fetches their ancestors.
+    /// Updates the tracked heads after a commit that created the DAG nodes `made`. Replaced heads
+    /// are no longer tracked, because a peer that fetches the new heads also fetches their
+    /// ancestors.
     pub(super) fn on_heads(&self, made: &[Cid], heads: &[Cid]) {
         self.heads.send_if_modified(|unfetched| {
             let n_before = unfetched.len();
@@ -49,7 +51,8 @@ impl UnfetchedHeads {
         });
     }
 
-    /// Waits until all tracked heads have been fetched, no peer is subscribed to the topic, or the timeout expires.
+    /// Waits until all tracked heads have been fetched, no peer is subscribed to the topic, or the
+    /// timeout expires.
     pub(super) async fn wait(&self, mut subscribers: watch::Receiver<usize>) {
         let mut heads = self.heads.subscribe();
         let received = async {
@@ -65,8 +68,8 @@ impl UnfetchedHeads {
             let n_heads = self.heads.borrow().len();
             warn!(
                 target: "crdt",
-                "{n_heads} heads written here were fetched by nobody within {FETCH_WAIT_TIMEOUT:?}; they are announced again \
-                 at the next start"
+                "{n_heads} heads written here were fetched by nobody within \
+                 {FETCH_WAIT_TIMEOUT:?}; they are announced again at the next start"
             );
         }
     }

@@ -9,8 +9,9 @@ use store::{Error, KvRead, Reads, Table, Visit};
 
 use super::core::Row;
 
-/// A read-only view of the database that shows only the set's current values, without CRDT metadata, the pin search
-/// index and the records of removed pins and of files. All other tables appear empty.
+/// A read-only view of the database that shows only the set's current values, without CRDT
+/// metadata, the pin search index and the records of removed pins and of files. All other tables
+/// appear empty.
 pub struct SetReads<K>(
     /// The database that stores the set.
     pub K,
@@ -82,7 +83,8 @@ const fn is_index(table: Table) -> bool {
     matches!(table, Table::Index | Table::IndexState)
 }
 
-/// Returns whether a key belongs to the sizes, kinds and file names that searches of the pinset read.
+/// Returns whether a key belongs to the sizes, kinds and file names that searches of the pinset
+/// read.
 fn is_file_row(table: Table, key: &[u8]) -> bool {
     let prefixes = [
         FILE_RECORD_PREFIX,
@@ -93,8 +95,8 @@ fn is_file_row(table: Table, key: &[u8]) -> bool {
     table == Table::Meta && prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
 
-/// Runs a table scan for the read-only view of the set. Strips the CRDT metadata from value rows, passes index rows
-/// unchanged, and treats all other tables as empty.
+/// Runs a table scan for the read-only view of the set. Strips the CRDT metadata from value rows,
+/// passes index rows unchanged, and treats all other tables as empty.
 fn values(
     table: Table,
     visit: &mut Visit<'_>,

@@ -36,17 +36,20 @@ use super::takeover::{self, GoDatastore};
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs, data, metrics, notify, ports, usage};
 
-/// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for the requests of clients.
+/// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for the
+/// requests of clients.
 const QUEUE_MEMORY_DIVISOR: u64 = 4;
 
-/// Capacity of the channel that carries pinset changes to the tracker. Bursts of writes and long imports fill it.
+/// Capacity of the channel that carries pinset changes to the tracker. Bursts of writes and long
+/// imports fill it.
 const PINSET_EVENTS: usize = 1024;
 
-/// Capacity of the queue of incoming streams on which peers exchange API tokens. It fills when many peers connect at
-/// once.
+/// Capacity of the queue of incoming streams on which peers exchange API tokens. It fills when many
+/// peers connect at once.
 const TOKEN_STREAMS: usize = 64;
 
-/// Capacity of the channel that carries the monitor's alerts. Go: `monitor/metrics`, `alertChannelCap`.
+/// Capacity of the channel that carries the monitor's alerts. Go: `monitor/metrics`,
+/// `alertChannelCap`.
 const ALERTS: usize = 256;
 
 /// Time after which a peer that is not ready yet logs what it is waiting for.
@@ -73,7 +76,8 @@ pub(super) struct RunningPeer {
     pub(super) addresses: Addresses,
 }
 
-/// Builds and starts a peer. Port conflicts are checked first, before anything listens or writes to disk.
+/// Builds and starts a peer. Port conflicts are checked first, before anything listens or writes to
+/// disk.
 pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     if args.follows {
         ports::check_follower(&args.config)?
@@ -387,8 +391,8 @@ impl RunningPeer {
         }
     }
 
-    /// In Raft mode, completes the member's startup, joining a cluster if necessary. Returns only if the peer must
-    /// stop, and then returns the reason.
+    /// In Raft mode, completes the member's startup, joining a cluster if necessary. Returns only
+    /// if the peer must stop, and then returns the reason.
     pub(super) async fn supervise_raft(&self) -> String {
         match &self.raft {
             Some(raft) => {
@@ -399,8 +403,8 @@ impl RunningPeer {
         }
     }
 
-    /// Notifies systemd and logs the browser URLs when the peer is ready. If that takes long, logs what the peer is
-    /// waiting for. Never returns.
+    /// Notifies systemd and logs the browser URLs when the peer is ready. If that takes long, logs
+    /// what the peer is waiting for. Never returns.
     pub(super) async fn announce_and_wait(&self) {
         if tokio::time::timeout(SLOW_START_WARNING_AFTER, self.cluster.ready())
             .await
@@ -408,8 +412,8 @@ impl RunningPeer {
         {
             let waiting_message = self.waiting_message();
             warn!(target: "service", "{waiting_message}");
-            // systemd is told "ready" although the peer is not ready yet, because `systemctl start` would otherwise
-            // block. The APIs are already serving.
+            // systemd is told "ready" although the peer is not ready yet, because `systemctl start`
+            // would otherwise block. The APIs are already serving.
             notify_ready(&waiting_message);
             self.cluster.ready().await;
         }
@@ -423,8 +427,9 @@ impl RunningPeer {
         match self.cluster.stage() {
             Stage::Joining => "Waiting for the other members of the cluster".to_owned(),
             Stage::Daemon | Stage::Ready => format!(
-                "Waiting for the IPFS daemon at {}: start it, set ipfs_connector.ipfshttp.node_multiaddress in \
-                 service.json, or run `ipfs-cluster-service daemon --embedded`, which needs none",
+                "Waiting for the IPFS daemon at {}: start it, set \
+                 ipfs_connector.ipfshttp.node_multiaddress in service.json, or run \
+                 `ipfs-cluster-service daemon --embedded`, which needs none",
                 self.config.ipfshttp.node_multiaddress
             ),
         }
@@ -437,7 +442,8 @@ pub(super) fn notify_ready(status: &str) {
     }
 }
 
-/// Starts tracing if it is enabled. Returns the HTTP middleware that creates a span for each request.
+/// Starts tracing if it is enabled. Returns the HTTP middleware that creates a span for each
+/// request.
 fn start_tracing(config: &Config, tasks: &Tasks) -> Result<Layer, trace::Error> {
     if !config.tracing.enable_tracing {
         return Ok(|handler| handler);
@@ -455,8 +461,8 @@ fn start_tracing(config: &Config, tasks: &Tasks) -> Result<Layer, trace::Error> 
     Ok(observe::http::layer)
 }
 
-/// Returns the IPFS proxy's access settings: the IPFS daemon's credentials, and whether the cluster's API tokens are
-/// refused, as they are on a follower.
+/// Returns the IPFS proxy's access settings: the IPFS daemon's credentials, and whether the
+/// cluster's API tokens are refused, as they are on a follower.
 fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> proxy::Daemon {
     let mut rules = proxy::Daemon::default();
     rules.secret = ipfs.authorization();
@@ -469,7 +475,8 @@ fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> prox
     rules
 }
 
-/// Opens the peer's database. Warns if it has no pins although a Go datastore beside it is being ignored.
+/// Opens the peer's database. Warns if it has no pins although a Go datastore beside it is being
+/// ignored.
 async fn open_store(config: &Config) -> Result<Db, Error> {
     let config = config.clone();
     let opened = tokio::task::spawn_blocking(move || {

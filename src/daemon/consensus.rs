@@ -1,8 +1,8 @@
 //! Starts the peer monitor and the configured consensus component, CRDT or Raft.
 //!
-//! The start order depends on the consensus. In CRDT mode the members are the peers that send pings, so the monitor
-//! starts first. In Raft mode the log defines the members and the monitor filters metrics by them, so Raft starts
-//! first.
+//! The start order depends on the consensus. In CRDT mode the members are the peers that send
+//! pings, so the monitor starts first. In Raft mode the log defines the members and the monitor
+//! filters metrics by them, so Raft starts first.
 
 use std::sync::Arc;
 
@@ -40,8 +40,8 @@ pub(super) struct StartedConsensus {
     pub(super) raft: Option<Arc<Raft>>,
 }
 
-/// In Raft mode, decides whether the peer resumes, creates or joins a cluster. Must be called before the database is
-/// opened.
+/// In Raft mode, decides whether the peer resumes, creates or joins a cluster. Must be called
+/// before the database is opened.
 pub(super) async fn prepare(
     args: &RunArgs,
     peerstore: Vec<Multiaddr>,
@@ -64,7 +64,8 @@ pub(super) async fn prepare(
         network: network.clone(),
         tasks: tasks.clone(),
     });
-    // The members of a Go cluster wait for each other without a limit. `systemctl start` must not wait with them.
+    // The members of a Go cluster wait for each other without a limit. `systemctl start` must not
+    // wait with them.
     let has_go_state = store::backups::is_go_state(&config.raft.data_path(&config.folder));
     let mut startup = std::pin::pin!(startup);
     let decided = match tokio::time::timeout(SLOW_START_WARNING_AFTER, &mut startup).await {
@@ -144,7 +145,8 @@ fn start_monitor(
     .map_err(Error::step("setting up PeerMonitor"))
 }
 
-/// Returns the peers to trust in addition to the configured ones: the bootstrap peers, unless `--no-trust` is set.
+/// Returns the peers to trust in addition to the configured ones: the bootstrap peers, unless
+/// `--no-trust` is set.
 fn trusted(args: &RunArgs) -> Vec<PeerId> {
     if args.no_trust {
         Vec::new()
@@ -153,7 +155,8 @@ fn trusted(args: &RunArgs) -> Vec<PeerId> {
     }
 }
 
-/// Returns a function that lists the CRDT members: the peers for which the monitor has a valid `metric`.
+/// Returns a function that lists the CRDT members: the peers for which the monitor has a valid
+/// `metric`.
 fn members(monitor: &Monitor, metric: String) -> Arc<dyn Fn() -> Vec<PeerId> + Send + Sync> {
     let monitor = monitor.clone();
     Arc::new(move || {
@@ -165,8 +168,8 @@ fn members(monitor: &Monitor, metric: String) -> Arc<dyn Fn() -> Vec<PeerId> + S
     })
 }
 
-/// Removes this peer from the cluster if the consensus has explicit membership (Raft). Returns false if the removal
-/// failed.
+/// Removes this peer from the cluster if the consensus has explicit membership (Raft). Returns
+/// false if the removal failed.
 pub(super) async fn leave(consensus: &dyn Consensus, peer: PeerId) -> bool {
     warn!(target: "cluster", "attempting to leave the cluster. This may take some seconds");
     if consensus.can_remove()
@@ -178,11 +181,12 @@ pub(super) async fn leave(consensus: &dyn Consensus, peer: PeerId) -> bool {
     true
 }
 
-/// Deletes the consensus state of a peer that has left the cluster. This also applies in CRDT mode, which has no
-/// explicit membership. Performs blocking I/O.
+/// Deletes the consensus state of a peer that has left the cluster. This also applies in CRDT mode,
+/// which has no explicit membership. Performs blocking I/O.
 pub(super) fn wipe(config: &Config, db: Db) {
     let wiped = if config.consensus() == Some(Kind::Raft) {
-        // A Raft task may keep the database open briefly after Raft has shut down, so closing waits for it.
+        // A Raft task may keep the database open briefly after Raft has shut down, so closing waits
+        // for it.
         if !db.close(GRACE) {
             error!(target: "cluster", "the database is still in use after {} s", GRACE.as_secs());
         }

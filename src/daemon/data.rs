@@ -1,4 +1,5 @@
-//! Locates and opens a peer's database. It is always LMDB, regardless of the datastore section in the configuration.
+//! Locates and opens a peer's database. It is always LMDB, regardless of the datastore section in
+//! the configuration.
 
 use std::path::PathBuf;
 
@@ -15,10 +16,12 @@ pub(crate) fn path(config: &Config) -> PathBuf {
     }
 }
 
-/// Checks a peer's database for corruption. The caller holds the lock of the configuration directory.
+/// Checks a peer's database for corruption. The caller holds the lock of the configuration
+/// directory.
 pub(super) fn check(config: &Config, scope: Scope) -> Result<(), store::Error> {
     match config.consensus() {
-        // `Scope::Pins` skips the Raft log, because the pins can be rescued even if the log is corrupt.
+        // `Scope::Pins` skips the Raft log, because the pins can be rescued even if the log is
+        // corrupt.
         Some(Consensus::Raft) if scope != Scope::Pins => {
             super::offline::raft_folder(config).check(scope)
         }
@@ -26,8 +29,8 @@ pub(super) fn check(config: &Config, scope: Scope) -> Result<(), store::Error> {
     }
 }
 
-/// Opens a peer's database. In Raft mode it is in the Raft data directory; if that holds a Go peer's state, this
-/// function fails and leaves it unchanged.
+/// Opens a peer's database. In Raft mode it is in the Raft data directory; if that holds a Go
+/// peer's state, this function fails and leaves it unchanged.
 pub(super) fn open(config: &Config) -> Result<Db, store::Error> {
     let map_size_bytes = config.datastore.lmdb.map_size_bytes;
     if config.consensus() != Some(Consensus::Raft) {

@@ -1,6 +1,7 @@
 //! A demo cluster: several peers in one process, each with an embedded IPFS node.
 //!
-//! All listeners use free loopback ports. All data is stored in one directory, which is deleted when the demo stops.
+//! All listeners use free loopback ports. All data is stored in one directory, which is deleted
+//! when the demo stops.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -15,14 +16,16 @@ use libp2p::multiaddr::Protocol;
 use super::build::{RunningPeer, build};
 use super::{Error, RunArgs, signals};
 
-/// Maximum number of peers. Each needs about twenty file descriptors, and every peer connects to all others.
+/// Maximum number of peers. Each needs about twenty file descriptors, and every peer connects to
+/// all others.
 pub const MAX_PEERS: usize = 32;
 
-/// The ping interval of demo peers. A peer that stalls for longer, as on a busy machine, counts as offline.
+/// The ping interval of demo peers. A peer that stalls for longer, as on a busy machine, counts as
+/// offline.
 const PING_INTERVAL: Duration = Duration::from_secs(4);
 
-/// The pubsub heartbeat interval and IPFS swarm connection delay of demo peers. The defaults are needlessly long for a
-/// cluster on one machine.
+/// The pubsub heartbeat interval and IPFS swarm connection delay of demo peers. The defaults are
+/// needlessly long for a cluster on one machine.
 const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One peer of a demo.
@@ -145,7 +148,8 @@ impl Demo {
         futures::future::join_all(self.peers.iter().map(DemoPeer::doing)).await
     }
 
-    /// Calls `show` repeatedly with the statistics of the peers until a signal arrives, then stops the cluster.
+    /// Calls `show` repeatedly with the statistics of the peers until a signal arrives, then stops
+    /// the cluster.
     pub async fn run<F: Future<Output = ()>>(
         self,
         mut show: impl FnMut(Vec<Doing>) -> F,

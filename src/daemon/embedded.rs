@@ -1,4 +1,5 @@
-//! Starts a peer's embedded IPFS node. The other components depend on it, so it starts first and stops last.
+//! Starts a peer's embedded IPFS node. The other components depend on it, so it starts first and
+//! stops last.
 
 use cluster_compat::config::Config;
 use node::{Node, NodeArgs, NodeOptions, StoreStatus};
@@ -7,7 +8,8 @@ use wire::health::StoreReport;
 
 use super::{Error, RunArgs};
 
-/// Starts the embedded node if it is enabled, and points the IPFS connector and the proxy at its socket.
+/// Starts the embedded node if it is enabled, and points the IPFS connector and the proxy at its
+/// socket.
 pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
     let RunArgs {
         config,
@@ -62,8 +64,8 @@ pub(super) fn report_denylists(
     cluster: &peer::cluster::Cluster,
     node: Option<&Node>,
 ) {
-    const IGNORED: &str = "ipfs_connector.network.denylists has no effect, because only the embedded IPFS node applies \
-                           it; give the lists to the IPFS daemon, and remove the key";
+    const IGNORED: &str = "ipfs_connector.network.denylists has no effect, because only the \
+        embedded IPFS node applies it; give the lists to the IPFS daemon, and remove the key";
     match node {
         Some(node) => cluster.set_denylist_fault(node.denylist_fault()),
         None if config.network.denylists.is_empty() => {}
@@ -74,8 +76,8 @@ pub(super) fn report_denylists(
     }
 }
 
-/// Warns about non-default IPFS daemon addresses in the configuration, which are ignored in favour of the embedded
-/// node.
+/// Warns about non-default IPFS daemon addresses in the configuration, which are ignored in favour
+/// of the embedded node.
 fn warn_of_other_daemons(config: &Config) {
     let unused = cluster_compat::config::IpfsHttp::default().node_multiaddress;
     for (section, addr) in [
@@ -88,7 +90,8 @@ fn warn_of_other_daemons(config: &Config) {
         if *addr != unused {
             warn!(
                 target: "service",
-                "{section}.node_multiaddress ({addr}) is not used: the embedded IPFS node is the daemon"
+                "{section}.node_multiaddress ({addr}) is not used: the embedded IPFS node is the \
+                 daemon"
             );
         }
     }

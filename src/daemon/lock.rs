@@ -1,8 +1,8 @@
 //! The lock that allows only one process per configuration directory.
 //!
-//! Like the Go implementation, this module takes a POSIX write lock on the whole of `cluster.lock`, so Go and Rust
-//! peers exclude each other. The file is empty and is deleted on release. A file left by a crash holds no lock and is
-//! harmless.
+//! Like the Go implementation, this module takes a POSIX write lock on the whole of `cluster.lock`,
+//! so Go and Rust peers exclude each other. The file is empty and is deleted on release. A file
+//! left by a crash holds no lock and is harmless.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -16,16 +16,17 @@ use rustix::process::{Flock, FlockType, fcntl_getlk};
 /// Name of the lock file.
 const NAME: &str = "cluster.lock";
 
-/// Maximum number of attempts to lock. An attempt is repeated if another process deletes the file between open and
-/// lock.
+/// Maximum number of attempts to lock. An attempt is repeated if another process deletes the file
+/// between open and lock.
 const MAX_ATTEMPTS: usize = 16;
 
-/// An exclusive lock on a directory. Dropping it releases the lock; [`Lock::release`] also reports errors.
+/// An exclusive lock on a directory. Dropping it releases the lock; [`Lock::release`] also reports
+/// errors.
 #[derive(Debug)]
 pub struct Lock {
     path: PathBuf,
-    /// The open lock file. POSIX releases the lock when the process closes any descriptor of this file, so no other
-    /// code may open it.
+    /// The open lock file. POSIX releases the lock when the process closes any descriptor of this
+    /// file, so no other code may open it.
     file: Option<File>,
 }
 
@@ -35,7 +36,8 @@ impl Lock {
         Self::take_file(folder, NAME)
     }
 
-    /// Like [`Lock::take`], with another name for the file. Kubo locks its repository in the same way.
+    /// Like [`Lock::take`], with another name for the file. Kubo locks its repository in the same
+    /// way.
     pub(crate) fn take_file(folder: &Path, name: &str) -> Result<Self, String> {
         make_folder(folder)?;
         let path = folder.join(name);
@@ -60,8 +62,8 @@ impl Lock {
                 }
                 Err(reason) => return Err(go_error("lock", &path, &reason.into())),
             }
-            // The previous holder may have deleted the file between the open and the lock. A lock on a deleted file
-            // excludes no other process, so the attempt is repeated.
+            // The previous holder may have deleted the file between the open and the lock. A lock
+            // on a deleted file excludes no other process, so the attempt is repeated.
             if std::fs::metadata(&path)
                 .is_ok_and(|now| now.ino() == meta.ino() && now.dev() == meta.dev())
             {
@@ -86,8 +88,8 @@ impl Lock {
         }
     }
 
-    /// Returns whether another process holds the lock of `folder`, without taking it. This process must not hold the
-    /// lock, because closing the file would release it.
+    /// Returns whether another process holds the lock of `folder`, without taking it. This process
+    /// must not hold the lock, because closing the file would release it.
     pub(crate) fn is_held(folder: &Path) -> Result<bool, String> {
         let path = folder.join(NAME);
         let holder = File::open(&path).and_then(|file| {
@@ -106,8 +108,8 @@ impl Lock {
     }
 
     fn close(&mut self) -> Result<(), String> {
-        // The file is deleted before it is unlocked. Otherwise this could delete a file that another process has just
-        // locked.
+        // The file is deleted before it is unlocked. Otherwise this could delete a file that
+        // another process has just locked.
         match self.file.take() {
             None => Ok(()),
             Some(_file) => match std::fs::remove_file(&self.path) {
@@ -144,12 +146,14 @@ mod tests {
 
     use super::*;
 
-    /// Environment variables that make the test below act as the child process. The value is the directory to lock.
+    /// Environment variables that make the test below act as the child process. The value is the
+    /// directory to lock.
     const CHILD_TAKES: &str = "CLUSTER_TEST_LOCK_TAKE";
     const CHILD_CHECKS: &str = "CLUSTER_TEST_LOCK_CHECK";
 
-    /// Runs the test below again in a child process, with `variable` set, and returns whether the child succeeded. A
-    /// second process is needed because POSIX locks never conflict within one process.
+    /// Runs the test below again in a child process, with `variable` set, and returns whether the
+    /// child succeeded. A second process is needed because POSIX locks never conflict within one
+    /// process.
     fn succeeds_in_child(variable: &str, folder: &Path) -> bool {
         let output = Command::new(std::env::current_exe().unwrap())
             .args([

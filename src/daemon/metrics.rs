@@ -1,4 +1,5 @@
-//! The metrics endpoint: serves Prometheus metrics, and responds with 501 on the paths of Go's profiler.
+//! The metrics endpoint: serves Prometheus metrics, and responds with 501 on the paths of Go's
+//! profiler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,7 +87,8 @@ async fn handle_request(method: &Method, path: &str, sources: Sources) -> Respon
     match path {
         "/metrics" => {
             let raft = sources.consensus.health(false).await;
-            // If the summary fails, the other metrics are still served, and the health is reported as unknown.
+            // If the summary fails, the other metrics are still served, and the health is reported
+            // as unknown.
             let (health, archived_at) = tokio::join!(
                 sources.cluster.health_summary(),
                 sources.cluster.archived_at()
@@ -129,7 +131,8 @@ fn text(status: StatusCode, kind: HeaderValue, body: impl Into<String>) -> Respo
     response
 }
 
-/// Renders `/debug/vars`, the counterpart of Go's expvar page: the command line and process statistics.
+/// Renders `/debug/vars`, the counterpart of Go's expvar page: the command line and process
+/// statistics.
 fn vars() -> String {
     let process = process::read();
     let command: Vec<String> = std::env::args().collect();
@@ -518,7 +521,8 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
     }
 }
 
-/// Adds the `process_*` metrics. A metric whose value the operating system does not provide is left out.
+/// Adds the `process_*` metrics. A metric whose value the operating system does not provide is left
+/// out.
 fn add_process_metrics(page: &mut Page, process: &process::Process) {
     use Kind::{Counter, Gauge};
     fn add(

@@ -6,9 +6,12 @@
 //!       ─► stop:  APIs first and node last, so that acknowledged writes reach the disk
 //! ```
 //!
-//! - The first signal starts a graceful shutdown, and the third exits the process immediately (see [`signals`]).
-//! - A panic in any of the peer's tasks stops the peer, because a partly working peer is worse than a stopped one.
-//! - A database that can no longer write also stops the peer. The peer then keeps its state and its membership.
+//! - The first signal starts a graceful shutdown, and the third exits the process immediately (see
+//!   [`signals`]).
+//! - A panic in any of the peer's tasks stops the peer, because a partly working peer is worse than
+//!   a stopped one.
+//! - A database that can no longer write also stops the peer. The peer then keeps its state and its
+//!   membership.
 
 mod addresses;
 mod build;
@@ -48,7 +51,8 @@ pub(crate) use self::ports::check as check_ports;
 /// The reason why a peer failed to start or stopped with an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A named step, usually of the peer's startup, failed. The step names match the Go implementation.
+    /// A named step, usually of the peer's startup, failed. The step names match the Go
+    /// implementation.
     #[error("error {step}: {cause}")]
     Step {
         /// The failed operation, such as `opening datastore` or `creating REST API component`.
@@ -90,15 +94,17 @@ pub struct RunArgs {
     pub no_trust: bool,
     /// Whether to start with an empty pinset even if the directory holds a Go peer's data.
     pub start_empty: bool,
-    /// Whether to run the embedded IPFS node even if the configuration has no section for it. The defaults then apply.
+    /// Whether to run the embedded IPFS node even if the configuration has no section for it. The
+    /// defaults then apply.
     pub embedded: bool,
-    /// Whether `ipfs-cluster-follow` runs this peer. Other peers then cannot start garbage collection on its IPFS
-    /// daemon. Go: `runCmd`.
+    /// Whether `ipfs-cluster-follow` runs this peer. Other peers then cannot start garbage
+    /// collection on its IPFS daemon. Go: `runCmd`.
     pub follows: bool,
 }
 
 impl RunArgs {
-    /// Returns whether the command line, the configuration or the peerstore file names another peer.
+    /// Returns whether the command line, the configuration or the peerstore file names another
+    /// peer.
     fn knows_peers(&self) -> bool {
         !self.bootstrap.is_empty() || offline::knows_peers(&self.config)
     }
@@ -113,12 +119,14 @@ pub enum Ended {
     Stopped,
 }
 
-/// Raises the open-file limit to its hard maximum, as Go programs do, and limits each HTTP listener to a quarter of it.
-/// This keeps clients from using up the descriptors needed for the IPFS daemon, the database and other peers.
+/// Raises the open-file limit to its hard maximum, as Go programs do, and limits each HTTP listener
+/// to a quarter of it. This keeps clients from using up the descriptors needed for the IPFS daemon,
+/// the database and other peers.
 pub(crate) fn allow_open_files() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
-    // On macOS the hard limit is usually infinite, but a soft limit above `OPEN_MAX` may be rejected.
+    // On macOS the hard limit is usually infinite, but a soft limit above `OPEN_MAX` may be
+    // rejected.
     let system_limit = if cfg!(target_os = "macos") {
         10_240
     } else {
@@ -140,8 +148,8 @@ pub(crate) fn allow_open_files() {
 
 /// Lower bound of the connection limit per listener.
 const MIN_CLIENTS: u64 = 64;
-/// Upper bound of the connection limit per listener. In a measurement with 4,000 connections, each idle connection that
-/// had served one request used 23 KB.
+/// Upper bound of the connection limit per listener. In a measurement with 4,000 connections, each
+/// idle connection that had served one request used 23 KB.
 const MAX_CLIENTS: u64 = 16_384;
 
 /// Waits until a database of this process can no longer write, and returns the error.
@@ -154,7 +162,8 @@ async fn database_failure() -> Error {
     }
 }
 
-/// Runs an IPFS node without a cluster peer, until a signal or a shutdown request on its RPC API stops it.
+/// Runs an IPFS node without a cluster peer, until a signal or a shutdown request on its RPC API
+/// stops it.
 pub async fn run_node(args: NodeArgs, announce: impl FnOnce(&Node)) -> Result<(), Error> {
     run_node_with(args, NodeOptions::default(), announce).await
 }
@@ -201,8 +210,8 @@ pub async fn run_until(args: RunArgs, signals: signals::Signals) -> Result<Ended
     run_beside(args, signals, |_| std::future::pending()).await
 }
 
-/// Runs a peer and, concurrently, the future that `foreground` builds from the peer's API. Stops the peer when a signal
-/// arrives or that future completes.
+/// Runs a peer and, concurrently, the future that `foreground` builds from the peer's API. Stops
+/// the peer when a signal arrives or that future completes.
 pub async fn run_beside<F: Future<Output = ()>>(
     args: RunArgs,
     mut signals: signals::Signals,

@@ -26,8 +26,8 @@ pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
             )
         }
         None => Some(
-            "only the embedded IPFS node serves these hosts. For Kubo's gateway, set ipfs_connector.names.ipns_keys \
-             and point the host's DNSLink record to the IPNS name",
+            "only the embedded IPFS node serves these hosts. For Kubo's gateway, set \
+             ipfs_connector.names.ipns_keys and point the host's DNSLink record to the IPNS name",
         ),
     };
     for (host, name) in &config.names.hosts {

@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// Tells systemd that the service is ready, which lets `systemctl start` return. `status` is the line that `systemctl
-/// status` shows. Does nothing if `NOTIFY_SOCKET` is unset or empty.
+/// Tells systemd that the service is ready, which lets `systemctl start` return. `status` is the
+/// line that `systemctl status` shows. Does nothing if `NOTIFY_SOCKET` is unset or empty.
 pub fn ready(status: &str) -> io::Result<()> {
     notify(&format!("READY=1\nSTATUS={status}"))
 }
@@ -29,7 +29,8 @@ fn notify(message: &str) -> io::Result<()> {
     }
 }
 
-/// Sends a datagram to a Unix socket. A name that begins with `@` is in the abstract namespace, which only Linux has.
+/// Sends a datagram to a Unix socket. A name that begins with `@` is in the abstract namespace,
+/// which only Linux has.
 fn send(name: &OsStr, message: &[u8]) -> io::Result<()> {
     let address = match name.as_bytes().strip_prefix(b"@") {
         #[cfg(target_os = "linux")]

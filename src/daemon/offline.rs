@@ -52,7 +52,8 @@ impl Offline {
         })
     }
 
-    /// Like [`Offline::open`], but first checks all pages that hold pins for corruption. The peer must not be running.
+    /// Like [`Offline::open`], but first checks all pages that hold pins for corruption. The peer
+    /// must not be running.
     pub fn open_checked(config: &config::Config) -> Result<Self, store::Error> {
         data::check(config, Scope::Pins)?;
         Self::open(config)
@@ -113,16 +114,17 @@ impl Offline {
     }
 }
 
-/// Returns whether the pinset in `db` has no pins, counting the writes that a crash left uncommitted.
+/// Returns whether the pinset in `db` has no pins, counting the writes that a crash left
+/// uncommitted.
 fn is_empty(db: &dyn Kv, pinset: &Pinset) -> Result<bool, state::Error> {
     offline::replay(db).map_err(|cause| store::Error::Database(cause.to_string()))?;
     let (pins, next) = pinset.page(None, 1)?;
     Ok(pins.is_empty() && next.is_none())
 }
 
-/// Replaces the pinset of a stopped peer with pins read as JSON, and returns the number of pins read. The replacement
-/// is atomic: the new pinset is built separately and installed only when it is complete. The old state is kept as a
-/// backup.
+/// Replaces the pinset of a stopped peer with pins read as JSON, and returns the number of pins
+/// read. The replacement is atomic: the new pinset is built separately and installed only when it
+/// is complete. The old state is kept as a backup.
 pub fn import(
     config: &config::Config,
     peer: PeerId,
@@ -141,8 +143,9 @@ pub fn import(
     raft::offline::import(&directory, &members, state::import(reader), overrides)
 }
 
-/// Returns the members of an imported Raft cluster if the old state lists none: `peer` and the peers in the peerstore
-/// file. That file can list peers of other clusters, so a former member takes only those that it knows otherwise.
+/// Returns the members of an imported Raft cluster if the old state lists none: `peer` and the
+/// peers in the peerstore file. That file can list peers of other clusters, so a former member
+/// takes only those that it knows otherwise.
 fn initial_members(config: &config::Config, peer: PeerId) -> Vec<PeerId> {
     let addrs = peerstore::read(&config.peerstore_path()).unwrap_or_default();
     let mut members: BTreeSet<PeerId> = addrs.iter().filter_map(multiaddr_peer).collect();
@@ -152,7 +155,8 @@ fn initial_members(config: &config::Config, peer: PeerId) -> Vec<PeerId> {
         for stranger in members.extract_if(.., |saved| !named.contains(saved)) {
             tracing::warn!(
                 target: "service",
-                "{stranger} is in {}, but was not a member and does not become one. To add it, start it with --bootstrap",
+                "{stranger} is in {}, but was not a member and does not become one. To add it, \
+                 start it with --bootstrap",
                 config.peerstore_path().display()
             );
         }
@@ -179,7 +183,8 @@ pub(crate) fn named_peers(config: &config::Config) -> BTreeSet<PeerId> {
     peers
 }
 
-/// Returns whether the configuration or the peerstore file names another peer. Performs blocking I/O.
+/// Returns whether the configuration or the peerstore file names another peer. Performs blocking
+/// I/O.
 pub(crate) fn knows_peers(config: &config::Config) -> bool {
     !config.cluster.peer_addresses.is_empty()
         || peerstore::read(&config.peerstore_path()).is_ok_and(|addrs| !addrs.is_empty())
@@ -190,7 +195,8 @@ pub(crate) fn has_database(config: &config::Config) -> bool {
     store::exists(&data::path(config))
 }
 
-/// Checks and opens the database as a start would. The caller holds the lock of the configuration directory.
+/// Checks and opens the database as a start would. The caller holds the lock of the configuration
+/// directory.
 pub(crate) fn check_start(config: &config::Config) -> Result<(), store::Error> {
     data::check(config, Scope::Start)
         .and_then(|()| data::open(config))
@@ -208,7 +214,8 @@ pub(crate) fn import_crdt(
     })
 }
 
-/// Deletes the pinset of a stopped peer and frees its disk space. In Raft mode the old state is kept as a backup.
+/// Deletes the pinset of a stopped peer and frees its disk space. In Raft mode the old state is
+/// kept as a backup.
 pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     match config.consensus() {
         Some(Consensus::Raft) => raft::offline::clean(&raft_folder(config)),
@@ -218,7 +225,8 @@ pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
     }
 }
 
-/// Like [`rebuild`], for a pinset that the operator has chosen. It also supersedes the pins of a Go peer.
+/// Like [`rebuild`], for a pinset that the operator has chosen. It also supersedes the pins of a Go
+/// peer.
 fn replace<R>(
     config: &config::Config,
     old_state: OldState,
@@ -228,8 +236,8 @@ fn replace<R>(
     if let Some(found) = GoDatastore::find(config).map_err(message)? {
         tracing::warn!(
             target: "service",
-            "{} still holds a Go peer's pinset. If you return to the Go program, run its `state cleanup` first, or the \
-             pins that were removed since come back on all peers",
+            "{} still holds a Go peer's pinset. If you return to the Go program, run its `state \
+             cleanup` first, or the pins that were removed since come back on all peers",
             found.path()
         );
         found.ignore().map_err(message)?;
@@ -237,9 +245,10 @@ fn replace<R>(
     Ok(output)
 }
 
-/// Replaces the database of a CRDT peer with a new one that `job` fills. The records of temporary pins are copied over.
-/// Old pins that the new pinset lacks are recorded as possible leftovers on the IPFS daemon (orphans). A corrupt
-/// database is moved to a backup, and nothing is copied from it.
+/// Replaces the database of a CRDT peer with a new one that `job` fills. The records of temporary
+/// pins are copied over. Old pins that the new pinset lacks are recorded as possible leftovers on
+/// the IPFS daemon (orphans). A corrupt database is moved to a backup, and nothing is copied from
+/// it.
 pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
     config: &config::Config,
     old_state: OldState,

@@ -1,6 +1,8 @@
-//! Detects port conflicts before startup. All conflicts are reported in one error, which suggests free ports.
+//! Detects port conflicts before startup. All conflicts are reported in one error, which suggests
+//! free ports.
 //!
-//! A follower takes free ports instead, because its ports come from a template that its user cannot edit.
+//! A follower takes free ports instead, because its ports come from a template that its user cannot
+//! edit.
 
 use std::io::ErrorKind::AddrInUse;
 
@@ -13,12 +15,12 @@ use tracing::info;
 
 use super::Error;
 
-/// Configuration key of the libp2p listen addresses. Their port conflicts get a different error message than those of
-/// HTTP listeners.
+/// Configuration key of the libp2p listen addresses. Their port conflicts get a different error
+/// message than those of HTTP listeners.
 const SWARM: &str = "cluster.listen_multiaddress";
 
-/// A setting with listen addresses: the startup step named in its error message, and its configuration key, environment
-/// variable and value.
+/// A setting with listen addresses: the startup step named in its error message, and its
+/// configuration key, environment variable and value.
 struct ListenSetting<'a> {
     step: &'static str,
     key: &'static str,
@@ -26,8 +28,8 @@ struct ListenSetting<'a> {
     addrs: &'a [Multiaddr],
 }
 
-/// Replaces the ports in `addrs` that are in use by free ones, and logs each change. Call this right before binding, so
-/// that followers which start at the same time see each other's ports.
+/// Replaces the ports in `addrs` that are in use by free ones, and logs each change. Call this
+/// right before binding, so that followers which start at the same time see each other's ports.
 pub(super) fn take_free(what: &str, addrs: &mut Vec<Multiaddr>) {
     let Some(free) = moved(addrs) else { return };
     for (old, new) in addrs.iter().zip(&free).filter(|(old, new)| old != new) {
@@ -65,8 +67,8 @@ fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> R
         }
         .to_string(),
     };
-    // Replacement ports are chosen for all addresses together, so that the error never suggests another listener's
-    // port.
+    // Replacement ports are chosen for all addresses together, so that the error never suggests
+    // another listener's port.
     let all: Vec<Multiaddr> = listen_settings
         .iter()
         .flat_map(|setting| setting.addrs)

@@ -4,10 +4,12 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 
-/// Clock ticks per second in `/proc` (`USER_HZ`). The value is the same on all supported Linux platforms.
+/// Clock ticks per second in `/proc` (`USER_HZ`). The value is the same on all supported Linux
+/// platforms.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Resource usage and limits of this process. A value is `None` if `/proc` does not provide it, as on macOS.
+/// Resource usage and limits of this process. A value is `None` if `/proc` does not provide it, as
+/// on macOS.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Process {
     pub(super) cpu_seconds: Option<f64>,
@@ -31,7 +33,8 @@ pub(super) fn read_from(directory: &Path) -> Process {
     let file = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap_or_default();
     let status = file("self/status");
     let stat = file("self/stat");
-    // The fields are counted from the end of the program name, which may contain spaces and parentheses.
+    // The fields are counted from the end of the program name, which may contain spaces and
+    // parentheses.
     let fields: Vec<&str> = stat
         .rsplit_once(')')
         .map_or("", |(_, rest)| rest)

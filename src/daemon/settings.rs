@@ -1,5 +1,5 @@
-//! Names the parts of the configuration that a restore from an archive does not bring back, and the hosts that
-//! the web UI links to.
+//! Names the parts of the configuration that a restore from an archive does not bring back, and the
+//! hosts that the web UI links to.
 
 use cluster_compat::api::PublicHosts;
 use cluster_compat::config::Config;

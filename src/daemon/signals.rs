@@ -1,7 +1,7 @@
 //! Handling of SIGINT, SIGTERM and SIGHUP, which all count as requests to stop.
 //!
-//! The first signal starts a graceful shutdown, the second prints a warning, and the third exits the process
-//! immediately.
+//! The first signal starts a graceful shutdown, the second prints a warning, and the third exits
+//! the process immediately.
 
 use std::io::Write as _;
 
@@ -22,7 +22,8 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Installs handlers for SIGINT, SIGTERM and SIGHUP, replacing their default action of terminating the process.
+    /// Installs handlers for SIGINT, SIGTERM and SIGHUP, replacing their default action of
+    /// terminating the process.
     pub fn listen() -> std::io::Result<Self> {
         Ok(Self {
             interrupt: Some(signal(SignalKind::interrupt())?),
@@ -54,10 +55,12 @@ impl Signals {
         }
     }
 
-    /// Handles signals during shutdown: prints a warning at the next one and exits at the one after. Never returns.
+    /// Handles signals during shutdown: prints a warning at the next one and exits at the one
+    /// after. Never returns.
     pub async fn escalate(mut self) {
         self.first().await;
-        // Write errors are ignored, so that the process can be killed even if standard error is closed.
+        // Write errors are ignored, so that the process can be killed even if standard error is
+        // closed.
         let _ = std::io::stderr().write_all(BANNER.as_bytes());
         self.first().await;
         let _ = std::io::stderr().write_all(b"exiting cluster NOW");

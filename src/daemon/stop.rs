@@ -13,10 +13,12 @@ impl RunningPeer {
         info!(target: "cluster", "shutting down Cluster");
         // The APIs stop first, so that clients cannot start new requests.
         self.apis.stop();
-        // Event streams never end by themselves, so they are closed before waiting for the API servers to stop.
+        // Event streams never end by themselves, so they are closed before waiting for the API
+        // servers to stop.
         self.cluster.end_feeds();
         self.apis.join(GRACE).await;
-        // The peerstore file is saved while the network still knows the addresses of the other peers.
+        // The peerstore file is saved while the network still knows the addresses of the other
+        // peers.
         self.peerstore_writer.save();
         let was_removed = self.cluster.end() == Some(End::Removed);
         let leaves = self.leaves && self.cluster.is_ready() && !was_removed;
@@ -28,13 +30,14 @@ impl RunningPeer {
         {
             has_left = raft.is_removal_confirmed().await;
             if !has_left {
-                warn!(target: "cluster", "the cluster has not confirmed the removal of this peer, so it keeps its Raft state");
+                warn!(target: "cluster", "the cluster has not confirmed the removal of this peer, \
+                    so it keeps its Raft state");
             }
         } else {
             has_left |= was_removed;
         }
-        // Stopping the background jobs ends the pinset writes that this peer initiates, its alert handling, and the
-        // delivery of pinset changes to the pin tracker.
+        // Stopping the background jobs ends the pinset writes that this peer initiates, its alert
+        // handling, and the delivery of pinset changes to the pin tracker.
         self.jobs.stop();
         self.jobs.join(GRACE).await;
         // Stopping the consensus commits the pending CRDT batch.
@@ -63,8 +66,9 @@ impl RunningPeer {
             self.raft,
             self.peerstore_writer,
         ));
-        // The write-ahead log is checkpointed explicitly, because a task may keep the database open until the process
-        // exits. If the runtime is already shutting down, the next start replays the log instead.
+        // The write-ahead log is checkpointed explicitly, because a task may keep the database open
+        // until the process exits. If the runtime is already shutting down, the next start replays
+        // the log instead.
         let db = self.db.clone();
         let _ = tokio::task::spawn_blocking(move || db.checkpoint()).await;
         if has_left {

@@ -1,7 +1,8 @@
 //! Serves an HTTP API over libp2p, on a dedicated host or on the cluster's host.
 //!
-//! Each `/libp2p-http` stream is one HTTP/1.1 connection and uses the same handlers as a TCP connection. There is no
-//! TLS, because libp2p encrypts the stream. Clients still need the API's credentials.
+//! Each `/libp2p-http` stream is one HTTP/1.1 connection and uses the same handlers as a TCP
+//! connection. There is no TLS, because libp2p encrypts the stream. Clients still need the API's
+//! credentials.
 
 use base::task::Tasks;
 use cluster_compat::config::{Config, Consensus, HttpApi};
@@ -18,7 +19,8 @@ use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-/// Maximum number of HTTP streams served at a time, across all peers. At this limit, a new stream evicts an idle one.
+/// Maximum number of HTTP streams served at a time, across all peers. At this limit, a new stream
+/// evicts an idle one.
 const MAX_STREAMS: usize = 1024;
 /// Capacity of the queue of incoming streams. It fills when many clients connect at once.
 const MAX_WAITING: usize = 64;
@@ -40,8 +42,9 @@ enum TunnelHost {
 impl Tunnel {
     /// Returns the hosts on which the REST API is served.
     ///
-    /// The cluster's host is one of them if the API's configuration names the swarm's port. In Raft mode it is also the
-    /// default, because everyone who has the cluster secret may write anyway. The secret of a CRDT cluster may be public.
+    /// The cluster's host is one of them if the API's configuration names the swarm's port. In Raft
+    /// mode it is also the default, because everyone who has the cluster secret may write anyway.
+    /// The secret of a CRDT cluster may be public.
     pub(super) async fn for_rest(
         config: &Config,
         network: &Network,
@@ -61,8 +64,9 @@ impl Tunnel {
         if let Some(addr) = shared.first() {
             warn!(
                 target: "restapi",
-                "libp2p_listen_multiaddress {addr} is the cluster's own port, so its clients need the cluster secret \
-                 and the peer ID {}. To use restapi.id without a secret, choose another port",
+                "libp2p_listen_multiaddress {addr} is the cluster's own port, so its clients \
+                 need the cluster secret and the peer ID {}. To use restapi.id without a secret, \
+                 choose another port",
                 network.local_peer()
             );
         }
@@ -81,8 +85,9 @@ impl Tunnel {
         })
     }
 
-    /// Starts a dedicated host on the addresses `listen`, if there are any and `config` has a private key.
-    /// Configuration validation has already checked that the id, the key and the addresses are consistent.
+    /// Starts a dedicated host on the addresses `listen`, if there are any and `config` has a
+    /// private key. Configuration validation has already checked that the id, the key and the
+    /// addresses are consistent.
     pub(super) async fn open(
         config: &HttpApi,
         listen: Vec<Multiaddr>,
@@ -115,8 +120,8 @@ impl Tunnel {
         };
         for addr in listening {
             addrs.push_str(&format!("        {addr}\n"));
-            // Only an API with its own libp2p host can need the warning that anyone may access it. On the cluster's
-            // host, clients need the cluster secret.
+            // Only an API with its own libp2p host can need the warning that anyone may access it.
+            // On the cluster's host, clients need the cluster secret.
             if matches!(host, TunnelHost::Dedicated(_)) && !listen::is_local(&addr) {
                 server.warn_of_open_access(&addr);
             }
@@ -129,8 +134,9 @@ impl Tunnel {
     }
 }
 
-/// Whether `addr` has the TCP port of `listener`, and includes its IP address. An API that is restricted to fewer
-/// interfaces than the swarm cannot share its listener, because it would be exposed on the others.
+/// Whether `addr` has the TCP port of `listener`, and includes its IP address. An API that is
+/// restricted to fewer interfaces than the swarm cannot share its listener, because it would be
+/// exposed on the others.
 fn can_share(addr: &Multiaddr, listener: &Multiaddr) -> bool {
     let is_wildcard = match addr.iter().next() {
         Some(Protocol::Ip4(ip)) => ip.is_unspecified(),

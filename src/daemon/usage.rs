@@ -1,4 +1,5 @@
-//! Periodically logs the numbers of tasks, streams and peers, to help find leaks. Uses the debug level of `service`.
+//! Periodically logs the numbers of tasks, streams and peers, to help find leaks. Uses the debug
+//! level of `service`.
 
 use std::time::Duration;
 

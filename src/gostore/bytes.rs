@@ -4,7 +4,8 @@ use crc::{CRC_32_ISCSI, Crc, Table};
 
 use crate::error::{Decoded, Fault, damaged, require};
 
-/// Maximum size of a block, before or after decoding. The largest value of a Go peer is a DAG node of about 4 MiB.
+/// Maximum size of a block, before or after decoding. The largest value of a Go peer is a DAG node
+/// of about 4 MiB.
 pub(crate) const MAX_BLOCK_BYTES: usize = 64 << 20;
 
 /// Snappy encodes at most 64 bytes in three.

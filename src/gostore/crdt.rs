@@ -1,4 +1,5 @@
-//! The CRDT in a Go peer's datastore. go-ds-crdt keeps these keys below its namespace, with CIDs and hashes in base32:
+//! The CRDT in a Go peer's datastore. go-ds-crdt keeps these keys below its namespace, with CIDs
+//! and hashes in base32:
 //!
 //! | key | value |
 //! | --- | --- |
@@ -19,7 +20,8 @@ use crate::Store;
 use crate::bytes::Reader;
 use crate::error::{Decoded, Error, InFile as _, damaged, unsupported};
 
-/// The schema version from which the value of a key follows from its live adds alone. ipfs-cluster 1.1.2 introduced it.
+/// The schema version from which the value of a key follows from its live adds alone. ipfs-cluster
+/// 1.1.2 introduced it.
 const CURRENT_SCHEMA: u64 = 1;
 
 /// A Go peer's CRDT datastore.
@@ -63,7 +65,8 @@ pub struct History {
     path: PathBuf,
     /// The namespace with a slash at the end.
     prefix: Vec<u8>,
-    /// The rows of the set. Their keys are the set key, a zero byte, the kind of row and the id of the add.
+    /// The rows of the set. Their keys are the set key, a zero byte, the kind of row and the id of
+    /// the add.
     set: Sorter,
     schema: u64,
     has_own_keys: bool,
@@ -92,8 +95,8 @@ impl History {
         })
     }
 
-    /// Reads the whole datastore, passes the facts about the DAG to `visit`, and returns the set. `progress` is called
-    /// often, with the fraction that has been read.
+    /// Reads the whole datastore, passes the facts about the DAG to `visit`, and returns the set.
+    /// `progress` is called often, with the fraction that has been read.
     pub fn read<E: From<Error>>(
         mut self,
         mut visit: impl FnMut(Dag<'_>) -> Result<(), E>,
@@ -197,7 +200,8 @@ pub(crate) fn decode<'a>(name: &'a [u8], value: &'a [u8]) -> Decoded<Record<'a>>
 pub struct Set {
     sorted: Sorted,
     path: PathBuf,
-    /// Whether the value of a key can come from an add that has since been removed, as it could before 1.1.2.
+    /// Whether the value of a key can come from an add that has since been removed, as it could
+    /// before 1.1.2.
     pub has_stale_values: bool,
     /// The entry whose first row has been read, and its priority.
     next: Option<(Entry, u64)>,
@@ -236,7 +240,8 @@ impl Set {
                 [0, PRIORITY] => *priority = Reader::new(value).varint()?.wrapping_sub(1),
                 [0, ADD, id @ ..] => entry.adds.push(text(id)?),
                 [0, TOMBSTONE, id @ ..] => entry.tombstones.push(text(id)?),
-                // The value is the last row of its key. Before 1.1.2 it stayed when the key was removed.
+                // The value is the last row of its key. Before 1.1.2 it stayed when the key was
+                // removed.
                 [0, VALUE]
                     if entry
                         .adds

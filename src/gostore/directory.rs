@@ -58,7 +58,8 @@ impl Directory {
     }
 }
 
-/// Returns whether a directory may hold a Go datastore. An unreadable one may, so that opening it reports the error.
+/// Returns whether a directory may hold a Go datastore. An unreadable one may, so that opening it
+/// reports the error.
 pub fn has_files(path: &Path) -> bool {
     // These files are all that exists if a Go peer was stopped while it created the store.
     let is_preliminary = |name: &String| {
@@ -68,7 +69,8 @@ pub fn has_files(path: &Path) -> bool {
         && !Directory::list(path).is_ok_and(|directory| directory.names.iter().all(is_preliminary))
 }
 
-/// A summary of a directory's file names, sizes and modification times. It changes whenever a Go peer has run.
+/// A summary of a directory's file names, sizes and modification times. It changes whenever a Go
+/// peer has run.
 #[derive(Debug, Clone, Copy)]
 pub struct Fingerprint {
     /// The hash of the summary.
@@ -140,11 +142,11 @@ impl Input {
     }
 }
 
-/// Takes a shared lock on a file or directory, which keeps a Go peer out until the result is dropped. Returns `None` if
-/// the path does not exist.
+/// Takes a shared lock on a file or directory, which keeps a Go peer out until the result is
+/// dropped. Returns `None` if the path does not exist.
 ///
-/// Pebble locks with `fcntl`, and the other libraries with `flock`. A file system without locks is no obstacle, because
-/// no Go peer can run on it.
+/// Pebble locks with `fcntl`, and the other libraries with `flock`. A file system without locks is
+/// no obstacle, because no Go peer can run on it.
 pub(crate) fn lock(path: &Path) -> Result<Option<File>, Error> {
     let file = match File::open(path) {
         Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),

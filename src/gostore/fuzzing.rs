@@ -1,4 +1,5 @@
-//! Runs each decoder on arbitrary bytes, behind the checksums that would keep a fuzzer's input from reaching it.
+//! Runs each decoder on arbitrary bytes, behind the checksums that would keep a fuzzer's input from
+//! reaching it.
 
 use crate::badger::{self, Version as Badger};
 use crate::error::Decoded;
@@ -7,7 +8,8 @@ use crate::pebble::manifest::Manifest;
 use crate::pebble::table::{self, Version};
 use crate::{bytes, crdt, pebble, raft};
 
-/// Decodes `data` after its first byte, which selects the decoder. Returns whether the data is valid.
+/// Decodes `data` after its first byte, which selects the decoder. Returns whether the data is
+/// valid.
 pub fn decode(data: &[u8]) -> bool {
     data.split_first()
         .is_some_and(|(decoder, data)| run(*decoder, data).is_ok())

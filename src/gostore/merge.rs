@@ -1,4 +1,5 @@
-//! The k-way merge of a log-structured store: several sorted runs become the latest version of each key.
+//! The k-way merge of a log-structured store: several sorted runs become the latest version of each
+//! key.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -85,7 +86,8 @@ impl Rows {
 
 /// Rows that are sorted by key, and then by descending version.
 pub(crate) trait Run: Send {
-    /// Appends the next block's rows, and returns the number of bytes that it has on disk, or `None` at the end.
+    /// Appends the next block's rows, and returns the number of bytes that it has on disk, or
+    /// `None` at the end.
     fn read_block(&mut self, rows: &mut Rows) -> Decoded<Option<u64>>;
 
     /// Returns the file that is being read.
@@ -162,7 +164,8 @@ struct Cursor {
     run: Box<dyn Run>,
     rows: Rows,
     index: usize,
-    /// The position of the run among all runs. If two runs have the same version of a key, the first one wins.
+    /// The position of the run among all runs. If two runs have the same version of a key, the
+    /// first one wins.
     rank: usize,
 }
 
@@ -294,8 +297,8 @@ pub(crate) trait Table: Sized + Send + 'static {
     fn read_block(&mut self, rows: &mut Rows) -> Decoded<Option<u64>>;
 }
 
-/// Groups tables into runs, newest first. Each table of level 0 is a run. The tables of a higher level do not overlap,
-/// so they form one run, which has only one file open at a time.
+/// Groups tables into runs, newest first. Each table of level 0 is a run. The tables of a higher
+/// level do not overlap, so they form one run, which has only one file open at a time.
 pub(crate) fn runs_of<T: Table>(tables: &[TableFile<T::Details>]) -> Vec<Box<dyn Run>> {
     let run_of = |table: &TableFile<T::Details>| {
         (

@@ -9,7 +9,8 @@ use crate::error::{Error, InFile as _, damaged};
 use crate::merge::{Kind, Merge};
 use crate::pebble;
 
-/// Streams the keys and values of a Pebble, LevelDB or Badger directory in key order. All methods perform blocking I/O.
+/// Streams the keys and values of a Pebble, LevelDB or Badger directory in key order. All methods
+/// perform blocking I/O.
 pub struct Store {
     merge: Merge,
     value_log: Option<ValueLog>,
@@ -18,7 +19,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the store in `path`, and sorts its write-ahead logs. `scratch` is a directory for temporary files.
+    /// Opens the store in `path`, and sorts its write-ahead logs. `scratch` is a directory for
+    /// temporary files.
     pub fn open(path: &Path, scratch: &Path) -> Result<Self, Error> {
         let locks = [directory::lock(path)?, directory::lock(&path.join("LOCK"))?];
         let directory = Directory::list(path)?;

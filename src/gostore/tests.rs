@@ -120,7 +120,8 @@ impl Fixture {
         files
     }
 
-    /// Checks that a changed file gives the same pins or an error. Returns the path that the error names.
+    /// Checks that a changed file gives the same pins or an error. Returns the path that the error
+    /// names.
     fn check(&self, file: &Path, content: Option<&[u8]>, what: &str) -> Option<PathBuf> {
         let original = fs::read(file).unwrap();
         content
@@ -179,7 +180,8 @@ fn damage_before_the_end_of_a_log_is_not_taken_for_a_crash() {
     for fixture in Fixture::all() {
         for file in fixture.files(&[".log", ".vlog", ".mem", "MANIFEST", "raft.db"]) {
             let mut content = fs::read(&file).unwrap();
-            // Only the last record of a log may be unfinished, and a killed Pebble peer has few records.
+            // Only the last record of a log may be unfinished, and a killed Pebble peer has few
+            // records.
             if content.len() > 100
                 && !(fixture.name.contains("pebble") && fixture.name.contains("killed"))
             {

@@ -8,8 +8,8 @@ use super::cids::CidBuilder;
 use super::pb::RawLink;
 use super::unixfs::{self, Kind, UnixFs};
 
-/// Bytes reserved before a chunk for the headers of a dag-pb leaf: two one-byte tags, each with a length of up to four
-/// bytes, and two bytes for the UnixFS type.
+/// Bytes reserved before a chunk for the headers of a dag-pb leaf: two one-byte tags, each with a
+/// length of up to four bytes, and two bytes for the UnixFS type.
 pub const LEAF_HEAD: usize = 12;
 /// Bytes reserved after a chunk for the tag and value of the UnixFS file size.
 pub const LEAF_TAIL: usize = 6;
@@ -47,7 +47,8 @@ pub enum LeafKind {
     Data,
 }
 
-/// Encodes a chunk as a leaf without copying it. `owner` must hold `LEAF_HEAD` reserved bytes followed by the chunk.
+/// Encodes a chunk as a leaf without copying it. `owner` must hold `LEAF_HEAD` reserved bytes
+/// followed by the chunk.
 pub fn leaf(
     kind: LeafKind,
     cids: CidBuilder,
@@ -112,7 +113,8 @@ pub fn directory(cids: CidBuilder, links: &[Link]) -> Node {
     with_links(cids, links, &unixfs::with_type(Kind::Directory))
 }
 
-/// Adds a mode and a modification time to a node that this module has encoded. A raw block is returned unchanged.
+/// Adds a mode and a modification time to a node that this module has encoded. A raw block is
+/// returned unchanged.
 pub(crate) fn with_metadata(
     cids: CidBuilder,
     node: Node,

@@ -21,7 +21,8 @@ const PRAGMA: &[u8] = b"\xa1gversion\x02";
 /// Combined size of the CARv2 pragma and header in bytes.
 const V2_HEADER_END: u64 = 51;
 
-/// Maximum memory that is allocated for a section before its bytes arrive, because the declared length is untrusted.
+/// Maximum memory that is allocated for a section before its bytes arrive, because the declared
+/// length is untrusted.
 const MAX_RESERVED_BYTES: usize = 4 * 1024 * 1024;
 
 /// Maximum size of a section's varint length prefix in bytes.
@@ -33,7 +34,8 @@ pub enum Error {
     /// Reading the input failed.
     #[error("{0}")]
     Input(api::Error),
-    /// The file is not a valid CAR. The message is the same as go-car's if go-car detects the same error.
+    /// The file is not a valid CAR. The message is the same as go-car's if go-car detects the same
+    /// error.
     #[error("{0}")]
     Invalid(String),
     /// A section is longer than the reader's limit.
@@ -75,8 +77,8 @@ pub fn put_section_head(out: &mut impl BufMut, head: &[u8], n_body_bytes: usize)
     out.put_slice(head);
 }
 
-/// Splits a CAR section into an unverified block. Returns `None` for an identity CID that is too long for `Cid`, because
-/// the links to such a block contain it.
+/// Splits a CAR section into an unverified block. Returns `None` for an identity CID that is too
+/// long for `Cid`, because the links to such a block contain it.
 pub fn split(section: &Bytes) -> Result<Option<Block>, Error> {
     let mut rest = &section[..];
     let cid = super::take_cid(&mut rest).map_err(invalid)?;
@@ -87,7 +89,8 @@ pub fn split(section: &Bytes) -> Result<Option<Block>, Error> {
     }))
 }
 
-/// Parses a CAR section into a block, and verifies that the block matches its CID and can be decoded.
+/// Parses a CAR section into a block, and verifies that the block matches its CID and can be
+/// decoded.
 pub fn check(section: Bytes) -> Result<Block, Error> {
     let mut rest = &section[..];
     let cid =
@@ -115,18 +118,21 @@ pub fn check(section: Bytes) -> Result<Block, Error> {
     })
 }
 
-/// Reads a CAR file as a sequence of length-prefixed sections. A section may share its memory with a piece of the input.
+/// Reads a CAR file as a sequence of length-prefixed sections. A section may share its memory with
+/// a piece of the input.
 pub struct Sections<'a> {
     input: BoxStream<'a, api::Result<Bytes>>,
     max_bytes: u64,
     rest: Bytes,
-    /// Number of CARv2 payload bytes that are still to be read from the input. It is `None` for CARv1.
+    /// Number of CARv2 payload bytes that are still to be read from the input. It is `None` for
+    /// CARv1.
     left: Option<u64>,
     position: u64,
 }
 
 impl<'a> Sections<'a> {
-    /// Creates a reader that refuses sections of more than `max_bytes`. [`Sections::roots`] must be called first.
+    /// Creates a reader that refuses sections of more than `max_bytes`. [`Sections::roots`] must be
+    /// called first.
     pub fn new(input: BoxStream<'a, api::Result<Bytes>>, max_bytes: u64) -> Self {
         Self {
             input,
@@ -177,8 +183,8 @@ impl<'a> Sections<'a> {
         self.take(len as usize).await
     }
 
-    /// Reads the CARv2 header after the pragma, skips to the CARv1 payload and limits reading to that payload. The
-    /// CARv2 index is ignored.
+    /// Reads the CARv2 header after the pragma, skips to the CARv1 payload and limits reading to
+    /// that payload. The CARv2 index is ignored.
     async fn enter_v2(&mut self) -> Result<(), Error> {
         let mut header = self.take(V2_HEADER_END as usize - PRAGMA.len() - 1).await?;
         // Skip the 16-byte characteristics field, which only describes the index.

@@ -1,5 +1,6 @@
-//! The DAG-CBOR codec. The encoder writes definite lengths, string keys, links as tag 42 and 64-bit floats. The decoder
-//! is as lenient as Kubo's: strings need not be UTF-8, lengths may be indefinite, and only byte strings heed their tag.
+//! The DAG-CBOR codec. The encoder writes definite lengths, string keys, links as tag 42 and 64-bit
+//! floats. The decoder is as lenient as Kubo's: strings need not be UTF-8, lengths may be
+//! indefinite, and only byte strings heed their tag.
 
 use super::sink::{MapBuilder, Sink};
 use super::{MAX_DEPTH, Value, sorted};
@@ -13,12 +14,13 @@ const EOF: &str = "unexpected EOF";
 pub(super) struct Rules {
     /// Whether tag 42 marks a link. Plain CBOR has no links.
     pub(super) has_links: bool,
-    /// Whether to refuse what only Kubo cannot read: integers below -2^63, several tags on one item, other tags on a
-    /// byte string, and bytes after the CID of a link.
+    /// Whether to refuse what only Kubo cannot read: integers below -2^63, several tags on one
+    /// item, other tags on a byte string, and bytes after the CID of a link.
     pub(super) is_strict: bool,
 }
 
-/// Decodes a CBOR block. A byte string with tag 42 is decoded as a link if `links` is set, and is an error otherwise.
+/// Decodes a CBOR block. A byte string with tag 42 is decoded as a link if `links` is set, and is
+/// an error otherwise.
 pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
     read(
         bytes,
@@ -58,7 +60,8 @@ pub fn check(block: &[u8]) -> Result<(), String> {
     .map(drop)
 }
 
-/// Visits each key of a CBOR map with its encoded value. Duplicate keys and trailing bytes are allowed.
+/// Visits each key of a CBOR map with its encoded value. Duplicate keys and trailing bytes are
+/// allowed.
 pub(crate) fn each_entry(
     bytes: &[u8],
     mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
@@ -99,8 +102,8 @@ fn take<'a>(bytes: &mut &'a [u8], len: u64) -> Result<&'a [u8], String> {
 /// The CBOR break code, which ends an item of indefinite length.
 const BREAK: u8 = 0xff;
 
-/// The head of a CBOR item: its major type, additional information and argument. Additional information 31 means an
-/// indefinite length, and its argument is `u64::MAX`.
+/// The head of a CBOR item: its major type, additional information and argument. Additional
+/// information 31 means an indefinite length, and its argument is `u64::MAX`.
 type Head = (u8, u8, u64);
 
 fn head(bytes: &mut &[u8]) -> Result<Head, String> {
@@ -122,7 +125,8 @@ fn head(bytes: &mut &[u8]) -> Result<Head, String> {
     Ok((major, short, argument))
 }
 
-/// Whether a container of `n` items has an item at index `at`. For an indefinite length, consumes the break code.
+/// Whether a container of `n` items has an item at index `at`. For an indefinite length, consumes
+/// the break code.
 fn has_next(bytes: &mut &[u8], at: u64, n: u64) -> Result<bool, String> {
     if n != u64::MAX {
         return Ok(at < n);
@@ -158,7 +162,8 @@ struct Reader<'a, 's> {
 }
 
 impl Reader<'_, '_> {
-    /// Reads one item. Only this function, `list` and `map` recurse, and their stack frames must stay small.
+    /// Reads one item. Only this function, `list` and `map` recurse, and their stack frames must
+    /// stay small.
     fn item(&mut self, depth: usize) -> Result<Value, String> {
         match self.tagged_head()? {
             (_, (4 | 5, ..)) if depth == MAX_DEPTH => Err(too_deep()),

@@ -8,7 +8,8 @@ use super::hash::Function;
 use super::names::IDENTITY;
 use super::{DAG_PB, RAW};
 
-/// An invalid CID version or hash function. The messages match ipfs-cluster 1.1.6 (`adder/adder.go`) and go-multihash.
+/// An invalid CID version or hash function. The messages match ipfs-cluster 1.1.6
+/// (`adder/adder.go`) and go-multihash.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The CID version is neither 0 nor 1.
@@ -22,7 +23,8 @@ pub enum Error {
     UnregisteredHash(u64),
 }
 
-/// Whether a CID from [`CidBuilder`] identifies `block`. It does not if the block is too long for an identity hash.
+/// Whether a CID from [`CidBuilder`] identifies `block`. It does not if the block is too long for
+/// an identity hash.
 pub fn identifies_block(cid: &Cid, block: &[u8]) -> bool {
     cid.hash().code() != IDENTITY || cid.hash().digest() == block
 }
@@ -37,8 +39,8 @@ pub struct CidBuilder {
 }
 
 impl CidBuilder {
-    /// Creates a builder from the `cid-version` and `hash` parameters. As in Kubo, version 0 is upgraded to version 1
-    /// if the hash function is not SHA-256.
+    /// Creates a builder from the `cid-version` and `hash` parameters. As in Kubo, version 0 is
+    /// upgraded to version 1 if the hash function is not SHA-256.
     pub fn new(version: i64, hash: &str) -> Result<Self, Error> {
         if !(0..=1).contains(&version) {
             return Err(Error::CidVersion(version));
@@ -113,8 +115,8 @@ mod tests {
         assert_eq!(CidBuilder::new(0, "SHA2-512").unwrap().version(), 1);
     }
 
-    /// Checks the CIDs for various hash functions against test vectors D08 and A04 and the recording
-    /// `hashes-refused.json`.
+    /// Checks the CIDs for various hash functions against test vectors D08 and A04 and the
+    /// recording `hashes-refused.json`.
     #[test]
     fn digests_carry_their_code_and_length() {
         let raw = |hash, data: &str| {

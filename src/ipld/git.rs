@@ -1,4 +1,5 @@
-//! Decodes the `git-raw` codec: a header with the Git object's type and length, then its content. Go: `go-ipld-git`.
+//! Decodes the `git-raw` codec: a header with the Git object's type and length, then its content.
+//! Go: `go-ipld-git`.
 
 use cluster_compat::types::Cid;
 use multihash::Multihash;
@@ -75,7 +76,8 @@ fn header(mut body: &[u8]) -> Result<Header<'_>, String> {
             return Ok((lines, Some(rest)));
         }
         lines.push(line);
-        // A header line yields at most ten values: an author line becomes a key, a map and four entries.
+        // A header line yields at most ten values: an author line becomes a key, a map and four
+        // entries.
         check_count(lines.len() * 10)?;
         body = rest;
     }

@@ -1,5 +1,5 @@
-//! Sharded UnixFS directories: a hash array mapped trie (HAMT) keyed by the hash of each name. Go: boxo
-//! `ipld/unixfs/hamt`.
+//! Sharded UnixFS directories: a hash array mapped trie (HAMT) keyed by the hash of each name. Go:
+//! boxo `ipld/unixfs/hamt`.
 
 mod update;
 
@@ -22,8 +22,8 @@ const FANOUT: usize = 256;
 /// Hashes an entry name. The numeric order of the hashes is the order of the entries in the HAMT.
 pub use crate::hash::murmur3 as hash;
 
-/// Builds a HAMT from entries sorted by name hash. A node is emitted as soon as no later entry can belong to it, so
-/// only the nodes on the path to the current entry stay in memory.
+/// Builds a HAMT from entries sorted by name hash. A node is emitted as soon as no later entry can
+/// belong to it, so only the nodes on the path to the current entry stay in memory.
 #[derive(Debug)]
 pub(crate) struct Trie {
     cids: CidBuilder,
@@ -53,7 +53,8 @@ impl Shard {
         self.bits.len() as u64 * 8
     }
 
-    /// Puts a link into a slot. A link with an empty name points to a child node rather than a directory entry.
+    /// Puts a link into a slot. A link with an empty name points to a child node rather than a
+    /// directory entry.
     fn put(&mut self, slot: usize, link: Link) {
         let at = self.bits.len() - 1 - slot / 8;
         self.bits[at] |= 1 << (slot % 8);
@@ -82,8 +83,8 @@ impl Trie {
         }
     }
 
-    /// Adds the entry whose name hash is `hash`, and passes finished nodes to `out`. `next` is the hash of the
-    /// following entry, or `None` for the last entry.
+    /// Adds the entry whose name hash is `hash`, and passes finished nodes to `out`. `next` is the
+    /// hash of the following entry, or `None` for the last entry.
     pub(crate) fn push(
         &mut self,
         hash: u64,
@@ -91,8 +92,9 @@ impl Trie {
         link: Link,
         mut out: impl FnMut(Node),
     ) -> Result<(), TooDeep> {
-        // An entry goes one level deeper for each slot that it shares with a neighbour. The nodes for the slots
-        // shared with the previous entry already exist, so only those shared with the next entry are added.
+        // An entry goes one level deeper for each slot that it shares with a neighbour. The nodes
+        // for the slots shared with the previous entry already exist, so only those shared with the
+        // next entry are added.
         let n_bits = self.fanout.trailing_zeros() as usize;
         let n_shared = next.map_or(0, |next| (hash ^ next).leading_zeros() as usize / n_bits);
         if n_shared >= 64 / n_bits {
@@ -162,7 +164,8 @@ pub fn prefix_len(fanout: u64) -> usize {
         .map_or(1, |log| log as usize + 1)
 }
 
-/// Returns the number of hash bits that one HAMT level consumes, or `None` if the fanout is invalid.
+/// Returns the number of hash bits that one HAMT level consumes, or `None` if the fanout is
+/// invalid.
 fn bits(fanout: u64) -> Option<u32> {
     (fanout.is_power_of_two() && (8..=1 << 16).contains(&fanout)).then(|| fanout.trailing_zeros())
 }
@@ -174,8 +177,8 @@ pub enum Listed {
     Node(Cid),
 }
 
-/// Classifies a HAMT link. A name that is only a slot prefix denotes a child node. Any other link is a directory entry,
-/// which is returned without the prefix.
+/// Classifies a HAMT link. A name that is only a slot prefix denotes a child node. Any other link
+/// is a directory entry, which is returned without the prefix.
 pub fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, &'static str> {
     let width = prefix_len(fanout);
     match link.name.len() {
@@ -204,7 +207,8 @@ impl Lookup {
         }
     }
 
-    /// Searches one HAMT node. Returns the entry, the child node to search next, or `None` if the name is absent.
+    /// Searches one HAMT node. Returns the entry, the child node to search next, or `None` if the
+    /// name is absent.
     pub fn step(&mut self, node: &[u8], fanout: u64) -> Result<Option<Listed>, String> {
         let n_bits = bits(fanout).ok_or("hamt size should be a power of two")?;
         if self.n_bits_used + n_bits > 64 {

@@ -40,8 +40,8 @@ pub(crate) enum Function {
 }
 
 impl Function {
-    /// Looks up a hash function by name. The error is `None` for an unknown name, or the multihash code if go-multihash
-    /// knows the name but does not implement it.
+    /// Looks up a hash function by name. The error is `None` for an unknown name, or the multihash
+    /// code if go-multihash knows the name but does not implement it.
     pub(crate) fn parse(name: &str) -> Result<Self, Option<u64>> {
         let code = hash_code(name).ok_or(None)?;
         let is_registered =
@@ -70,9 +70,11 @@ impl Function {
     pub(crate) fn digest(self, data: &[u8]) -> Multihash<64> {
         let mut buffer = [0; 64];
         let (code, len) = match self {
-            // Data over 64 bytes does not fit in an identity hash. It gets an empty digest, which the importer rejects.
+            // Data over 64 bytes does not fit in an identity hash. It gets an empty digest, which
+            // the importer rejects.
             Self::Identity => return Multihash::wrap(IDENTITY, data).unwrap_or_default(),
-            // aws-lc has vectorised code for CPUs without SHA extensions, which the `sha2` crate lacks.
+            // aws-lc has vectorised code for CPUs without SHA extensions, which the `sha2` crate
+            // lacks.
             Self::Listed(Code::Sha2_256) => {
                 buffer[..32].copy_from_slice(aws_lc_rs::digest::digest(&SHA256, data).as_ref());
                 (Code::Sha2_256.into(), 32)
@@ -125,8 +127,8 @@ impl Function {
     }
 }
 
-/// Computes the multihash of `data` with the function `code`, truncated to `len` bytes. Returns `None` if the function
-/// or the length is not supported.
+/// Computes the multihash of `data` with the function `code`, truncated to `len` bytes. Returns
+/// `None` if the function or the length is not supported.
 pub fn digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
     let full = Function::from_code(code)?.digest(data);
     if code == IDENTITY {
@@ -136,7 +138,8 @@ pub fn digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
     Multihash::wrap(code, full.digest().get(..usize::from(len))?).ok()
 }
 
-/// Verifies that a block matches its CID. The error is the block's actual CID, or `None` if the hash is not supported.
+/// Verifies that a block matches its CID. The error is the block's actual CID, or `None` if the
+/// hash is not supported.
 pub fn verify(cid: &Cid, block: &[u8]) -> Result<(), Option<Cid>> {
     let digest = digest(cid.hash().code(), cid.hash().size(), block).ok_or(None)?;
     if digest == *cid.hash() {
@@ -155,7 +158,8 @@ fn finish<H: Update + VariableOutput, E>(hasher: Result<H, E>, data: &[u8], out:
     }
 }
 
-/// Computes the first 64 bits of MurmurHash3 x64-128 with seed 0, the hash that HAMT directories apply to names.
+/// Computes the first 64 bits of MurmurHash3 x64-128 with seed 0, the hash that HAMT directories
+/// apply to names.
 pub fn murmur3(data: &[u8]) -> u64 {
     const C1: u64 = 0x87c3_7b91_1142_53d5;
     const C2: u64 = 0x4cf5_ad43_2745_937f;

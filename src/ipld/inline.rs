@@ -1,7 +1,9 @@
-//! Support for long CIDs: identity CIDs with 65 to 128 bytes of inline data, which Kubo allows. Go: boxo `verifcid`.
+//! Support for long CIDs: identity CIDs with 65 to 128 bytes of inline data, which Kubo allows. Go:
+//! boxo `verifcid`.
 //!
-//! The `Cid` type holds at most 64 digest bytes. A long CID is therefore replaced by a substitute: the SHA2-256 CID of
-//! its inline data. That data is stored as an ordinary block along with the block that links to it ([`stored_apart`]).
+//! The `Cid` type holds at most 64 digest bytes. A long CID is therefore replaced by a substitute:
+//! the SHA2-256 CID of its inline data. That data is stored as an ordinary block along with the
+//! block that links to it ([`stored_apart`]).
 
 use bytes::Bytes;
 use cid::CidGeneric;
@@ -33,8 +35,8 @@ impl PbLink {
     }
 }
 
-/// Like [`each_link`], but also visits the links of inlined blocks, which may lead to stored blocks. The recursion ends
-/// soon, because an inlined block has at most 128 bytes.
+/// Like [`each_link`], but also visits the links of inlined blocks, which may lead to stored
+/// blocks. The recursion ends soon, because an inlined block has at most 128 bytes.
 pub fn each_nested_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
     each_link(cid, block, &mut |link| {
         let target = link.cid;
@@ -50,8 +52,8 @@ pub fn each_nested_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Resu
     })
 }
 
-/// Decodes the CID of a link. For an identity CID that is too long for `Cid`, returns the SHA2-256 CID of its inline
-/// data together with the original bytes.
+/// Decodes the CID of a link. For an identity CID that is too long for `Cid`, returns the SHA2-256
+/// CID of its inline data together with the original bytes.
 pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
     let cause = match Cid::try_from(bytes) {
         Ok(cid) => return Ok((cid, None)),
@@ -65,7 +67,8 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
     }
 }
 
-/// Parses the text of an identity CID that is too long for `Cid`. Returns its inline block and its binary form.
+/// Parses the text of an identity CID that is too long for `Cid`. Returns its inline block and its
+/// binary form.
 pub fn parse(text: &str) -> Option<(Block, LongCid)> {
     cluster_compat::types::check_id_length(text).ok()?;
     let (_, bytes) = multibase::decode(text).ok()?;
@@ -75,8 +78,8 @@ pub fn parse(text: &str) -> Option<(Block, LongCid)> {
     Some((inlined(&long), long.to_bytes().into()))
 }
 
-/// Reads the CID that precedes a block. Returns `None` for an identity CID that is too long for `Cid`; such a block
-/// need not be stored.
+/// Reads the CID that precedes a block. Returns `None` for an identity CID that is too long for
+/// `Cid`; such a block need not be stored.
 pub fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, String> {
     let mut rest = *bytes;
     match Cid::read_bytes(&mut rest) {
@@ -108,8 +111,8 @@ fn inlined(long: &Long) -> Block {
     }
 }
 
-/// Returns the blocks that are inlined in those links of `block` whose identity CIDs are too long for `Cid`. They must
-/// be stored along with `block`.
+/// Returns the blocks that are inlined in those links of `block` whose identity CIDs are too long
+/// for `Cid`. They must be stored along with `block`.
 pub fn stored_apart(block: &Block) -> Vec<Block> {
     if block.cid.codec() == RAW || !may_have_long_cid(&block.data) {
         return Vec::new();
@@ -126,7 +129,8 @@ pub fn stored_apart(block: &Block) -> Vec<Block> {
     decoded.map(|()| found).unwrap_or_default()
 }
 
-/// Whether a block may contain an identity CID that is too long for `Cid`. This quick scan avoids decoding most blocks.
+/// Whether a block may contain an identity CID that is too long for `Cid`. This quick scan avoids
+/// decoding most blocks.
 fn may_have_long_cid(data: &[u8]) -> bool {
     memchr::memchr_iter(1, data).any(|at| {
         let rest = &data[at..];
@@ -192,8 +196,8 @@ mod tests {
         assert!(read(&identity_cid(129)).is_err());
     }
 
-    /// Bytes that follow an identity CID must not become part of it. The CID's length must stay bounded, because base58
-    /// conversion takes quadratic time.
+    /// Bytes that follow an identity CID must not become part of it. The CID's length must stay
+    /// bounded, because base58 conversion takes quadratic time.
     #[test]
     fn long_cid_never_includes_trailing_bytes() {
         let padded = [identity_cid(100), vec![7; 10_000]].concat();

@@ -1,5 +1,6 @@
-//! The DAG-JOSE codec, which stores signed (JWS) and encrypted (JWE) messages as DAG-CBOR with base64url fields as
-//! bytes. Validation follows `go-dag-jose`, which Kubo uses. See <https://ipld.io/specs/codecs/dag-jose/>.
+//! The DAG-JOSE codec, which stores signed (JWS) and encrypted (JWE) messages as DAG-CBOR with
+//! base64url fields as bytes. Validation follows `go-dag-jose`, which Kubo uses. See
+//! <https://ipld.io/specs/codecs/dag-jose/>.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -42,7 +43,8 @@ const JWS: &[(&str, Field)] = &[
 
 const INVALID: &str = "invalid JOSE object";
 
-/// Decodes a DAG-JOSE block. A signed message gets an additional `link` field with the CID in its payload.
+/// Decodes a DAG-JOSE block. A signed message gets an additional `link` field with the CID in its
+/// payload.
 pub(crate) fn decode(block: &[u8]) -> Result<Value, String> {
     let value = cbor::decode(block, true)?;
     if value.step("ciphertext").is_some() {
@@ -125,7 +127,8 @@ fn to_bytes(value: &Value) -> Result<Value, String> {
     }
 }
 
-/// Applies `transcode` to the base64url fields of a message. Unknown fields and missing required fields are errors.
+/// Applies `transcode` to the base64url fields of a message. Unknown fields and missing required
+/// fields are errors.
 fn convert(
     value: &Value,
     fields: &[(&str, Field)],
@@ -175,7 +178,8 @@ fn convert(
     converted.collect::<Result<_, String>>().map(Value::Map)
 }
 
-/// Converts a flattened message to general serialization by moving its single recipient or signature into `list`.
+/// Converts a flattened message to general serialization by moving its single recipient or
+/// signature into `list`.
 fn unflatten(value: &Value, flattened: &[&str], list: &str, kind: &str) -> Result<Value, String> {
     let Value::Map(entries) = value else {
         return Err(INVALID.into());

@@ -1,5 +1,6 @@
-//! The DAG-JSON codec. A link is `{"/": "cid"}` and bytes are `{"/": {"bytes": "base64"}}`. The encoder sorts keys and
-//! writes no whitespace. Plain JSON has neither links nor bytes, keeps the order of keys, and is indented as in Kubo.
+//! The DAG-JSON codec. A link is `{"/": "cid"}` and bytes are `{"/": {"bytes": "base64"}}`. The
+//! encoder sorts keys and writes no whitespace. Plain JSON has neither links nor bytes, keeps the
+//! order of keys, and is indented as in Kubo.
 
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
@@ -14,11 +15,12 @@ use super::{MAX_DEPTH, Value, inline, sorted};
 /// Base64 without padding. As in Go, the unused bits of the last character may have any value.
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
-/// Maximum total size of the indentation in a plain JSON document, which grows with the square of the nesting depth.
+/// Maximum total size of the indentation in a plain JSON document, which grows with the square of
+/// the nesting depth.
 const MAX_INDENT_BYTES: usize = 64 << 20;
 
-/// Decodes a JSON document. If `links` is set, a map that has exactly the form of a link or of bytes is decoded as
-/// that. As in Kubo, a list or map may end with a comma.
+/// Decodes a JSON document. If `links` is set, a map that has exactly the form of a link or of
+/// bytes is decoded as that. As in Kubo, a list or map may end with a comma.
 pub fn decode(text: &[u8], links: bool) -> Result<Value, String> {
     read(text, links, Sink::Values(0))
 }
@@ -66,7 +68,8 @@ impl Reader<'_, '_> {
         Ok(byte)
     }
 
-    /// Reads one value. Only this function, `list` and `map` recurse, and their stack frames must stay small.
+    /// Reads one value. Only this function, `list` and `map` recurse, and their stack frames must
+    /// stay small.
     fn value(&mut self, depth: usize) -> Result<Value, String> {
         self.skip_whitespace();
         match self.peek() {
@@ -181,7 +184,8 @@ impl Reader<'_, '_> {
         Ok(String::from_utf16_lossy(&units))
     }
 
-    /// Reads the opening bracket or the comma before an item. Returns false if `end` closes the container.
+    /// Reads the opening bracket or the comma before an item. Returns false if `end` closes the
+    /// container.
     fn has_next(&mut self, is_first: bool, end: u8) -> Result<bool, String> {
         self.skip_whitespace();
         match self.take()? {
@@ -315,8 +319,8 @@ pub fn encode(value: &Value, links: bool) -> Vec<u8> {
     out
 }
 
-/// Writes a float as Go does: without a decimal point if it is integral, and with an exponent only if it is below 1e-6
-/// or at least 1e21. Go: refmt `emitFloat`.
+/// Writes a float as Go does: without a decimal point if it is integral, and with an exponent only
+/// if it is below 1e-6 or at least 1e21. Go: refmt `emitFloat`.
 fn put_float(out: &mut Vec<u8>, number: f64) {
     let text = match number.abs() {
         size if !size.is_finite() => "null".to_owned(),

@@ -1,9 +1,11 @@
-//! IPLD values and codecs, hashes and CIDs, UnixFS, CAR files, the importer that turns uploads into blocks, and
-//! [`read`], which turns blocks into files again. The importer's design is described in `docs/design/add.md`.
+//! IPLD values and codecs, hashes and CIDs, UnixFS, CAR files, the importer that turns uploads into
+//! blocks, and [`read`], which turns blocks into files again. The importer's design is described in
+//! `docs/design/add.md`.
 //!
-//! Blocks are untrusted input. Decoders limit lengths and nesting depth, and return an error for an invalid block.
-//! [`check`] and [`value`] refuse what Kubo refuses. [`each_link`] overlooks faults that leave the links readable, so
-//! that one such block in a pinned DAG cannot stop garbage collection.
+//! Blocks are untrusted input. Decoders limit lengths and nesting depth, and return an error for an
+//! invalid block. [`check`] and [`value`] refuse what Kubo refuses. [`each_link`] overlooks faults
+//! that leave the links readable, so that one such block in a pinned DAG cannot stop garbage
+//! collection.
 
 pub mod adder;
 pub mod builder;
@@ -70,14 +72,14 @@ pub enum Value {
     Map(Vec<(Vec<u8>, Value)>),
     /// A link. The CID is boxed because it is three times as large as any other value.
     Link(Box<Cid>),
-    /// A link whose identity CID does not fit in a `Cid`. It holds the SHA2-256 CID of the inline data, and the
-    /// original bytes.
+    /// A link whose identity CID does not fit in a `Cid`. It holds the SHA2-256 CID of the inline
+    /// data, and the original bytes.
     LongLink(Box<Cid>, LongCid),
 }
 
 impl Value {
-    /// Creates a link. If the real CID is an identity CID too long for `Cid`, `long` holds its bytes and `cid` is a
-    /// substitute.
+    /// Creates a link. If the real CID is an identity CID too long for `Cid`, `long` holds its
+    /// bytes and `cid` is a substitute.
     pub fn link(cid: Cid, long: Option<LongCid>) -> Self {
         let cid = Box::new(cid);
         match long {
@@ -105,7 +107,8 @@ impl Value {
         }
     }
 
-    /// Visits this value and all values in it, in order and with their nesting depth, until `visit` fails.
+    /// Visits this value and all values in it, in order and with their nesting depth, until `visit`
+    /// fails.
     fn walk(
         &self,
         depth: usize,
@@ -138,8 +141,8 @@ impl Value {
     }
 }
 
-/// Visits the links of a block in order. As in `go-ipld-legacy`, a codec without links yields none, and an unknown
-/// codec is an error.
+/// Visits the links of a block in order. As in `go-ipld-legacy`, a codec without links yields none,
+/// and an unknown codec is an error.
 pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
     match cid.codec() {
         RAW => Ok(()),
@@ -158,7 +161,8 @@ pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), 
     }
 }
 
-/// Like [`each_link`], but also fails if Kubo cannot decode the block. Every import checks its blocks with this.
+/// Like [`each_link`], but also fails if Kubo cannot decode the block. Every import checks its
+/// blocks with this.
 pub fn check(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
     match cid.codec() {
         DAG_PB => pb::check_field_order(block).and_then(|()| each_link(cid, block, visit)),
@@ -222,8 +226,8 @@ pub fn encode(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Like [`encode`], for a block that will be stored. The JSON decoders read only signed 64-bit integers, so the JSON
-/// codecs refuse a larger one.
+/// Like [`encode`], for a block that will be stored. The JSON decoders read only signed 64-bit
+/// integers, so the JSON codecs refuse a larger one.
 pub fn encode_block(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
     if matches!(codec, DAG_JSON | JSON) {
         value.walk(0, &mut |value, _| match value {
@@ -237,11 +241,12 @@ pub fn encode_block(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
 }
 
 impl Value {
-    /// Returns go-ipld-prime's error message for calling `method` on this value, whose Go type is `node`.
+    /// Returns go-ipld-prime's error message for calling `method` on this value, whose Go type is
+    /// `node`.
     fn wrong_kind(&self, method: &str, node: &str, wanted: &str) -> String {
         format!(
-            "func called on wrong kind: \"{method}\" called on a {node} node (kind: {}), but only makes sense \
-             on {wanted}",
+            "func called on wrong kind: \"{method}\" called on a {node} node (kind: {}), but \
+             only makes sense on {wanted}",
             self.kind()
         )
     }

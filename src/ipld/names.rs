@@ -1,15 +1,17 @@
-//! Names and codes of codecs and hash functions, from the multicodec table and `Names` in go-multihash's
-//! `multihash.go`.
+//! Names and codes of codecs and hash functions, from the multicodec table and `Names` in
+//! go-multihash's `multihash.go`.
 
 /// Multihash code of the identity hash, whose digest is the data itself.
 pub const IDENTITY: u64 = 0;
 /// Multihash code of SHA-256.
 pub const SHA2_256: u64 = 0x12;
-/// Multihash codes of BLAKE2b and BLAKE2s with one-byte digests. Each further digest byte adds 1 to the code.
+/// Multihash codes of BLAKE2b and BLAKE2s with one-byte digests. Each further digest byte adds 1 to
+/// the code.
 pub(super) const BLAKE2B_8: u64 = 0xb201;
 pub(super) const BLAKE2S_8: u64 = 0xb241;
 
-/// Minimum digest length in bytes. Shorter digests are easy to forge, so IPFS daemons reject them. Go: boxo `verifcid`.
+/// Minimum digest length in bytes. Shorter digests are easy to forge, so IPFS daemons reject them.
+/// Go: boxo `verifcid`.
 pub const MIN_DIGEST_BYTES: u8 = 20;
 
 /// The multicodecs tagged `ipld` or `serialization`, sorted by code.
@@ -73,7 +75,8 @@ const CODECS: &[(u64, &str)] = &[
     (0xb601, "json-jcs"),
 ];
 
-/// Name, code and digest length of each hash function. The length is `None` if the function is not implemented.
+/// Name, code and digest length of each hash function. The length is `None` if the function is not
+/// implemented.
 const HASHES: &[(&str, u64, Option<u8>)] = &[
     ("sha1", 0x11, Some(20)),
     ("sha2-256", SHA2_256, Some(32)),
@@ -153,7 +156,8 @@ pub fn hash_label(code: u64) -> String {
     hash_name(code).unwrap_or_else(|| format!("{code:#x}"))
 }
 
-/// Returns the untruncated digest length for `data`, or `None` if the hash function is not supported for it.
+/// Returns the untruncated digest length for `data`, or `None` if the hash function is not
+/// supported for it.
 pub fn natural_length(code: u64, data: &[u8]) -> Option<u8> {
     match code {
         IDENTITY => u8::try_from(data.len()).ok().filter(|length| *length <= 64),

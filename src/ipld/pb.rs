@@ -8,8 +8,8 @@ use cluster_compat::types::Cid;
 use super::sink::MAX_VALUES;
 use super::{LongCid, Value, inline};
 
-/// Maximum number of links in a decoded [`Node`]. Each link takes 150 bytes of memory and seven data model values. A 4
-/// MiB block holds about 110,000 SHA-256 links. [`each_link`] has no limit.
+/// Maximum number of links in a decoded [`Node`]. Each link takes 150 bytes of memory and seven
+/// data model values. A 4 MiB block holds about 110,000 SHA-256 links. [`each_link`] has no limit.
 const MAX_LINKS: usize = MAX_VALUES / 8;
 
 /// A decoded link. Only dag-pb links have a name and a size.
@@ -20,8 +20,8 @@ pub struct PbLink {
     pub tsize: u64,
     has_name: bool,
     has_tsize: bool,
-    /// The original CID bytes, if the link has an identity CID that is too long for `Cid` and `cid` is only a
-    /// substitute.
+    /// The original CID bytes, if the link has an identity CID that is too long for `Cid` and `cid`
+    /// is only a substitute.
     pub long_cid: Option<Box<[u8]>>,
 }
 
@@ -86,8 +86,8 @@ impl RawLink<'_> {
     }
 }
 
-/// Parses a dag-pb node without copying, with go-codec-dagpb's error messages. Visits the links in order and returns
-/// the data field.
+/// Parses a dag-pb node without copying, with go-codec-dagpb's error messages. Visits the links in
+/// order and returns the data field.
 pub fn read<'a>(
     node: &'a [u8],
     mut on_link: impl FnMut(RawLink<'a>) -> Result<(), String>,
@@ -136,8 +136,8 @@ pub fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Optio
     Ok(found)
 }
 
-/// Checks that the links of a node are consecutive, and that their fields are in order and not repeated. Other faults
-/// are left to [`read`].
+/// Checks that the links of a node are consecutive, and that their fields are in order and not
+/// repeated. Other faults are left to [`read`].
 pub(super) fn check_field_order(node: &[u8]) -> Result<(), String> {
     let mut fields = Fields::new(node);
     let mut has_links = false;
@@ -175,7 +175,8 @@ fn check_link_order(link: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// Adds the fields that a decoded node and its links lack, as null. Kubo's `dag/get` prints them so.
+/// Adds the fields that a decoded node and its links lack, as null. Kubo's `dag/get` prints them
+/// so.
 pub fn add_absent_fields(node: &mut Value) {
     let add = |entries: &mut Vec<(Vec<u8>, Value)>, key: &[u8]| {
         if entries.iter().all(|(known, _)| known != key) {

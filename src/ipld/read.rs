@@ -1,4 +1,5 @@
-//! Reads paths, UnixFS files and directories, tar archives and CAR files from the blocks of a [`BlockSource`].
+//! Reads paths, UnixFS files and directories, tar archives and CAR files from the blocks of a
+//! [`BlockSource`].
 //!
 //! ```text
 //!   path, unixfs, directory, tar, car, tree ─▶ walk ─▶ Source ─▶ BlockSource: a repository, or the daemons of a cluster
@@ -36,8 +37,8 @@ pub enum Error {
     /// A content path does not exist. The message matches that of boxo's resolver.
     #[error("{0}")]
     NoPath(String),
-    /// The [`Filter`] refuses the content. The message does not name the rule, because a double hash is meant to hide
-    /// its content.
+    /// The [`Filter`] refuses the content. The message does not name the rule, because a double
+    /// hash is meant to hide its content.
     #[error("this content is blocked by the gateway's denylist")]
     Denied,
     /// The program is stopping.

@@ -1,7 +1,7 @@
 //! The output of the CBOR and JSON decoders: either a bounded number of values, or only the links.
 //!
-//! A value can take one byte in a block but 32 bytes in memory, so the number of values is limited. DAG traversals need
-//! only the links, so they build no values and are not subject to that limit.
+//! A value can take one byte in a block but 32 bytes in memory, so the number of values is limited.
+//! DAG traversals need only the links, so they build no values and are not subject to that limit.
 
 use std::ops::Range;
 
@@ -10,7 +10,8 @@ use cluster_compat::types::Cid;
 use super::pb::PbLink;
 use super::{LongCid, Value};
 
-/// Maximum number of values and map keys in a decoded block. Every CBOR or JSON block of up to 1 MiB fits.
+/// Maximum number of values and map keys in a decoded block. Every CBOR or JSON block of up to
+/// 1 MiB fits.
 pub(super) const MAX_VALUES: usize = 1 << 20;
 
 /// A callback that receives the links of a block in order. Returning an error stops the decoder.
@@ -28,7 +29,8 @@ pub(super) enum Sink<'a> {
 #[derive(Default)]
 pub(super) struct MapBuilder {
     entries: Vec<(Vec<u8>, Value)>,
-    /// The concatenated keys of all entries, including discarded ones, for detecting duplicate keys.
+    /// The concatenated keys of all entries, including discarded ones, for detecting duplicate
+    /// keys.
     key_bytes: Vec<u8>,
     keys: Vec<Range<u32>>,
 }
@@ -80,8 +82,8 @@ impl Sink<'_> {
                 check_count(*n_values)?;
                 map.entries.push((key, value));
             }
-            // The first two entries of a map are kept, because DAG-JSON needs them to tell a link or bytes from an
-            // ordinary map.
+            // The first two entries of a map are kept, because DAG-JSON needs them to tell a link
+            // or bytes from an ordinary map.
             Self::Links(_) => match map.entries.len() {
                 0 if key == b"/" || key == b"bytes" => map.entries.push((key, value)),
                 0 | 1 => map.entries.push((key, Value::Null)),

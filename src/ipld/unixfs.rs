@@ -1,4 +1,5 @@
-//! Encodes and decodes the UnixFS message in the data field of a dag-pb node. See <https://specs.ipfs.tech/unixfs/>.
+//! Encodes and decodes the UnixFS message in the data field of a dag-pb node. See
+//! <https://specs.ipfs.tech/unixfs/>.
 
 use base::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head, put_number};
 use cluster_compat::types::Cid;
@@ -38,7 +39,8 @@ impl UnixFs {
         })
     }
 
-    /// Like [`UnixFs::decode`], but returns the data field as a slice, and leaves it empty in the message.
+    /// Like [`UnixFs::decode`], but returns the data field as a slice, and leaves it empty in the
+    /// message.
     pub(crate) fn decode_apart(bytes: &[u8]) -> Result<(Self, &[u8]), String> {
         let mut kind = None;
         let mut content = &[][..];
@@ -101,7 +103,8 @@ impl UnixFs {
         Ok((message, content))
     }
 
-    /// Returns the encoded message `bytes` with its mode and modification time replaced. Other fields are unchanged.
+    /// Returns the encoded message `bytes` with its mode and modification time replaced. Other
+    /// fields are unchanged.
     pub fn with_meta(
         bytes: &[u8],
         mode: Option<u32>,
@@ -133,7 +136,8 @@ impl UnixFs {
         Ok(out)
     }
 
-    /// Encodes the message of a file whose content is stored in the node itself. Go: boxo `FilePBData`.
+    /// Encodes the message of a file whose content is stored in the node itself. Go: boxo
+    /// `FilePBData`.
     pub fn file(data: &[u8]) -> Vec<u8> {
         let (before, after) = around_content(Kind::File, data.len());
         [&before, data, &after].concat()
@@ -149,8 +153,8 @@ impl UnixFs {
     }
 }
 
-/// Returns whether a block is raw, or is a dag-pb node that consists almost entirely of file content. The time to decode
-/// such a block does not depend on its size.
+/// Returns whether a block is raw, or is a dag-pb node that consists almost entirely of file
+/// content. The time to decode such a block does not depend on its size.
 pub(crate) fn is_plain_leaf(cid: &Cid, block: &[u8]) -> bool {
     const MAX_OTHER_BYTES: usize = 64;
     if cid.codec() != crate::DAG_PB {

@@ -1,8 +1,9 @@
 //! Writes a stream of blocks to the daemon.
 //!
-//! The first blocks go to `block/put`, as in the Go implementation: each block is one multipart part, and confirmations
-//! are read while the upload continues. The rest of a large stream goes to `dag/import` as a CAR file without roots,
-//! which Kubo stores two to three times as fast because it writes in batches.
+//! The first blocks go to `block/put`, as in the Go implementation: each block is one multipart
+//! part, and confirmations are read while the upload continues. The rest of a large stream goes to
+//! `dag/import` as a CAR file without roots, which Kubo stores two to three times as fast because
+//! it writes in batches.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,15 +22,17 @@ use super::request::Limit;
 use super::upload::{Format, Outgoing, Upload, UploadState};
 use super::{Client, Error};
 
-/// The request that stores a CAR file without pinning it. Unlike one that pins, it does not need the daemon's GC lock.
+/// The request that stores a CAR file without pinning it. Unlike one that pins, it does not need
+/// the daemon's GC lock.
 const IMPORT_PATH: &str = "dag/import?allow-big-block=true&pin-roots=false&stats=true";
 
-/// A stream changes to `dag/import` after this many bytes or blocks. Below that, the extra requests cost more than
-/// they save.
+/// A stream changes to `dag/import` after this many bytes or blocks. Below that, the extra requests
+/// cost more than they save.
 const MAX_PUT_BYTES: usize = 1 << 20;
 const MAX_PUT_BLOCKS: usize = 64;
 
-/// Size of the largest block that is sent to `dag/import`. Kubo accepts CAR sections of 8 MiB, including the CID.
+/// Size of the largest block that is sent to `dag/import`. Kubo accepts CAR sections of 8 MiB,
+/// including the CID.
 const MAX_IMPORTED_BYTES: usize = (8 << 20) - 128;
 
 json::object! {
@@ -49,9 +52,9 @@ json::object! {
 }
 
 impl Client {
-    /// Stores blocks in the daemon as they arrive. All of them must use the same hash function. Succeeds once the
-    /// daemon has confirmed every block. There is no overall deadline, but the upload fails if the daemon neither reads
-    /// nor sends anything for `ipfs_request_timeout`.
+    /// Stores blocks in the daemon as they arrive. All of them must use the same hash function.
+    /// Succeeds once the daemon has confirmed every block. There is no overall deadline, but the
+    /// upload fails if the daemon neither reads nor sends anything for `ipfs_request_timeout`.
     pub async fn block_stream(&self, mut blocks: mpsc::Receiver<Vec<Block>>) -> Result<(), Error> {
         let _event = self.event_at_end();
         let first = blocks.recv().await.ok_or(Error::NoBlocks)?;
@@ -92,7 +95,8 @@ impl Client {
             .inspect_err(|_| metrics::BLOCKS_PUT_ERRORS.inc())
     }
 
-    /// Returns whether the daemon imports an empty CAR file. An old Kubo, or a reverse proxy in front of it, may not.
+    /// Returns whether the daemon imports an empty CAR file. An old Kubo, or a reverse proxy in
+    /// front of it, may not.
     async fn can_import(&self) -> bool {
         if self.is_cluster() {
             return false;
@@ -104,7 +108,8 @@ impl Client {
             .is_ok()
     }
 
-    /// Stores `first` and the remaining blocks with `dag/import`, except those that are too large for it.
+    /// Stores `first` and the remaining blocks with `dag/import`, except those that are too large
+    /// for it.
     async fn import_rest(
         &self,
         first: Vec<Block>,
@@ -189,7 +194,8 @@ impl Client {
                     debug!(target: "ipfshttp", "response block: {key}");
                     if !sent.lock().confirm(&key) {
                         let text = format!(
-                            "blockPut response CID ({key}) does not match the multihash of any blocks sent"
+                            "blockPut response CID ({key}) does not match the multihash of any \
+                             blocks sent"
                         );
                         warn!(target: "ipfshttp", "{text}");
                         unexpected_cid = Some(text);
@@ -217,8 +223,8 @@ fn size_of_batch(batch: &[Block]) -> usize {
     batch.iter().map(|block| block.data.len()).sum()
 }
 
-/// Resolves when the upload has waited for the daemon for `timeout`. Time spent waiting for the caller's next block
-/// does not count. A zero timeout never expires.
+/// Resolves when the upload has waited for the daemon for `timeout`. Time spent waiting for the
+/// caller's next block does not count. A zero timeout never expires.
 async fn stalled(sent: &Mutex<UploadState>, timeout: Duration) {
     if timeout.is_zero() {
         return std::future::pending().await;
@@ -241,8 +247,8 @@ async fn stalled(sent: &Mutex<UploadState>, timeout: Duration) {
     }
 }
 
-/// Returns the path of a `block/put` request. It sets the codec, hash function and digest length for all blocks that
-/// the request uploads.
+/// Returns the path of a `block/put` request. It sets the codec, hash function and digest length
+/// for all blocks that the request uploads.
 fn put_path(cid: &Cid) -> Result<String, Error> {
     let hash = cid.hash();
     // An unknown codec is formatted as Go prints it, and the daemon then rejects the request.

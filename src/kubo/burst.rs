@@ -1,8 +1,8 @@
 //! Detects a burst of small uploads.
 //!
-//! An occasional upload reaches the daemon as the same `block/put` request that the Go implementation sends, which the
-//! daemon's operator may filter or account for. In a burst, one `dag/import` stores and pins each upload, at a third of
-//! the cost.
+//! An occasional upload reaches the daemon as the same `block/put` request that the Go
+//! implementation sends, which the daemon's operator may filter or account for. In a burst, one
+//! `dag/import` stores and pins each upload, at a third of the cost.
 
 use std::time::Duration;
 

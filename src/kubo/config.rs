@@ -54,7 +54,8 @@ impl Client {
         })
     }
 
-    /// Returns one value of the daemon's configuration. `key` has the form `Section` or `Section/Key`.
+    /// Returns one value of the daemon's configuration. `key` has the form `Section` or
+    /// `Section/Key`.
     pub async fn config_key(&self, key: &str) -> Result<Value, Error> {
         let body = self
             .inner

@@ -18,7 +18,8 @@ json::object! {
     }
 }
 
-/// The fetched bytes of the running pins whose daemon reports them. The lock is held only to change or copy an entry.
+/// The fetched bytes of the running pins whose daemon reports them. The lock is held only to change
+/// or copy an entry.
 #[derive(Default)]
 pub(super) struct FetchedBytes(Mutex<HashMap<Cid, u64>>);
 
@@ -38,13 +39,14 @@ impl Drop for FetchedEntry<'_> {
 }
 
 impl Client {
-    /// Returns how many bytes the daemon has fetched for a running pin. Older versions of Kubo do not report them.
+    /// Returns how many bytes the daemon has fetched for a running pin. Older versions of Kubo do
+    /// not report them.
     pub fn fetched_bytes(&self, cid: &Cid) -> Option<u64> {
         self.inner.fetched.0.lock().get(cid).copied()
     }
 
-    /// Returns the kind and the sizes of content without fetching it. Of UnixFS content only the root block is read.
-    /// Any other DAG is read completely.
+    /// Returns the kind and the sizes of content without fetching it. Of UnixFS content only the
+    /// root block is read. Any other DAG is read completely.
     pub async fn describe(&self, cid: &Cid) -> Result<FileInfo, Error> {
         // A nested cluster may keep the block on another one of its daemons than the contacted one.
         let offline = if self.is_cluster() {

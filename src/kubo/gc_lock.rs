@@ -1,12 +1,13 @@
 //! The daemon's GC lock, which protects blocks between their arrival and their pin.
 //!
-//! Kubo has no command for this lock. However, `dag/import` takes the lock before it reads the request body, holds it
-//! until the body ends, and then pins the roots that the body names. So the client opens that request before the first
-//! block, and sends the body (a CAR header) after the last. A `100 Continue` response shows that the lock is held.
+//! Kubo has no command for this lock. However, `dag/import` takes the lock before it reads the
+//! request body, holds it until the body ends, and then pins the roots that the body names. So the
+//! client opens that request before the first block, and sends the body (a CAR header) after the
+//! last. A `100 Continue` response shows that the lock is held.
 //!
-//! A garbage collection that waits for the lock blocks every later pin. Callers therefore hold the lock for a few
-//! seconds at most, and meanwhile send no other request that needs it. If the daemon has no `dag/import`, the roots are
-//! pinned with `pin/add`.
+//! A garbage collection that waits for the lock blocks every later pin. Callers therefore hold the
+//! lock for a few seconds at most, and meanwhile send no other request that needs it. If the daemon
+//! has no `dag/import`, the roots are pinned with `pin/add`.
 
 use std::time::Duration;
 
@@ -26,13 +27,15 @@ use super::request::{Deferred, EarlyResponse, Limit};
 use super::upload::Outgoing;
 use super::{Client, Error};
 
-/// Lowest expected speed, in bytes per second, at which a daemon traverses a local DAG. Used to scale timeouts.
+/// Lowest expected speed, in bytes per second, at which a daemon traverses a local DAG. Used to
+/// scale timeouts.
 const MIN_WALK_BYTES_PER_SEC: u64 = 4 << 20;
 
 /// The request that takes the GC lock and pins the roots of a CAR file.
 const PIN_PATH: &str = "dag/import?pin-roots=true";
 
-/// How long a request may wait for the daemon's GC lock before stalled pins, which hold the lock, are asked to abort.
+/// How long a request may wait for the daemon's GC lock before stalled pins, which hold the lock,
+/// are asked to abort.
 const CONTENDED_AFTER: Duration = Duration::from_secs(1);
 
 json::object! {
@@ -57,14 +60,15 @@ pub struct GcLock {
 
 /// The `dag/import` request that pins the roots.
 enum Import {
-    /// The request is open and holds the lock. It waits for its body, a multipart form with this boundary.
+    /// The request is open and holds the lock. It waits for its body, a multipart form with this
+    /// boundary.
     Open {
         body: oneshot::Sender<Bytes>,
         boundary: String,
         state: State,
     },
-    /// The request is sent only when there is something to pin. It also stores `blocks`, and the daemon has
-    /// `timeout` for each root.
+    /// The request is sent only when there is something to pin. It also stores `blocks`, and the
+    /// daemon has `timeout` for each root.
     Postponed {
         blocks: Vec<Block>,
         timeout: Duration,
@@ -79,8 +83,8 @@ enum State {
 }
 
 impl Client {
-    /// Acquires the daemon's GC lock, waiting at most `timeout`. On failure, the returned guard holds no lock but can
-    /// still pin.
+    /// Acquires the daemon's GC lock, waiting at most `timeout`. On failure, the returned guard
+    /// holds no lock but can still pin.
     pub async fn lock_gc(&self, timeout: Duration) -> GcLock {
         let import = match self
             .signal_contention(self.open_import(timeout), || false)
@@ -100,9 +104,9 @@ impl Client {
         }
     }
 
-    /// Returns a guard that holds the GC lock only while it stores `blocks` and pins, which saves a connection and a
-    /// round trip. Pinning fails if a garbage collection has removed another block by then, or if a root takes longer
-    /// than `timeout`.
+    /// Returns a guard that holds the GC lock only while it stores `blocks` and pins, which saves a
+    /// connection and a round trip. Pinning fails if a garbage collection has removed another block
+    /// by then, or if a root takes longer than `timeout`.
     pub fn lock_gc_later(&self, blocks: Vec<Block>, timeout: Duration) -> GcLock {
         GcLock {
             client: self.clone(),
@@ -110,14 +114,16 @@ impl Client {
         }
     }
 
-    /// Resolves when one of this client's requests has waited too long for the GC lock. The usual cause is a pin that
-    /// holds the lock while it waits for a block, with a garbage collection queued behind it.
+    /// Resolves when one of this client's requests has waited too long for the GC lock. The usual
+    /// cause is a pin that holds the lock while it waits for a block, with a garbage collection
+    /// queued behind it.
     pub async fn lock_contended(&self) {
         self.inner.lock_contention.notified().await;
     }
 
     /// Runs a request that needs the daemon's GC lock. While `has_lock` returns false, it signals
-    /// [`Client::lock_contended`] every second, so that stalled pins that hold the lock can be aborted.
+    /// [`Client::lock_contended`] every second, so that stalled pins that hold the lock can be
+    /// aborted.
     pub(super) async fn signal_contention<T>(
         &self,
         request: impl Future<Output = T>,
@@ -133,8 +139,8 @@ impl Client {
         }
     }
 
-    /// Returns whether the daemon has every block of a DAG, without fetching blocks or taking the GC lock. `n_bytes` is
-    /// the approximate size of the DAG, and scales the timeout.
+    /// Returns whether the daemon has every block of a DAG, without fetching blocks or taking the
+    /// GC lock. `n_bytes` is the approximate size of the DAG, and scales the timeout.
     pub async fn has_all(&self, root: &Cid, n_bytes: u64) -> bool {
         let path = format!("dag/stat?arg={root}&progress=false&offline=true");
         match self
@@ -160,7 +166,8 @@ impl Client {
         Limit::after(span.saturating_add(Duration::from_secs(n_bytes / MIN_WALK_BYTES_PER_SEC)))
     }
 
-    /// Stores `blocks` with `block/put` and pins `roots` with `pin/add`, for daemons that lack `dag/import`.
+    /// Stores `blocks` with `block/put` and pins `roots` with `pin/add`, for daemons that lack
+    /// `dag/import`.
     async fn pin_without_import(&self, roots: &[Cid], blocks: &[Block]) -> Result<(), Error> {
         if !blocks.is_empty() {
             self.put_blocks(blocks.to_vec()).await?;
@@ -193,7 +200,8 @@ impl Client {
         })
     }
 
-    /// Like [`Client::post_import`], but also stores the `content` of an upload. There is no fallback for that.
+    /// Like [`Client::post_import`], but also stores the `content` of an upload. There is no
+    /// fallback for that.
     async fn import_content(
         &self,
         roots: &[Cid],
@@ -203,7 +211,8 @@ impl Client {
     ) -> Result<Reply, Error> {
         let _event = self.event_at_end();
         for block in &mut content {
-            // The daemon stores a block under its multihash. The raw codec spares it from decoding the block.
+            // The daemon stores a block under its multihash. The raw codec spares it from decoding
+            // the block.
             block.cid = Cid::new_v1(RAW, *block.cid.hash());
             metrics::BLOCKS_ADDED.inc();
             metrics::BLOCKS_ADDED_SIZE.add(block.data.len() as u64);
@@ -247,7 +256,8 @@ impl GcLock {
         )
     }
 
-    /// Pins `roots`, whose DAGs total about `n_bytes`, and releases the GC lock. Fails if a block is missing.
+    /// Pins `roots`, whose DAGs total about `n_bytes`, and releases the GC lock. Fails if a block
+    /// is missing.
     pub async fn pin_roots(self, roots: &[Cid], n_bytes: u64) -> Result<(), Error> {
         self.finish(roots, &[], n_bytes).await
     }
@@ -260,7 +270,8 @@ impl GcLock {
         n_bytes: u64,
     ) -> Result<(), Error> {
         let limit = self.client.walk_limit(n_bytes);
-        // Kubo searches the network for a block that was collected, so without the lock each root gets a short timeout.
+        // Kubo searches the network for a block that was collected, so without the lock each root
+        // gets a short timeout.
         let root_timeout = if let Import::Postponed { timeout, .. } = self.import {
             Some(timeout)
         } else {
@@ -283,7 +294,8 @@ impl GcLock {
                 boundary,
                 state,
             } => {
-                // A failed send means that the daemon has already responded. The response is read below.
+                // A failed send means that the daemon has already responded. The response is read
+                // below.
                 let _ = body.send(form(&boundary, roots, blocks));
                 match state {
                     State::Responding(reply) => Ok(*reply),
@@ -341,8 +353,8 @@ impl GcLock {
     }
 }
 
-/// Returns whether the error means that the command is unknown or forbidden. A reverse proxy may send such a status
-/// only after it has read the whole body.
+/// Returns whether the error means that the command is unknown or forbidden. A reverse proxy may
+/// send such a status only after it has read the whole body.
 fn is_unsupported(failure: &Error) -> bool {
     let (Error::Daemon { status, .. } | Error::Refused { status, .. }) = failure else {
         return false;
@@ -350,8 +362,8 @@ fn is_unsupported(failure: &Error) -> bool {
     matches!(status, 401 | 403..=405 | 501)
 }
 
-/// Returns a multipart boundary and its `Content-Type`. The boundary starts with random digits, because the body
-/// contains bytes that the user chose.
+/// Returns a multipart boundary and its `Content-Type`. The boundary starts with random digits,
+/// because the body contains bytes that the user chose.
 fn new_boundary() -> Result<(String, HeaderValue), Error> {
     let boundary = format!("{:032x}-{ROOTS_BOUNDARY}", rand::random::<u128>());
     let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))

@@ -1,4 +1,5 @@
-//! Selects the HTTP proxy for a remote daemon from environment variables, by the rules of Go's `net/http`.
+//! Selects the HTTP proxy for a remote daemon from environment variables, by the rules of Go's
+//! `net/http`.
 
 use std::net::IpAddr;
 
@@ -17,8 +18,9 @@ pub(super) struct HttpProxy {
 }
 
 impl HttpProxy {
-    /// Returns the proxy in `HTTP_PROXY`, unless `NO_PROXY` excludes the daemon. A daemon on a loopback address or a
-    /// Unix socket is always contacted directly. Go: `golang.org/x/net/http/httpproxy`.
+    /// Returns the proxy in `HTTP_PROXY`, unless `NO_PROXY` excludes the daemon. A daemon on a
+    /// loopback address or a Unix socket is always contacted directly. Go:
+    /// `golang.org/x/net/http/httpproxy`.
     pub(super) fn of(daemon: &Endpoint, env: impl Fn(&str) -> Option<String>) -> Option<Self> {
         if matches!(daemon, Endpoint::Unix(_)) {
             return None;
@@ -75,9 +77,9 @@ impl HttpProxy {
     }
 }
 
-/// Translates a `NO_PROXY` entry from Go's syntax to curl's, which the matcher implements. Returns `None` if Go would
-/// not apply the entry to this daemon: an entry may name another port, and `.example.org` and `*.example.org` match
-/// subdomains only.
+/// Translates a `NO_PROXY` entry from Go's syntax to curl's, which the matcher implements. Returns
+/// `None` if Go would not apply the entry to this daemon: an entry may name another port, and
+/// `.example.org` and `*.example.org` match subdomains only.
 fn to_curl_syntax<'a>(entry: &'a str, host: &str, port: Option<u16>) -> Option<&'a str> {
     let entry = entry.trim();
     let name = match entry.rsplit_once(':') {

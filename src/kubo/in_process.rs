@@ -12,10 +12,11 @@ use super::{Client, Error, Options};
 /// The body of a response. An error stands for a broken connection.
 pub type InProcessBody = BoxStream<'static, Result<Bytes, String>>;
 
-/// An implementation of Kubo's RPC API in this process. Dropping a future or a body aborts its request.
+/// An implementation of Kubo's RPC API in this process. Dropping a future or a body aborts its
+/// request.
 pub trait InProcessDaemon: Debug + Send + Sync + 'static {
-    /// Runs a command, given as the path and query after `/api/v0/`. Request bodies are not passed on. Returns the HTTP
-    /// status and the body, or the reason why the daemon cannot be reached.
+    /// Runs a command, given as the path and query after `/api/v0/`. Request bodies are not passed
+    /// on. Returns the HTTP status and the body, or the reason why the daemon cannot be reached.
     fn run(&self, command: &str) -> BoxFuture<'static, Result<(u16, InProcessBody), String>>;
 
     /// Returns the headers of its responses, by which the proxy of a cluster is recognised.
@@ -25,7 +26,8 @@ pub trait InProcessDaemon: Debug + Send + Sync + 'static {
 }
 
 impl Client {
-    /// Creates a client that sends its requests to `daemon`. The address in `options` appears only in errors.
+    /// Creates a client that sends its requests to `daemon`. The address in `options` appears only
+    /// in errors.
     pub fn in_process(options: Options, daemon: Arc<dyn InProcessDaemon>) -> Result<Self, Error> {
         let client = Self::with_options(options)?;
         client.inner.daemon.in_process.get_or_init(|| daemon);

@@ -1,7 +1,8 @@
 //! Parses the daemon's JSON responses, which are either one document or a stream of documents.
 //!
-//! As in Go's `encoding/json`, keys are matched case-insensitively and unknown keys are skipped. Strings without
-//! escapes are borrowed from the buffer. Syntax errors use Go's messages, because users see them as the error of a pin.
+//! As in Go's `encoding/json`, keys are matched case-insensitively and unknown keys are skipped.
+//! Strings without escapes are borrowed from the buffer. Syntax errors use Go's messages, because
+//! users see them as the error of a pin.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -12,8 +13,8 @@ use serde::de::{Deserialize, Deserializer, Visitor};
 /// Maximum size of one document in a stream. Kubo's longest lines have a few hundred bytes.
 pub(super) const MAX_VALUE_BYTES: usize = 1 << 20;
 
-/// While the buffer is at most this large, it is parsed after every received chunk, so that invalid JSON is detected
-/// immediately.
+/// While the buffer is at most this large, it is parsed after every received chunk, so that invalid
+/// JSON is detected immediately.
 const EAGER_BYTES: usize = 4096;
 
 /// A JSON string, borrowed from the input if it has no escapes.
@@ -42,7 +43,8 @@ impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
     }
 }
 
-/// Declares a struct that is deserialized from a JSON object. A `null` object or field yields the default value.
+/// Declares a struct that is deserialized from a JSON object. A `null` object or field yields the
+/// default value.
 macro_rules! object {
     ($(#[$meta:meta])* $name:ident { $($(#[$field_meta:meta])* $field:ident: $type:ty = $key:literal,)* }) => {
         $(#[$meta])*
@@ -97,13 +99,14 @@ pub(super) fn document<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Stri
 pub(super) struct Documents {
     /// Bytes that were received but not yet parsed: at most one document and one chunk.
     buffer: Vec<u8>,
-    /// Finds the end of a long document without parsing it, so that a document that arrives in many small chunks is not
-    /// parsed again for each chunk.
+    /// Finds the end of a long document without parsing it, so that a document that arrives in many
+    /// small chunks is not parsed again for each chunk.
     end: EndScanner,
 }
 
 impl Documents {
-    /// Appends a chunk, and calls `each` with a reader of the complete documents. `each` may stop reading early.
+    /// Appends a chunk, and calls `each` with a reader of the complete documents. `each` may stop
+    /// reading early.
     ///
     /// A callback is used because documents borrow from the buffer, which is drained afterwards.
     pub(super) fn feed<R>(&mut self, chunk: &[u8], each: R) -> Result<(), String>
@@ -153,7 +156,8 @@ struct EndScanner {
 }
 
 impl EndScanner {
-    /// Scans the new bytes, and returns whether the first document seems complete. The parser makes the final decision.
+    /// Scans the new bytes, and returns whether the first document seems complete. The parser makes
+    /// the final decision.
     fn has_end(&mut self, buffer: &[u8]) -> bool {
         for &byte in &buffer[self.at..] {
             self.at += 1;

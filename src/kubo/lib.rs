@@ -8,14 +8,17 @@
 //!         http::client     the connection pool
 //! ```
 //!
-//! - Requests match those of the Go implementation byte for byte, including the spelling and order of headers and the
-//!   order of query parameters. The client uses hyper directly, because reqwest always adds an `Accept` header and
-//!   drops the trailer in which Kubo reports a late failure.
-//! - This crate spawns no tasks. A request runs in its caller's future, and dropping the future aborts the request.
-//! - Failed requests are not retried here; the tracker does that. The only exception is a request that was never sent
-//!   because its pooled connection had been closed.
-//! - Everything that the daemon sends has a size limit: headers, error texts, streamed documents and whole responses.
-//! - A failure that the daemon reports after its first output, in a trailer or an error line, fails the call.
+//! - Requests match those of the Go implementation byte for byte, including the spelling and order
+//!   of headers and the order of query parameters. The client uses hyper directly, because reqwest
+//!   always adds an `Accept` header and drops the trailer in which Kubo reports a late failure.
+//! - This crate spawns no tasks. A request runs in its caller's future, and dropping the future
+//!   aborts the request.
+//! - Failed requests are not retried here; the tracker does that. The only exception is a request
+//!   that was never sent because its pooled connection had been closed.
+//! - Everything that the daemon sends has a size limit: headers, error texts, streamed documents
+//!   and whole responses.
+//! - A failure that the daemon reports after its first output, in a trailer or an error line, fails
+//!   the call.
 //!
 //! The modules `gc_lock` and `temp_pin` protect newly added blocks from garbage collection.
 
@@ -75,7 +78,8 @@ const READY_PAUSE: Duration = Duration::from_secs(1);
 /// Number of failed attempts between two warnings while waiting for the daemon to start.
 const TRIES_PER_WARNING: u64 = 10;
 
-/// Formats a daemon's error as Go does, except that a lack of space is not shown beside the status of success.
+/// Formats a daemon's error as Go does, except that a lack of space is not shown beside the status
+/// of success.
 fn daemon_error_text(path: &str, status: u16, message: &str) -> String {
     if status == 200 && cluster_compat::api::is_no_space(message) {
         format!("IPFS error ({path}). Message: {message}")
@@ -87,7 +91,8 @@ fn daemon_error_text(path: &str, status: u16, message: &str) -> String {
 /// The error of a call to the daemon. The messages match the Go implementation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The daemon returned a JSON error, or reported a failure after its first output (with status 200).
+    /// The daemon returned a JSON error, or reported a failure after its first output (with status
+    /// 200).
     #[error("{}", daemon_error_text(path, *status, message))]
     Daemon {
         /// The request path and query after `/api/v0/`.
@@ -183,7 +188,8 @@ pub enum IpfsPinStatus {
     Indirect,
     /// The CID is not pinned.
     Unpinned,
-    /// The daemon is the IPFS proxy of a nested cluster, which has accepted the pin and reports this status for it.
+    /// The daemon is the IPFS proxy of a nested cluster, which has accepted the pin and reports
+    /// this status for it.
     Below(TrackerStatus),
 }
 
@@ -193,14 +199,15 @@ impl IpfsPinStatus {
         match text {
             "direct" => Self::Direct,
             _ if text.starts_with("recursive") => Self::Recursive,
-            // Kubo reports an indirect pin as `indirect through <cid>`, so only the prefix is compared.
+            // Kubo reports an indirect pin as `indirect through <cid>`, so only the prefix is
+            // compared.
             _ if text.starts_with("indirect") => Self::Indirect,
             _ => Self::Bug,
         }
     }
 
-    /// Returns whether this status counts as pinned for a pin of the given depth. If the daemon is the IPFS proxy of
-    /// another cluster, every status that it reports counts, except `pin_error`.
+    /// Returns whether this status counts as pinned for a pin of the given depth. If the daemon is
+    /// the IPFS proxy of another cluster, every status that it reports counts, except `pin_error`.
     pub fn is_pinned(self, depth: i64) -> bool {
         match (self, depth) {
             (Self::Below(status), _) => status != TrackerStatus::PIN_ERROR,
@@ -228,14 +235,15 @@ pub struct Options {
     pub node_multiaddress: String,
     /// Timeout of short requests. If it is zero, they all fail immediately.
     pub ipfs_request_timeout: Duration,
-    /// How long a pin may make no progress; the whole pin may take hours. Zero disables the timeout.
+    /// How long a pin may make no progress; the whole pin may take hours. Zero disables the
+    /// timeout.
     pub pin_timeout: Duration,
     /// Timeout of `pin/rm`. If it is zero, every unpin fails immediately.
     pub unpin_timeout: Duration,
     /// Timeout of `repo/gc`. If it is zero, every garbage collection fails immediately.
     pub repogc_timeout: Duration,
-    /// Number of daemon events (such as the start or end of a pin) after which [`Client::informer_trigger`] asks for
-    /// fresh metrics. Zero disables the trigger.
+    /// Number of daemon events (such as the start or end of a pin) after which
+    /// [`Client::informer_trigger`] asks for fresh metrics. Zero disables the trigger.
     pub informer_trigger_interval: u64,
     /// Whether the client refuses to unpin.
     pub unpin_disable: bool,
@@ -267,7 +275,8 @@ pub struct Client {
 struct Inner {
     options: Options,
     daemon: Arc<Daemon>,
-    /// Number of daemon events (such as the start or end of a pin) since fresh metrics were last requested.
+    /// Number of daemon events (such as the start or end of a pin) since fresh metrics were last
+    /// requested.
     events: AtomicU64,
     temp_pins: TempPins,
     burst: burst::Burst,
@@ -342,14 +351,16 @@ impl Client {
         self.inner.daemon.authorization.clone()
     }
 
-    /// Sets the ID with which this peer identifies itself if its daemon is the IPFS proxy of another cluster.
+    /// Sets the ID with which this peer identifies itself if its daemon is the IPFS proxy of
+    /// another cluster.
     pub fn identify_as(&self, peer: PeerId) {
         if let Ok(identity) = http::HeaderValue::try_from(peer.to_string()) {
             let _ = self.inner.daemon.identity.set(identity);
         }
     }
 
-    /// Polls the daemon's `id` command until it succeeds. Returns false if `stop` is cancelled first.
+    /// Polls the daemon's `id` command until it succeeds. Returns false if `stop` is cancelled
+    /// first.
     pub async fn wait_ready(&self, stop: &CancellationToken) -> bool {
         let mut n_tries: u64 = 0;
         loop {
@@ -374,8 +385,8 @@ impl Client {
     }
 
     /// Returns the signal for publishing fresh informer metrics. It wakes one waiter after every
-    /// `informer_trigger_interval` events. An event is the start or end of a pin, or the end of a block stream or a
-    /// garbage collection.
+    /// `informer_trigger_interval` events. An event is the start or end of a pin, or the end of a
+    /// block stream or a garbage collection.
     pub fn informer_trigger(&self) -> Arc<Notify> {
         Arc::clone(&self.inner.trigger)
     }
@@ -385,7 +396,8 @@ impl Client {
         self.inner.options.pin_timeout
     }
 
-    /// Returns whether the daemon is the IPFS proxy of a nested cluster, according to the last `pin/ls` response.
+    /// Returns whether the daemon is the IPFS proxy of a nested cluster, according to the last
+    /// `pin/ls` response.
     pub fn is_cluster(&self) -> bool {
         self.inner.daemon.is_cluster.load(Ordering::Relaxed)
     }
@@ -398,7 +410,8 @@ impl Client {
         }
     }
 
-    /// Returns a guard that, when dropped, counts one event towards the next early publication of metrics.
+    /// Returns a guard that, when dropped, counts one event towards the next early publication of
+    /// metrics.
     fn event_at_end(&self) -> EventAtEnd<'_> {
         EventAtEnd(self)
     }

@@ -16,8 +16,8 @@ use super::{Client, Error};
 /// Timeout of a block lookup, and how long the daemon may take to begin pinning local blocks.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long `block/stat` lookups are skipped after one has timed out, so that a hanging daemon does not delay every pin
-/// request.
+/// How long `block/stat` lookups are skipped after one has timed out, so that a hanging daemon does
+/// not delay every pin request.
 const SKIP_AFTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long lookups are skipped after the daemon has reported that it has no `block/stat` command.
@@ -45,8 +45,8 @@ pub enum LocalContent {
     Unsupported,
 }
 
-/// A circuit breaker that suspends `block/stat` requests for a while. It stores when the suspension ends, and the
-/// result to return to callers until then.
+/// A circuit breaker that suspends `block/stat` requests for a while. It stores when the suspension
+/// ends, and the result to return to callers until then.
 #[derive(Default)]
 pub(super) struct LookupBreaker(Mutex<Option<(Instant, Result<LocalContent, Error>)>>);
 
@@ -70,8 +70,8 @@ impl LookupBreaker {
 }
 
 impl Client {
-    /// Pins the content of `pin` if the daemon has all of it. An existing pin is left alone, because Kubo would drop it
-    /// and recreate it without its name.
+    /// Pins the content of `pin` if the daemon has all of it. An existing pin is left alone,
+    /// because Kubo would drop it and recreate it without its name.
     pub async fn pin_local(&self, pin: &Pin) -> Result<LocalContent, Error> {
         match self.inner.lookup_breaker.result() {
             Some(result) => result,
@@ -93,7 +93,8 @@ impl Client {
                 status: 401 | 403, ..
             }) => {}
             Err(Error::Refused { status: 404, .. }) => {
-                warn!(target: "ipfshttp", "the IPFS daemon has no block/stat command: content is not protected until its pin is processed");
+                warn!(target: "ipfshttp", "the IPFS daemon has no block/stat command: content is \
+                    not protected until its pin is processed");
                 return breaker.open(SKIP_IF_UNSUPPORTED, Ok(LocalContent::Unsupported));
             }
             Err(cause) if cause.is_late() => return breaker.open(SKIP_AFTER_TIMEOUT, Err(cause)),
@@ -126,8 +127,8 @@ impl Client {
         }
     }
 
-    /// Pins a DAG that the daemon has completely. Fails if a block is missing, or if the daemon does not begin
-    /// within 5 seconds, which means that it is collecting garbage or waiting to.
+    /// Pins a DAG that the daemon has completely. Fails if a block is missing, or if the daemon
+    /// does not begin within 5 seconds, which means that it is collecting garbage or waiting to.
     pub async fn pin_offline(&self, cid: &Cid, depth: i64) -> Result<(), Error> {
         let path = format!(
             "pin/add?arg={cid}&recursive={}&offline=true&progress=true",
@@ -152,12 +153,13 @@ impl Client {
         Ok(())
     }
 
-    /// Resolves only if the daemon lacks a block of the DAG. Kubo's `pin/add` ignores `offline` below the root, and would
-    /// download such a block or wait for it.
+    /// Resolves only if the daemon lacks a block of the DAG. Kubo's `pin/add` ignores `offline`
+    /// below the root, and would download such a block or wait for it.
     async fn missing_block(&self, root: &Cid) -> Error {
         tokio::time::sleep(CHECK_DAG_AFTER).await;
         match Box::pin(self.read_dag(root, "&offline=true")).await {
-            // The text of the error depends on the version of Kubo and on the codec of the missing block.
+            // The text of the error depends on the version of Kubo and on the codec of the missing
+            // block.
             Err(cause @ Error::Daemon { .. }) => cause,
             _ => std::future::pending().await,
         }
@@ -179,7 +181,8 @@ impl Client {
         self.is_responding() && matches!(listed.await, Ok(Ok(status)) if status.is_pinned(0))
     }
 
-    /// Returns false while requests are delayed because the daemon has not responded to the last ones.
+    /// Returns false while requests are delayed because the daemon has not responded to the last
+    /// ones.
     pub fn is_responding(&self) -> bool {
         !self.inner.daemon.throttle.is_delaying()
     }
@@ -199,8 +202,8 @@ impl Client {
         }
     }
 
-    /// Pins with an offline `pin/update` if the pin is an update of another pin, and returns whether that succeeded.
-    /// The daemon then reads only the blocks in which the two DAGs differ.
+    /// Pins with an offline `pin/update` if the pin is an update of another pin, and returns
+    /// whether that succeeded. The daemon then reads only the blocks in which the two DAGs differ.
     async fn update_offline(&self, pin: &Pin) -> bool {
         let Some(from) = pin.options.pin_update else {
             return false;

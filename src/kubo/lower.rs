@@ -1,11 +1,12 @@
 //! The IPFS proxy of a lower Go cluster as the daemon.
 //!
-//! That proxy lists its pinset, whether or not any daemon has the content, and it does not know who needs a pin. So a
-//! listed pin counts as pinned only if the proxy's daemon has pinned it and its whole DAG has been read offline. This peer
-//! unpins only what it has recorded as its own.
+//! That proxy lists its pinset, whether or not any daemon has the content, and it does not know who
+//! needs a pin. So a listed pin counts as pinned only if the proxy's daemon has pinned it and its
+//! whole DAG has been read offline. This peer unpins only what it has recorded as its own.
 //!
-//! Two upper peers can use the same lower cluster, and then share its one pin for each CID. The proxy does not say which
-//! cluster it belongs to, so a peer pins a marker there before others rely on its replicas, and they look for that marker.
+//! Two upper peers can use the same lower cluster, and then share its one pin for each CID. The
+//! proxy does not say which cluster it belongs to, so a peer pins a marker there before others rely
+//! on its replicas, and they look for that marker.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -26,11 +27,12 @@ use super::upload::Outgoing;
 use super::{Client, Error, IpfsPinStatus};
 
 /// The reason why a pin of a lower Go cluster does not count.
-pub const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon behind its proxy has not \
-    pinned all of the content; if you have checked that another daemon there has, set \
+pub const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon behind its proxy \
+    has not pinned all of the content; if you have checked that another daemon there has, set \
     pin_tracker.verify.trust_go_cluster on this peer";
 
-/// The daemon's pins are listed again after this multiple of the time that the last listing took, at the earliest.
+/// The daemon's pins are listed again after this multiple of the time that the last listing took,
+/// at the earliest.
 const IDLE_FACTOR: u32 = 10;
 /// Maximum time for which the daemon may read one pin while it lists them.
 const LISTING_TIMEOUT: Duration = Duration::from_hours(24);
@@ -104,7 +106,8 @@ fn row_of(cid: &Cid) -> Vec<u8> {
     [meta::LOWER_PIN_PREFIX, &cid.to_bytes()].concat()
 }
 
-/// Returns the marker of an upper peer. The CID contains its own content, so no daemon has to fetch it.
+/// Returns the marker of an upper peer. The CID contains its own content, so no daemon has to fetch
+/// it.
 fn marker_of(peer: &PeerId) -> Result<Cid, Error> {
     let hash = Multihash::wrap(IDENTITY, format!("upper {peer}").as_bytes())
         .map_err(|cause| Error::Reply(format!("the marker of the peer {peer}: {cause}")))?;
@@ -118,8 +121,8 @@ fn ledger_error(cause: impl std::fmt::Display) -> Error {
 }
 
 impl Client {
-    /// Prepares for a daemon that turns out to be a Go cluster. `db` records the pins that this peer makes there. If
-    /// `is_trusted` is set, that cluster's list of pins counts as evidence.
+    /// Prepares for a daemon that turns out to be a Go cluster. `db` records the pins that this
+    /// peer makes there. If `is_trusted` is set, that cluster's list of pins counts as evidence.
     pub fn expect_go_cluster(&self, db: Arc<dyn Kv>, is_trusted: bool) {
         self.inner.go_cluster.ledger.get_or_init(|| db);
         self.inner
@@ -138,13 +141,14 @@ impl Client {
         self.inner.go_cluster.is_trusted.load(Ordering::Relaxed)
     }
 
-    /// Waits until a response has shown for the first time whether the daemon is a cluster, or that has changed.
+    /// Waits until a response has shown for the first time whether the daemon is a cluster, or that
+    /// has changed.
     pub async fn kind_changed(&self) {
         self.inner.daemon.kind_changed.notified().await;
     }
 
-    /// Withdraws the evidence for a pin of a lower Go cluster if the proxy's daemon lacks its root block. Returns whether
-    /// evidence is left.
+    /// Withdraws the evidence for a pin of a lower Go cluster if the proxy's daemon lacks its root
+    /// block. Returns whether evidence is left.
     pub async fn recheck_root(&self, cid: &Cid) -> Result<bool, Error> {
         if !self.trusts_go_cluster() && !self.has_block(cid).await? {
             self.inner.go_cluster.set_observed(cid, false);
@@ -152,7 +156,8 @@ impl Client {
         Ok(self.inner.go_cluster.has_evidence(cid))
     }
 
-    /// Returns whether the daemon behind a Go proxy has pinned a CID, and does not just have its blocks in its cache.
+    /// Returns whether the daemon behind a Go proxy has pinned a CID, and does not just have its
+    /// blocks in its cache.
     pub(super) async fn is_pinned_behind_proxy(&self, cid: &Cid) -> Result<bool, Error> {
         let go_cluster = &self.inner.go_cluster;
         let hash = go_cluster.hasher.hash_one(cid);
@@ -170,7 +175,8 @@ impl Client {
             .contains(&hash))
     }
 
-    /// The proxy answers `pin/ls` itself. `pin/verify` is the only command with which its daemon names its pins.
+    /// The proxy answers `pin/ls` itself. `pin/verify` is the only command with which its daemon
+    /// names its pins.
     async fn list_pins_behind_proxy(&self) -> Result<DaemonPins, Error> {
         let began = Instant::now();
         let mut hashes = HashSet::new();
@@ -199,8 +205,8 @@ impl Client {
         })
     }
 
-    /// Must precede each request that pins a CID. In a lower Go cluster it records the pin as this peer's, unless
-    /// somebody else has made it.
+    /// Must precede each request that pins a CID. In a lower Go cluster it records the pin as this
+    /// peer's, unless somebody else has made it.
     pub async fn before_pin(&self, cid: &Cid) -> Result<(), Error> {
         if self.is_go_cluster() && self.pin_ls_cid(cid, -1).await? == IpfsPinStatus::Unpinned {
             self.adopt_pins(vec![*cid]).await?;
@@ -208,8 +214,9 @@ impl Client {
         Ok(())
     }
 
-    /// Pins the marker of this peer, `me`, in a lower Go cluster that lacks it. Returns whether other upper peers can tell by
-    /// now if they share this peer's pins, which is always so for other daemons.
+    /// Pins the marker of this peer, `me`, in a lower Go cluster that lacks it. Returns whether
+    /// other upper peers can tell by now if they share this peer's pins, which is always so for
+    /// other daemons.
     pub async fn ensure_marker(&self, me: &PeerId) -> Result<bool, Error> {
         if !self.is_go_cluster() {
             return Ok(true);
@@ -228,7 +235,8 @@ impl Client {
         Ok(unmarked_at.is_none_or(|at| at.elapsed() >= MARKER_DELAY))
     }
 
-    /// Returns whether a pin is allocated to a peer that uses the same lower Go cluster. An unpin would remove its replica.
+    /// Returns whether a pin is allocated to a peer that uses the same lower Go cluster. An unpin
+    /// would remove its replica.
     pub async fn is_shared_pin(&self, pin: &Pin) -> Result<bool, Error> {
         if !self.is_go_cluster() {
             return Ok(false);
@@ -268,7 +276,8 @@ impl Client {
         Ok(!is_own.map_err(ledger_error)?)
     }
 
-    /// Returns whether this peer may unpin a CID. It first finds out what the daemon is, if that is not known yet.
+    /// Returns whether this peer may unpin a CID. It first finds out what the daemon is, if that is
+    /// not known yet.
     pub(super) async fn may_unpin(&self, cid: &Cid) -> Result<bool, Error> {
         if self.inner.go_cluster.ledger.get().is_some()
             && !self.inner.daemon.is_kind_known.load(Ordering::Relaxed)

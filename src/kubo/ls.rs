@@ -25,7 +25,8 @@ pub(super) const WITH_STATUSES: &str = "&cluster-status=true";
 /// Kubo lists about this many pins in the time that it needs to answer a query for one CID.
 const LISTED_PER_QUERY: usize = 16;
 
-/// Maximum number of listed pins that are kept in memory in place of queries, at about 100 bytes each.
+/// Maximum number of listed pins that are kept in memory in place of queries, at about 100 bytes
+/// each.
 const MAX_BUFFERED_PINS: usize = 65_536;
 
 /// Maximum number of concurrent queries for single CIDs.
@@ -61,8 +62,8 @@ impl Client {
         Ok(self.pin_state(cid, depth).await?.0)
     }
 
-    /// Like [`Client::pin_ls_cid`], but if the daemon is the IPFS proxy of another cluster, also returns that cluster's
-    /// error message for the pin.
+    /// Like [`Client::pin_ls_cid`], but if the daemon is the IPFS proxy of another cluster, also
+    /// returns that cluster's error message for the pin.
     pub async fn pin_state(&self, cid: &Cid, depth: i64) -> Result<(IpfsPinStatus, String), Error> {
         self.query_pin(cid, depth, "").await
     }
@@ -136,7 +137,8 @@ impl Client {
         Err(Error::Reply("EOF".into()))
     }
 
-    /// Returns whether the daemon pins all of `cids` with the type that matches `depth`. Uses a single request.
+    /// Returns whether the daemon pins all of `cids` with the type that matches `depth`. Uses a
+    /// single request.
     pub async fn holds_all(&self, cids: &[Cid], depth: i64) -> Result<bool, Error> {
         if cids.is_empty() {
             return Ok(true);
@@ -144,16 +146,17 @@ impl Client {
         let kind = if depth == 0 { "direct" } else { "recursive" };
         let args: String = cids.iter().map(|cid| format!("&arg={cid}")).collect();
         let path = format!("pin/ls?stream=true&type={kind}{args}");
-        // Kubo stops at the first unpinned CID. It reports the error in the HTTP status, or in the HTTP trailer if it
-        // has already sent some output.
+        // Kubo stops at the first unpinned CID. It reports the error in the HTTP status, or in the
+        // HTTP trailer if it has already sent some output.
         match self.count_lines(&path).await {
             Err(Error::Daemon { message, .. }) if message.ends_with(NOT_PINNED) => Ok(false),
             n_held => Ok(n_held? == cids.len()),
         }
     }
 
-    /// Returns those of `cids` for which the daemon reports no pin. `n_pins` estimates how many pins the
-    /// daemon has. If that is small compared with `cids`, one listing replaces the queries for single CIDs.
+    /// Returns those of `cids` for which the daemon reports no pin. `n_pins` estimates how many
+    /// pins the daemon has. If that is small compared with `cids`, one listing replaces the queries
+    /// for single CIDs.
     pub async fn unpinned_among(&self, mut cids: Vec<Cid>, n_pins: usize) -> Vec<Cid> {
         let max_listed = (cids.len() * LISTED_PER_QUERY).min(MAX_BUFFERED_PINS);
         if cids.len() > MAX_CONCURRENT_QUERIES
@@ -172,7 +175,8 @@ impl Client {
             .await
     }
 
-    /// Lists the daemon's recursive and direct pins. Returns `None` if that fails or there are more than `max`.
+    /// Lists the daemon's recursive and direct pins. Returns `None` if that fails or there are more
+    /// than `max`.
     async fn all_pins(&self, max: usize) -> Option<HashSet<Cid>> {
         let mut listing = self.pin_ls(&["recursive", "direct"]);
         let mut pinned = HashSet::new();
@@ -205,8 +209,8 @@ impl Client {
         failure.map_or(Ok(n_held), |message| Err(reply.failure(message)))
     }
 
-    /// Streams all of the daemon's pins of the given types, one type after another. The request timeout applies to the
-    /// whole listing. The stream ends after the first error.
+    /// Streams all of the daemon's pins of the given types, one type after another. The request
+    /// timeout applies to the whole listing. The stream ends after the first error.
     pub fn pin_ls(
         &self,
         types: &'static [&'static str],
@@ -236,8 +240,9 @@ impl Client {
 }
 
 impl Inner {
-    /// Sends a `pin/ls` request. If the response shows that the daemon is the IPFS proxy of another cluster, the
-    /// request is repeated with `cluster-status=true`, and later requests include that parameter from the start.
+    /// Sends a `pin/ls` request. If the response shows that the daemon is the IPFS proxy of another
+    /// cluster, the request is repeated with `cluster-status=true`, and later requests include that
+    /// parameter from the start.
     async fn list(&self, path: &str, limit: Limit) -> Result<Reply, Error> {
         let is_cluster = || self.daemon.is_cluster.load(Ordering::Relaxed);
         if !is_cluster() {

@@ -23,8 +23,8 @@ use super::{Cause, Client, Error, LocalContent};
 /// Maximum number of a pin's origins that the daemon is asked to connect to.
 const MAX_ORIGINS: usize = 10;
 
-/// The error message if a response ends without the list of pins. Kubo reports a late failure only in a trailer, which
-/// a reverse proxy may drop.
+/// The error message if a response ends without the list of pins. Kubo reports a late failure only
+/// in a trailer, which a reverse proxy may drop.
 pub const PIN_UNCONFIRMED: &str =
     "the response ended before the daemon confirmed the pin; see the daemon's log";
 
@@ -48,7 +48,8 @@ pub struct Progress {
 }
 
 impl Client {
-    /// Pins `pin` in the daemon, unless it is already pinned. There is no deadline as long as the pin makes progress.
+    /// Pins `pin` in the daemon, unless it is already pinned. There is no deadline as long as the
+    /// pin makes progress.
     pub async fn pin(&self, pin: &Pin) -> Result<(), Error> {
         self.pin_counting(pin, &Progress::default()).await
     }
@@ -58,7 +59,8 @@ impl Client {
         self.pin_after_lookup(pin, None, progress).await
     }
 
-    /// Like [`Client::pin_counting`], but reuses a recent result of [`Client::pin_local`] to skip the `pin/ls` request.
+    /// Like [`Client::pin_counting`], but reuses a recent result of [`Client::pin_local`] to skip
+    /// the `pin/ls` request.
     pub async fn pin_after_lookup(
         &self,
         pin: &Pin,
@@ -73,7 +75,8 @@ impl Client {
                 .await?
                 .is_pinned(pin.max_depth),
         };
-        // A lower cluster learns the pin's name, and that this peer needs the pin, only from a `pin/add` request.
+        // A lower cluster learns the pin's name, and that this peer needs the pin, only from a
+        // `pin/add` request.
         if is_pinned && !self.merges_pins() {
             debug!(target: "ipfshttp", "IPFS object is already pinned: {}", pin.cid);
         } else {
@@ -97,7 +100,8 @@ impl Client {
         let empty_block = Box::pin(self.put_empty_block_for(&pin.cid, progress)).fuse();
         tokio::pin!(work, empty_block);
         loop {
-            // Attempts to connect to the pin's origins are cancelled if they are still pending when the pin ends.
+            // Attempts to connect to the pin's origins are cancelled if they are still pending when
+            // the pin ends.
             tokio::select! {
                 biased;
                 result = &mut work => return result,
@@ -115,16 +119,17 @@ impl Client {
                 PinMode::Recursive => -1,
                 PinMode::Direct => 0,
             };
-            // This pin is an update of an older pin. If the older pin's status cannot be queried, it is treated as
-            // absent.
+            // This pin is an update of an older pin. If the older pin's status cannot be queried,
+            // it is treated as absent.
             if self
                 .pin_ls_cid(from, depth)
                 .await
                 .is_ok_and(|status| status.is_pinned(-1))
             {
                 self.fetch_root(&pin.cid).await?;
-                // A failed update falls back to `pin/add`. The old pin may just have been removed, or the update may
-                // have timed out, since `pin/update` reports no progress. Blocks that were already fetched are reused.
+                // A failed update falls back to `pin/add`. The old pin may just have been removed,
+                // or the update may have timed out, since `pin/update` reports no progress. Blocks
+                // that were already fetched are reused.
                 progress.has_begun.store(true, Ordering::Relaxed);
                 progress.n_blocks.store(1, Ordering::Relaxed);
                 match self.pin_update(from, &pin.cid).await {
@@ -144,12 +149,12 @@ impl Client {
         Ok(())
     }
 
-    /// Waits until the daemon has the root block of a pin. Fails only if the block does not arrive within
-    /// `pin_timeout`.
+    /// Waits until the daemon has the root block of a pin. Fails only if the block does not arrive
+    /// within `pin_timeout`.
     ///
-    /// `pin/update` takes the daemon's pin lock at its start, so an unavailable root would block garbage collections
-    /// and adds. (`pin/add` fetches the root before it takes the lock.) Other errors are left for the next request to
-    /// report.
+    /// `pin/update` takes the daemon's pin lock at its start, so an unavailable root would block
+    /// garbage collections and adds. (`pin/add` fetches the root before it takes the lock.) Other
+    /// errors are left for the next request to report.
     pub(super) async fn fetch_root(&self, root: &Cid) -> Result<(), Error> {
         let stall = StallTimer {
             period: self.inner.options.pin_timeout,
@@ -210,13 +215,14 @@ impl Client {
         .await
     }
 
-    /// Returns whether the daemon is the IPFS proxy of a lower cluster that keeps the options of existing pins.
+    /// Returns whether the daemon is the IPFS proxy of a lower cluster that keeps the options of
+    /// existing pins.
     pub fn merges_pins(&self) -> bool {
         self.inner.daemon.merges_pins.load(Ordering::Relaxed)
     }
 
-    /// Sends a `pin/add` request and follows its progress. The first block must arrive within `first_timeout`; after
-    /// that, the stall timeout is `pin_timeout`.
+    /// Sends a `pin/add` request and follows its progress. The first block must arrive within
+    /// `first_timeout`; after that, the stall timeout is `pin_timeout`.
     pub(super) async fn follow_pin(
         &self,
         path: &str,
@@ -320,16 +326,19 @@ impl Client {
     }
 }
 
-/// Stall detection for pins. A check runs every `period` after `start`, and aborts the pin if its last progress is at
-/// least one period old. A stall is therefore detected after one to two periods.
+/// Stall detection for pins. A check runs every `period` after `start`, and aborts the pin if its
+/// last progress is at least one period old. A stall is therefore detected after one to two
+/// periods.
 pub(super) struct StallTimer {
-    /// Interval between checks of whether a pin request is making progress. Zero disables the checks.
+    /// Interval between checks of whether a pin request is making progress. Zero disables the
+    /// checks.
     pub(super) period: Duration,
     pub(super) start: Instant,
 }
 
 impl StallTimer {
-    /// Returns the time at which stall detection aborts the pin if it makes no progress after `progress_at`.
+    /// Returns the time at which stall detection aborts the pin if it makes no progress after
+    /// `progress_at`.
     pub(super) fn limit(&self, progress_at: Instant) -> Limit {
         let period = self.period.as_nanos();
         if period == 0 {

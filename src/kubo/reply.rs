@@ -1,4 +1,5 @@
-//! Reads a response of the daemon: decompression, deadlines, and failures that follow the first output.
+//! Reads a response of the daemon: decompression, deadlines, and failures that follow the first
+//! output.
 
 use std::fmt;
 use std::pin::Pin;
@@ -20,7 +21,8 @@ use super::{Error, InProcessBody};
 
 /// Maximum number of bytes that are read from the body of an error response.
 const MAX_ERROR_BYTES: usize = 64 * 1024;
-/// Number of response body frames that may be read without waiting before the deadline is checked again.
+/// Number of response body frames that may be read without waiting before the deadline is checked
+/// again.
 const FRAMES_PER_DEADLINE_CHECK: u32 = 32;
 /// The HTTP trailer in which Kubo reports a failure after the first byte of output.
 const STREAM_ERROR: &str = "x-stream-error";
@@ -101,11 +103,11 @@ impl Reply {
         }
     }
 
-    /// Returns the next decompressed chunk of the body, or `None` at its end. A failure in the trailer becomes an
-    /// error.
+    /// Returns the next decompressed chunk of the body, or `None` at its end. A failure in the
+    /// trailer becomes an error.
     pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
-        // The gzip decoder is taken out of `self` and put back only if it produces data. An error or the end of the
-        // body therefore drops it.
+        // The gzip decoder is taken out of `self` and put back only if it produces data. An error
+        // or the end of the body therefore drops it.
         let Some(mut inflate) = self.inflate.take() else {
             return self.frame().await;
         };
@@ -132,8 +134,8 @@ impl Reply {
                 return Ok(None);
             };
 
-            // A frame that is already available needs no timer. The deadline is still checked every few frames, in case
-            // the daemon never stops sending.
+            // A frame that is already available needs no timer. The deadline is still checked every
+            // few frames, in case the daemon never stops sending.
             let frame = match std::future::poll_fn(|cx| Poll::Ready(body.poll_frame(cx))).await {
                 Poll::Ready(frame) => {
                     self.n_frames = self.n_frames.wrapping_add(1);
@@ -182,7 +184,8 @@ impl Reply {
         }
     }
 
-    /// Reads the rest of the body, so that the connection can be reused and a failure in the trailer is noticed.
+    /// Reads the rest of the body, so that the connection can be reused and a failure in the
+    /// trailer is noticed.
     pub(super) async fn finish(&mut self) -> Result<(), Error> {
         let mut n_bytes = 0;
         while let Some(chunk) = self.chunk().await? {

@@ -12,7 +12,8 @@ use super::{Client, Error};
 /// Kubo's final message after a garbage collection whose errors it has already listed line by line.
 const GC_SUMMARY: &str = "encountered errors during gc run";
 
-/// Maximum number of removed blocks that the result of a garbage collection lists. Each takes about 130 bytes of memory.
+/// Maximum number of removed blocks that the result of a garbage collection lists. Each takes about
+/// 130 bytes of memory.
 const MAX_LISTED_BLOCKS: usize = 250_000;
 
 /// Maximum number of errors that the result of a garbage collection lists.
@@ -39,7 +40,8 @@ impl GcResult {
         }
     }
 
-    /// Returns the list. Blocks that were left out are only logged, because clients take any other row for an error.
+    /// Returns the list. Blocks that were left out are only logged, because clients take any other
+    /// row for an error.
     fn into_keys(mut self) -> Vec<RepoGcKey> {
         if self.n_removed > MAX_LISTED_BLOCKS {
             let n = self.n_removed;
@@ -105,8 +107,8 @@ impl Client {
         })
     }
 
-    /// Returns the cumulative size of a DAG in bytes, as recorded in its root block. The daemon downloads that block if
-    /// it lacks it.
+    /// Returns the cumulative size of a DAG in bytes, as recorded in its root block. The daemon
+    /// downloads that block if it lacks it.
     pub async fn size_of(&self, cid: &Cid) -> Result<u64, Error> {
         self.cumulative_size(&format!("files/stat?arg=/ipfs/{cid}"))
             .await
@@ -134,8 +136,8 @@ impl Client {
         Ok(reply.size)
     }
 
-    /// Runs a garbage collection. Returns up to 250,000 of the removed blocks, and the error if the collection ended
-    /// early.
+    /// Runs a garbage collection. Returns up to 250,000 of the removed blocks, and the error if the
+    /// collection ended early.
     pub async fn repo_gc(&self) -> (Vec<RepoGcKey>, Option<Error>) {
         let mut keys = GcResult::default();
         let result = self.collect(&mut keys).await;
@@ -145,7 +147,8 @@ impl Client {
     async fn collect(&self, keys: &mut GcResult) -> Result<(), Error> {
         let limit = Limit::after(self.inner.options.repogc_timeout);
         let path = "repo/gc?stream-errors=true";
-        // A pin that waits for an unavailable block holds the GC lock, and must be asked to release it.
+        // A pin that waits for an unavailable block holds the GC lock, and must be asked to release
+        // it.
         let request = self.inner.daemon.post(path, None, Outgoing::Empty, limit);
         let mut reply = self.signal_contention(request, || false).await?;
         let _event = self.event_at_end();

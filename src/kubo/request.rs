@@ -1,4 +1,5 @@
-//! The HTTP layer of a call: rate limiting, redirects, status handling and streaming of the response.
+//! The HTTP layer of a call: rate limiting, redirects, status handling and streaming of the
+//! response.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,13 +32,16 @@ use super::{Cause, Error, InProcessDaemon};
 /// Maximum number of redirects to follow. Go: `net/http`, `defaultCheckRedirect`.
 const MAX_REDIRECTS: usize = 10;
 
-/// Maximum size of a response that is buffered in memory. The largest real ones are blocks and peer lists.
+/// Maximum size of a response that is buffered in memory. The largest real ones are blocks and peer
+/// lists.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
-/// Prefix of the `Server` header that a cluster's IPFS proxy sends. Go: `ipfsproxy.go`, `setHeaders`.
+/// Prefix of the `Server` header that a cluster's IPFS proxy sends. Go: `ipfsproxy.go`,
+/// `setHeaders`.
 const PROXY: &[u8] = b"ipfs-cluster/ipfsproxy/";
 
-/// Go's default user agent. Kubo would reject the user agent of a browser or of another Kubo version.
+/// Go's default user agent. Kubo would reject the user agent of a browser or of another Kubo
+/// version.
 const AGENT: HeaderValue = HeaderValue::from_static("Go-http-client/1.1");
 
 /// An optional deadline for a call, and the error to return when it passes.
@@ -93,7 +97,8 @@ pub(super) struct Daemon {
     host: HeaderValue,
     pub(super) authorization: Option<HeaderValue>,
     pub(super) throttle: Throttle,
-    /// Whether the last `pin/ls` response came from the IPFS proxy of another cluster rather than from Kubo.
+    /// Whether the last `pin/ls` response came from the IPFS proxy of another cluster rather than
+    /// from Kubo.
     pub(super) is_cluster: AtomicBool,
     /// Whether a response has shown what the daemon is.
     pub(super) is_kind_known: AtomicBool,
@@ -216,8 +221,8 @@ impl Daemon {
         Ok(buffer.freeze())
     }
 
-    /// Sends a POST request, and returns the response for streaming if its status is 200. `path` is the part of the URL
-    /// after `/api/v0/`.
+    /// Sends a POST request, and returns the response for streaming if its status is 200. `path` is
+    /// the part of the URL after `/api/v0/`.
     pub(super) fn post<'a>(
         self: &'a Arc<Self>,
         path: &'a str,
@@ -225,7 +230,8 @@ impl Daemon {
         body: Outgoing,
         limit: Limit,
     ) -> futures::future::BoxFuture<'a, Result<Reply, Error>> {
-        // The future is boxed, so that its code is compiled once and not in every crate that awaits it.
+        // The future is boxed, so that its code is compiled once and not in every crate that awaits
+        // it.
         Box::pin(self.post_unboxed(path, content_type, body, limit))
     }
 
@@ -342,7 +348,8 @@ impl Daemon {
         Err(self.failed(&target, format!("stopped after {MAX_REDIRECTS} redirects")))
     }
 
-    /// Learns from the headers of a `pin/ls` response whether the daemon is the proxy of a cluster, and of which kind.
+    /// Learns from the headers of a `pin/ls` response whether the daemon is the proxy of a cluster,
+    /// and of which kind.
     fn note_kind(&self, path: &str, headers: &http::HeaderMap, is_success: bool) {
         if !path.starts_with("pin/ls?stream=true") {
             return;
@@ -373,7 +380,8 @@ impl Daemon {
         Reply::new(path, head.status.as_u16(), head.headers, Body::Http(body))
     }
 
-    /// Starts a request on a dedicated connection, with a body that is supplied later. Redirects are not followed.
+    /// Starts a request on a dedicated connection, with a body that is supplied later. Redirects
+    /// are not followed.
     pub(super) async fn post_deferred(
         self: &Arc<Self>,
         path: &str,
@@ -437,7 +445,8 @@ impl Daemon {
         }
     }
 
-    /// Builds a request with the same headers as Go, in the same order, including an empty `Content-Type`.
+    /// Builds a request with the same headers as Go, in the same order, including an empty
+    /// `Content-Type`.
     fn request(
         &self,
         target: &Target,
@@ -448,7 +457,8 @@ impl Daemon {
         body: Outgoing,
     ) -> Request<Outgoing> {
         let is_streamed = !matches!(body, Outgoing::Empty);
-        // Go's proxy discards a part of an unfinished upload when the response starts, unless the connection will close.
+        // Go's proxy discards a part of an unfinished upload when the response starts, unless the
+        // connection will close.
         let must_close =
             matches!(body, Outgoing::Blocks(_)) && self.is_cluster.load(Ordering::Relaxed);
         let mut request = Request::new(body);
@@ -533,8 +543,8 @@ impl Daemon {
         })
     }
 
-    /// Returns the target of a redirect, or `None` if the response is final. Statuses 307 and 308 are not followed for
-    /// a streamed body, which cannot be sent again.
+    /// Returns the target of a redirect, or `None` if the response is final. Statuses 307 and 308
+    /// are not followed for a streamed body, which cannot be sent again.
     fn redirect(
         &self,
         target: &Target,

@@ -1,8 +1,9 @@
-//! Temporary pins in the daemon, which protect added blocks from garbage collection until their cluster pins exist.
+//! Temporary pins in the daemon, which protect added blocks from garbage collection until their
+//! cluster pins exist.
 //!
-//! Each temporary pin is recorded in the database before it is created, so that a peer finds it again after a crash. It
-//! is in use while its [`TempPinGuard`] is alive. After that it is checked periodically, and removed once nothing
-//! depends on its blocks.
+//! Each temporary pin is recorded in the database before it is created, so that a peer finds it
+//! again after a crash. It is in use while its [`TempPinGuard`] is alive. After that it is checked
+//! periodically, and removed once nothing depends on its blocks.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -19,9 +20,9 @@ use tracing::warn;
 use super::gc_lock::GcLock;
 use super::{Client, Error};
 
-/// Key prefix in [`Table::Meta`], followed by the root of a temporary pin. The value lists the CIDs that the temporary
-/// pin waits for: cluster pins, or another temporary pin. If the list starts with the root itself, another peer submits
-/// those cluster pins.
+/// Key prefix in [`Table::Meta`], followed by the root of a temporary pin. The value lists the CIDs
+/// that the temporary pin waits for: cluster pins, or another temporary pin. If the list starts
+/// with the root itself, another peer submits those cluster pins.
 const KEY_PREFIX: &[u8] = store::meta::TEMP_PIN_PREFIX;
 
 /// How long submitted pins may take to appear in the pinset, whose writes can be batched.
@@ -30,7 +31,8 @@ const SUBMITTED_PINS_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long to wait for the cluster pins of blocks that another peer has sent.
 const REMOTE_PINS_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long a temporary pin waits for an upload's remaining cluster pins after one of them has appeared.
+/// How long a temporary pin waits for an upload's remaining cluster pins after one of them has
+/// appeared.
 const NEXT_PIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Initial delay between periodic checks of a temporary pin. The delay doubles up to [`MAX_PAUSE`].
@@ -40,7 +42,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// The error with which a cluster's IPFS proxy rejects an unpin of a CID that is not in its pinset.
 const NOT_IN_PINSET: &str = cluster_compat::api::PIN_NOT_FOUND;
 
-/// Maximum number of cluster pins that one temporary pin waits for. If more are given, only the last ones are used.
+/// Maximum number of cluster pins that one temporary pin waits for. If more are given, only the
+/// last ones are used.
 const MAX_PINS: usize = 4096;
 
 /// The registry of all temporary pins.
@@ -57,13 +60,14 @@ struct TempPin {
     /// The CIDs that this temporary pin protects and that are not pinned yet.
     pins: Vec<Cid>,
     state: State,
-    /// How long this temporary pin keeps waiting for its cluster pins to appear in the pinset, as a deadline.
+    /// How long this temporary pin keeps waiting for its cluster pins to appear in the pinset, as a
+    /// deadline.
     expected_until: Option<Instant>,
     /// When to check next whether this temporary pin can be removed.
     check_at: Instant,
     pause: Duration,
-    /// Whether the request to create the temporary pin got no response. The daemon may then create the pin late, so the
-    /// pin must be removed twice.
+    /// Whether the request to create the temporary pin got no response. The daemon may then create
+    /// the pin late, so the pin must be removed twice.
     is_unconfirmed: bool,
 }
 
@@ -87,8 +91,8 @@ impl TempPin {
 pub struct AwaitedPins<'a> {
     /// The CIDs of the cluster pins that the temporary pin waits for.
     pub cids: &'a [Cid],
-    /// Whether another peer submits the cluster pins. If so, the temporary pin waits ten minutes for them, even across
-    /// a restart.
+    /// Whether another peer submits the cluster pins. If so, the temporary pin waits ten minutes
+    /// for them, even across a restart.
     pub is_remote: bool,
 }
 
@@ -112,7 +116,8 @@ enum State {
     InUse,
     /// The temporary pin needs to be checked now.
     Due,
-    /// The temporary pin is checked periodically, and when one of the cluster pins that it waits for changes.
+    /// The temporary pin is checked periodically, and when one of the cluster pins that it waits
+    /// for changes.
     Waiting,
 }
 
@@ -126,7 +131,8 @@ pub struct DueTempPin {
     pub is_submitted: bool,
 }
 
-/// A guard that marks a temporary pin as in use. The pin is not considered for removal until the guard is dropped.
+/// A guard that marks a temporary pin as in use. The pin is not considered for removal until the
+/// guard is dropped.
 pub struct TempPinGuard {
     client: Client,
     root: Cid,
@@ -138,8 +144,8 @@ impl TempPinGuard {
         &self.root
     }
 
-    /// Drops the guard and records that the cluster pins for the protected content were submitted, so they may appear
-    /// in the pinset later.
+    /// Drops the guard and records that the cluster pins for the protected content were submitted,
+    /// so they may appear in the pinset later.
     pub fn submitted(self) {
         if let Some(temp_pin) = self.client.inner.temp_pins.lock().get_mut(&self.root) {
             temp_pin.expected_until = Some(Instant::now() + SUBMITTED_PINS_TIMEOUT);
@@ -162,7 +168,8 @@ impl TempPins {
         self.by_root.lock()
     }
 
-    /// Makes all temporary pins stop waiting for `pin`, whose content no longer needs their protection.
+    /// Makes all temporary pins stop waiting for `pin`, whose content no longer needs their
+    /// protection.
     pub(super) fn on_pinned(&self, pin: &Cid) {
         self.change(pin, |temp_pin| {
             temp_pin.pins.retain(|awaited| awaited != pin)
@@ -236,8 +243,8 @@ fn decode_row(key: &[u8], mut pins: &[u8]) -> Result<(Cid, Vec<Cid>), cid::Error
 }
 
 impl Client {
-    /// Loads the temporary pins that are recorded in `db`, and records new ones there. Call this once. Performs
-    /// blocking I/O.
+    /// Loads the temporary pins that are recorded in `db`, and records new ones there. Call this
+    /// once. Performs blocking I/O.
     pub fn load_temp_pins(&self, db: Arc<dyn Kv>) -> Result<(), store::Error> {
         let temp_pins = &self.inner.temp_pins;
         for (key, value) in temp_pin_rows(&*db)? {
@@ -269,8 +276,8 @@ impl Client {
         }
     }
 
-    /// Returns the temporary pins that are due, and schedules their next check. With `all`, returns every temporary pin
-    /// that is not in use.
+    /// Returns the temporary pins that are due, and schedules their next check. With `all`, returns
+    /// every temporary pin that is not in use.
     pub fn take_due_temp_pins(&self, all: bool) -> Vec<DueTempPin> {
         let mut due = Vec::new();
         let now = Instant::now();
@@ -321,14 +328,15 @@ impl Client {
         self.inner.temp_pins.on_pinned(pin);
     }
 
-    /// Triggers a check of the temporary pins that wait for `pin`, which was unpinned or refused. The check reads the
-    /// pinset to decide whether they are still needed.
+    /// Triggers a check of the temporary pins that wait for `pin`, which was unpinned or refused.
+    /// The check reads the pinset to decide whether they are still needed.
     pub fn on_unpinned(&self, pin: &Cid) {
         self.inner.temp_pins.change(pin, |_| {});
     }
 
-    /// Makes the temporary pins of one upload wait for its cluster pins. The last temporary pin waits for the cluster
-    /// pins, and the earlier ones wait for the last, so that a long list of pins is stored only once.
+    /// Makes the temporary pins of one upload wait for its cluster pins. The last temporary pin
+    /// waits for the cluster pins, and the earlier ones wait for the last, so that a long list of
+    /// pins is stored only once.
     pub async fn assign_temp_pins(
         &self,
         earlier: &[TempPinGuard],
@@ -359,13 +367,15 @@ impl Client {
         Ok(())
     }
 
-    /// Removes a temporary pin from the daemon and the database. If that fails, the pin is checked again later.
+    /// Removes a temporary pin from the daemon and the database. If that fails, the pin is checked
+    /// again later.
     pub async fn release_temp_pin(&self, root: &Cid) {
         let temp_pins = &self.inner.temp_pins;
         let mut result = self.remove_pin(root).await;
         if matches!(&result, Err(Error::Daemon { message, .. }) if message == NOT_IN_PINSET) {
-            // The daemon is the IPFS proxy of another cluster, which unpins only CIDs in its own pinset. A pin from
-            // `dag/import` is not in that pinset, so pin the root there first and then unpin it.
+            // The daemon is the IPFS proxy of another cluster, which unpins only CIDs in its own
+            // pinset. A pin from `dag/import` is not in that pinset, so pin the root there first
+            // and then unpin it.
             result = async {
                 self.pin_offline(root, -1)
                     .await
@@ -394,8 +404,8 @@ impl Client {
 }
 
 impl GcLock {
-    /// Creates a temporary pin that waits for `pins`, and releases the GC lock. `nodes` are the DAG nodes of the
-    /// temporary pin, root first. Fails if a linked block is missing.
+    /// Creates a temporary pin that waits for `pins`, and releases the GC lock. `nodes` are the DAG
+    /// nodes of the temporary pin, root first. Fails if a linked block is missing.
     pub async fn pin_temporarily(
         self,
         nodes: Vec<Block>,
@@ -413,7 +423,8 @@ impl GcLock {
         .await
     }
 
-    /// Like [`GcLock::pin_temporarily`], but the temporary pin waits for cluster pins that another peer may submit.
+    /// Like [`GcLock::pin_temporarily`], but the temporary pin waits for cluster pins that another
+    /// peer may submit.
     pub async fn pin_temporarily_for(
         self,
         nodes: Vec<Block>,

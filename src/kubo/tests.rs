@@ -1,4 +1,5 @@
-//! Tests of requests, errors and timeouts against a fake daemon, and helpers for the other test modules.
+//! Tests of requests, errors and timeouts against a fake daemon, and helpers for the other test
+//! modules.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -180,8 +181,8 @@ async fn request_queries_match_go() {
         "pin/add?arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP&recursive=true&progress=true",
         "pin/ls?stream=true&arg=QmZsrhtGAKaHJFJBdgxxyiPgZKjrWtdwCBLx4UjnztDF9Z&type=recursive",
         "pin/ls?stream=true&arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP&type=recursive",
-        // The Go implementation does not send this request. It makes the daemon fetch the root block before
-        // `pin/update` takes the pin lock.
+        // The Go implementation does not send this request. It makes the daemon fetch the root
+        // block before `pin/update` takes the pin lock.
         "block/stat?arg=QmZsrhtGAKaHJFJBdgxxyiPgZKjrWtdwCBLx4UjnztDF9Z",
         "pin/update?arg=QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP\
          &arg=QmZsrhtGAKaHJFJBdgxxyiPgZKjrWtdwCBLx4UjnztDF9Z&unpin=false",
@@ -332,7 +333,8 @@ async fn response_that_closes_its_connection_reaches_a_busy_task() {
         r#"{"CumulativeSize":7}"#,
     )]);
     let cid = cid(ALPHA);
-    // Tokio allows a task 128 operations in one poll. A task with many requests can use them up at any point.
+    // Tokio allows a task 128 operations in one poll. A task with many requests can use them up at
+    // any point.
     for n_used in 110..128 {
         let mut size = std::pin::pin!(client.size_of(&cid));
         let size = std::future::poll_fn(|cx| {

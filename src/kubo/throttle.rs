@@ -1,9 +1,10 @@
-//! Rate limiting for an unresponsive daemon: after ten consecutive failures, one request per second is allowed.
+//! Rate limiting for an unresponsive daemon: after ten consecutive failures, one request per second
+//! is allowed.
 //!
-//! Any HTTP response lifts the limit. As in the Go implementation, each request sets the delay for the next one, so the
-//! request that first exceeds the threshold is not delayed itself. If a request cannot connect, all waiting requests
-//! fail with the same error. A request to an unreachable daemon therefore waits at most one pause and one connection
-//! attempt.
+//! Any HTTP response lifts the limit. As in the Go implementation, each request sets the delay for
+//! the next one, so the request that first exceeds the threshold is not delayed itself. If a
+//! request cannot connect, all waiting requests fail with the same error. A request to an
+//! unreachable daemon therefore waits at most one pause and one connection attempt.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +15,8 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 use tracing::warn;
 
-/// Consecutive failures that are tolerated without rate limiting. Go: `ipfsconn/ipfshttp/ipfshttp.go`, `rateLimiter`.
+/// Consecutive failures that are tolerated without rate limiting. Go:
+/// `ipfsconn/ipfshttp/ipfshttp.go`, `rateLimiter`.
 const FREE_FAILURES: u64 = 10;
 
 /// Interval between requests while the rate limit is active.
@@ -60,8 +62,8 @@ impl Throttle {
         self.failed.load(Ordering::Relaxed) > FREE_FAILURES
     }
 
-    /// Waits until the rate limit allows a request. Fails with the connection error if another request fails to connect
-    /// in the meantime.
+    /// Waits until the rate limit allows a request. Fails with the connection error if another
+    /// request fails to connect in the meantime.
     pub(super) async fn pass(&self) -> Result<(), Arc<str>> {
         let lifted = self.lifted.notified();
         tokio::pin!(lifted);
@@ -180,7 +182,8 @@ mod tests {
                 .all(|response| response == &Err("connection refused".into())),
             "{results:?}"
         );
-        // A later request waits for its own connection attempt instead of failing with the earlier connection error.
+        // A later request waits for its own connection attempt instead of failing with the earlier
+        // connection error.
         assert!(throttle.pass().now_or_never().is_none());
     }
 

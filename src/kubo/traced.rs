@@ -1,4 +1,5 @@
-//! Tracing spans and metrics for requests to the daemon. Nothing is recorded while tracing is disabled.
+//! Tracing spans and metrics for requests to the daemon. Nothing is recorded while tracing is
+//! disabled.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -59,8 +59,8 @@ impl Format {
     }
 }
 
-/// A multipart body that streams blocks from a channel. Small blocks are coalesced with their part headers into one
-/// chunk. Only that chunk and the current batch are buffered.
+/// A multipart body that streams blocks from a channel. Small blocks are coalesced with their part
+/// headers into one chunk. Only that chunk and the current batch are buffered.
 #[derive(Debug)]
 pub(super) struct Upload {
     format: Format,
@@ -75,7 +75,8 @@ pub(super) struct Upload {
     n_parts: u64,
     /// Number of block bytes sent so far.
     n_bytes: Arc<AtomicU64>,
-    /// Upload state that is shared with the reader of the response. The lock is never held across an await.
+    /// Upload state that is shared with the reader of the response. The lock is never held across
+    /// an await.
     pub(super) sent: Arc<Mutex<UploadState>>,
 }
 
@@ -120,7 +121,8 @@ impl Upload {
         self.batch = batch.into_iter();
     }
 
-    /// Polls for the next batch of blocks. Returns `None` if the end of the channel was already seen.
+    /// Polls for the next batch of blocks. Returns `None` if the end of the channel was already
+    /// seen.
     fn receive(&mut self, cx: &mut Context<'_>) -> Option<Poll<Option<Vec<Block>>>> {
         let mut sent = self.sent.lock();
         sent.active_at = Instant::now();
@@ -141,7 +143,8 @@ impl Upload {
         {
             match self.format {
                 Format::Parts => self.write_part_header(&cid_text(&block.cid)),
-                // The daemon stores a block under its multihash. The raw codec spares it from decoding the block.
+                // The daemon stores a block under its multihash. The raw codec spares it from
+                // decoding the block.
                 Format::Car => {
                     let cid = Cid::new_v1(RAW, *block.cid.hash());
                     car::put_section_head(&mut self.buffer, &cid.to_bytes(), block.data.len());
@@ -239,11 +242,12 @@ pub(super) struct UploadState {
     pub(super) active_at: Instant,
     /// Whether the upload is waiting for the caller's next batch rather than for the daemon.
     pub(super) is_starved: bool,
-    /// Number of unconfirmed blocks per multihash. CIDs are not compared, because the daemon may confirm a block with
-    /// another codec.
+    /// Number of unconfirmed blocks per multihash. CIDs are not compared, because the daemon may
+    /// confirm a block with another codec.
     unconfirmed: HashMap<Multihash<64>, usize>,
     n_unconfirmed: usize,
-    /// Number of unconfirmed blocks per multihash, for the blocks whose confirmation by the daemon is optional.
+    /// Number of unconfirmed blocks per multihash, for the blocks whose confirmation by the daemon
+    /// is optional.
     spare: HashMap<Multihash<64>, usize>,
     format: Format,
     /// Number of blocks sent as a CAR file, and the number that the daemon has reported at the end.

@@ -1,7 +1,7 @@
 //! Checks that the daemon has all blocks of a pin, and makes it fetch missing ones.
 //!
-//! Kubo's `pin/verify` checks all pins in one call that cannot be paced or resumed, and it skips raw leaves. This
-//! module reads one DAG at a time with an offline `dag/stat` instead.
+//! Kubo's `pin/verify` checks all pins in one call that cannot be paced or resumed, and it skips
+//! raw leaves. This module reads one DAG at a time with an offline `dag/stat` instead.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ use super::{Client, Error, IpfsPinStatus, UNOBSERVED};
 /// Timeout for checking one pin. A large DAG on a slow disk takes hours.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// Messages that say nothing about a pin's blocks: the daemon is stopping or overloaded, or cannot walk this kind of
-/// DAG at all. Every other error of a check counts as damage.
+/// Messages that say nothing about a pin's blocks: the daemon is stopping or overloaded, or cannot
+/// walk this kind of DAG at all. Every other error of a check counts as damage.
 const TRANSIENT_ERRORS: [&str; 7] = [
     "context canceled",
     "context deadline exceeded",
@@ -34,7 +34,8 @@ const TRANSIENT_ERRORS: [&str; 7] = [
 /// The error of `dag/stat` for a codec that the daemon does not know.
 const NO_DECODER: &str = "no decoder registered";
 
-/// The error of `dag/stat` for a DAG of zero bytes, because Go's `encoding/json` cannot encode the resulting ratio.
+/// The error of `dag/stat` for a DAG of zero bytes, because Go's `encoding/json` cannot encode the
+/// resulting ratio.
 const NO_BYTES: &str = "unsupported value: NaN";
 
 /// The result of checking the blocks of a pin.
@@ -56,7 +57,8 @@ json::object! {
 }
 
 impl Error {
-    /// Returns whether a check has failed because the daemon cannot check this pin at all, and never will.
+    /// Returns whether a check has failed because the daemon cannot check this pin at all, and
+    /// never will.
     pub fn is_unverifiable(&self) -> bool {
         match self {
             Self::Refused { status, .. } => (400..500).contains(status) && *status != 429,
@@ -72,8 +74,8 @@ impl Error {
     }
 }
 
-/// Returns whether the CID's block is non-empty, by comparing its hash with the hash of no data. Returns `None` for an
-/// unsupported hash function.
+/// Returns whether the CID's block is non-empty, by comparing its hash with the hash of no data.
+/// Returns `None` for an unsupported hash function.
 fn has_bytes(cid: &Cid) -> Option<bool> {
     let hash = cid.hash();
     if hash.code() == IDENTITY {
@@ -84,8 +86,8 @@ fn has_bytes(cid: &Cid) -> Option<bool> {
 }
 
 impl Client {
-    /// Makes the daemon read every block of a pin. An error means that the check could not run, not that the pin is
-    /// damaged.
+    /// Makes the daemon read every block of a pin. An error means that the check could not run, not
+    /// that the pin is damaged.
     pub async fn verify(&self, pin: &Pin) -> Result<Verified, Error> {
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
         let options = if self.merges_pins() {
@@ -108,7 +110,8 @@ impl Client {
         }
     }
 
-    /// Reads a pin through the proxy of a Go cluster. A failure is no damage, because another daemon may have the content.
+    /// Reads a pin through the proxy of a Go cluster. A failure is no damage, because another
+    /// daemon may have the content.
     async fn observe(&self, pin: &Pin) -> Result<Verified, Error> {
         let is_whole = self.trusts_go_cluster()
             || self.has_block(&pin.cid).await?
@@ -125,12 +128,14 @@ impl Client {
     async fn read_offline(&self, pin: &Pin) -> Result<Verified, Error> {
         let path = match pin.max_depth {
             0 => format!("block/stat?arg={}&offline=true", pin.cid),
-            // Kubo pins a shard (one part of a sharded pin) recursively, even if the cluster pin has a depth limit.
+            // Kubo pins a shard (one part of a sharded pin) recursively, even if the cluster pin
+            // has a depth limit.
             _ => format!("dag/stat?arg={}&progress=false&offline=true", pin.cid),
         };
         let found_no_bytes = |body: &[u8]| match pin.max_depth {
             0 => body.trim_ascii_end().ends_with(br#""Size":0}"#),
-            // Kubo reports `NO_BYTES` only in the trailer of an empty response, and a reverse proxy may drop that.
+            // Kubo reports `NO_BYTES` only in the trailer of an empty response, and a reverse proxy
+            // may drop that.
             _ => body.is_empty(),
         };
         let result = match self
@@ -170,8 +175,8 @@ impl Client {
         }
     }
 
-    /// Makes the daemon fetch the missing blocks of a damaged pin. `pin/add` alone would find the existing pin and
-    /// fetch nothing. There is no deadline as long as the repair makes progress.
+    /// Makes the daemon fetch the missing blocks of a damaged pin. `pin/add` alone would find the
+    /// existing pin and fetch nothing. There is no deadline as long as the repair makes progress.
     pub async fn repair(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         // A lower cluster repairs its own replicas, and a repeated request makes it try again.
         if self.is_cluster() {
@@ -187,8 +192,8 @@ impl Client {
             .await?
             .is_pinned(pin.max_depth)
         {
-            // Pinning again would remove the existing pin first, and the pin would be lost if a block is still
-            // unreadable.
+            // Pinning again would remove the existing pin first, and the pin would be lost if a
+            // block is still unreadable.
             return match self.verify(pin).await? {
                 Verified::Damaged(message) => Err(Error::Reply(message)),
                 Verified::Whole | Verified::NotPinned => Ok(()),

@@ -1,4 +1,5 @@
-//! Selects the addresses to listen on, to announce and to store. Go: `clusterhost.go`, `makeAddrsFactory`.
+//! Selects the addresses to listen on, to announce and to store. Go: `clusterhost.go`,
+//! `makeAddrsFactory`.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -15,13 +16,15 @@ pub(super) enum Listen {
     Tcp,
     /// WebSocket over TLS, which needs a certificate.
     SecureWebSocket,
-    /// QUIC. Like the Go implementation, the cluster's swarm accepts such an address but does not listen on it.
+    /// QUIC. Like the Go implementation, the cluster's swarm accepts such an address but does not
+    /// listen on it.
     Quic,
     /// Unsupported UDP transports: draft versions of QUIC, and protocols on top of QUIC.
     Ignored,
 }
 
-/// Classifies a configured listen address. Returns an error if the address is neither usable nor safe to ignore.
+/// Classifies a configured listen address. Returns an error if the address is neither usable nor
+/// safe to ignore.
 pub(super) fn listen_kind(addr: &Multiaddr) -> Result<Listen, Error> {
     let mut is_tcp = false;
     for part in addr {
@@ -56,10 +59,11 @@ pub(super) fn is_quic(addr: &Multiaddr) -> bool {
     )
 }
 
-/// Returns the addresses to announce to other peers, sorted by their bytes as in the Go implementation.
+/// Returns the addresses to announce to other peers, sorted by their bytes as in the Go
+/// implementation.
 ///
-/// The result is `announce` or, if `announce` is empty, the listen addresses. `no_announce` holds addresses and masks
-/// (such as `/ip4/10.0.0.0/ipcidr/8`) to exclude.
+/// The result is `announce` or, if `announce` is empty, the listen addresses. `no_announce` holds
+/// addresses and masks (such as `/ip4/10.0.0.0/ipcidr/8`) to exclude.
 pub fn announced<'a>(
     listening: impl Iterator<Item = &'a Multiaddr>,
     announce: &[Multiaddr],
@@ -83,8 +87,9 @@ pub fn announced<'a>(
     addrs
 }
 
-/// Returns the addresses to announce because another peer sees this one at `observed`. There are none unless a NAT is in
-/// between. If this peer has dialled, the observed port is only a source port, so the listening ports replace it.
+/// Returns the addresses to announce because another peer sees this one at `observed`. There are
+/// none unless a NAT is in between. If this peer has dialled, the observed port is only a source
+/// port, so the listening ports replace it.
 pub(super) fn from_observation(
     observed: &Multiaddr,
     is_dialled: bool,
@@ -119,7 +124,8 @@ pub(super) fn split_peer(addr: &Multiaddr) -> Option<(PeerId, Multiaddr)> {
     }
 }
 
-/// Strips the `/p2p/<id>` suffix from an address that `peer` claims. Returns `None` if the id is another peer's.
+/// Strips the `/p2p/<id>` suffix from an address that `peer` claims. Returns `None` if the id is
+/// another peer's.
 pub(super) fn claimed_by(peer: &PeerId, addr: &Multiaddr) -> Option<Multiaddr> {
     match split_peer(addr) {
         Some((claimed, _)) if claimed != *peer => None,
@@ -162,12 +168,14 @@ pub fn is_public(addr: &Multiaddr) -> bool {
     ip(addr).is_none_or(|ip| reach(ip) == Reach::World)
 }
 
-/// Whether the address starts with a host and has no relay. An inbound relayed connection has neither host nor relay.
+/// Whether the address starts with a host and has no relay. An inbound relayed connection has
+/// neither host nor relay.
 pub(super) fn is_direct(addr: &Multiaddr) -> bool {
     (ip(addr).is_some() || is_dns(addr)) && !is_relayed(addr)
 }
 
-/// Whether the address is an IP address with a transport on which the embedded node can listen without a certificate.
+/// Whether the address is an IP address with a transport on which the embedded node can listen
+/// without a certificate.
 pub(super) fn is_plain_socket(addr: &Multiaddr) -> bool {
     ip(addr).is_some() && matches!(listen_kind(addr), Ok(Listen::Tcp | Listen::Quic))
 }
@@ -177,10 +185,11 @@ pub(super) fn is_relayed(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| matches!(part, Protocol::P2pCircuit))
 }
 
-/// Whether an address that a peer claims is worth storing, given the remote address of its connection (`seen`).
+/// Whether an address that a peer claims is worth storing, given the remote address of its
+/// connection (`seen`).
 ///
-/// Loopback addresses are useless if the peer connected from a private network. Only public addresses are useful if it
-/// connected from the internet.
+/// Loopback addresses are useless if the peer connected from a private network. Only public
+/// addresses are useful if it connected from the internet.
 pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
     let Some(claimed_ip) = ip(claimed) else {
         return is_dns(claimed);
@@ -192,7 +201,8 @@ pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
     }
 }
 
-/// Classifies the remote address of a connection. A DNS name may stand for a private address, so it counts as one.
+/// Classifies the remote address of a connection. A DNS name may stand for a private address, so it
+/// counts as one.
 pub(super) fn reach_of_connection(seen: &Multiaddr) -> Reach {
     // An inbound relayed connection has neither an IP address nor a name.
     ip(seen).map_or(
@@ -236,7 +246,8 @@ pub(super) fn reach(ip: IpAddr) -> Reach {
     }
 }
 
-/// Returns the first IP address in a multiaddress. For a relayed address, this is the IP address of the relay.
+/// Returns the first IP address in a multiaddress. For a relayed address, this is the IP address of
+/// the relay.
 pub(super) fn ip(addr: &Multiaddr) -> Option<IpAddr> {
     ips(addr).next()
 }

@@ -1,7 +1,8 @@
 //! Admission control: a quota for each peer, and separate capacity for trusted and untrusted peers.
 //!
-//! An untrusted party can create any number of peer ids, so a quota for each peer is not enough. All untrusted peers
-//! also share one pool, and never take capacity from the pool of the trusted peers.
+//! An untrusted party can create any number of peer ids, so a quota for each peer is not enough.
+//! All untrusted peers also share one pool, and never take capacity from the pool of the trusted
+//! peers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -13,7 +14,8 @@ use tracing::warn;
 
 use super::{Cmd, Network};
 
-/// Predicate that tells whether a peer is trusted. It runs for every stream and gossip message, so it must be fast.
+/// Predicate that tells whether a peer is trusted. It runs for every stream and gossip message, so
+/// it must be fast.
 pub type Trust = Arc<dyn Fn(&PeerId) -> bool + Send + Sync>;
 
 /// How much of a resource one class of peers (trusted or untrusted) may use at the same time.
@@ -67,7 +69,8 @@ impl Admission {
         let amount = u32::try_from(amount)
             .ok()
             .filter(|_| amount <= pool.per_peer)?;
-        // Acquire the peer's own quota before the shared pool, so that one peer cannot fill the pool's wait queue.
+        // Acquire the peer's own quota before the shared pool, so that one peer cannot fill the
+        // pool's wait queue.
         let of_peer = pool.share_of(peer).acquire_many_owned(amount).await.ok()?;
         let of_pool = Arc::clone(&pool.total)
             .acquire_many_owned(amount)
@@ -84,7 +87,8 @@ impl Admission {
 pub(super) struct Pool {
     per_peer: usize,
     total: Arc<Semaphore>,
-    /// The semaphore of each peer that uses or waits for capacity. The lock is never held across an await.
+    /// The semaphore of each peer that uses or waits for capacity. The lock is never held across an
+    /// await.
     shares: Mutex<HashMap<PeerId, Weak<Semaphore>>>,
 }
 
@@ -122,8 +126,8 @@ impl Pool {
 }
 
 impl Network {
-    /// Reserves capacity for the peers that `trust` accepts, and exempts the `named` peers from the connection limits.
-    /// The `trust` predicate can be set only once.
+    /// Reserves capacity for the peers that `trust` accepts, and exempts the `named` peers from the
+    /// connection limits. The `trust` predicate can be set only once.
     pub fn reserve_for(&self, trust: Trust, named: Vec<PeerId>) {
         let _ = self.shared.streams.trust.set(trust);
         if let Err(cause) = self.command(Cmd::Reserve { peers: named }) {
@@ -131,8 +135,9 @@ impl Network {
         }
     }
 
-    /// Whether a peer gets the quotas of a trusted peer. This is true for every peer until [`Network::reserve_for`] is
-    /// called, so do not use it for access control; ask the consensus component instead.
+    /// Whether a peer gets the quotas of a trusted peer. This is true for every peer until
+    /// [`Network::reserve_for`] is called, so do not use it for access control; ask the consensus
+    /// component instead.
     pub fn has_trusted_quota(&self, peer: &PeerId) -> bool {
         self.shared.streams.has_trusted_quota(peer)
     }

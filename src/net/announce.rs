@@ -1,7 +1,9 @@
-//! Sends provider records to DHT servers, many on one stream. libp2p's Kademlia would make a lookup for each record.
+//! Sends provider records to DHT servers, many on one stream. libp2p's Kademlia would make a lookup
+//! for each record.
 //!
-//! `ADD_PROVIDER` has no response. Go and Rust servers handle the messages of a stream in order and drop the stream at
-//! the first one that they reject. The response to a final `FIND_NODE` therefore confirms all records before it.
+//! `ADD_PROVIDER` has no response. Go and Rust servers handle the messages of a stream in order and
+//! drop the stream at the first one that they reject. The response to a final `FIND_NODE` therefore
+//! confirms all records before it.
 
 use std::io;
 use std::time::Duration;
@@ -16,7 +18,8 @@ use tokio::time::timeout;
 use super::dht::{MAX_ADDRS_PER_PEER, Scope};
 use super::{Cmd, Contact, Error, Network, Stream, addrs};
 
-/// Types of DHT messages, and the protobuf tags of their fields. Go: go-libp2p-kad-dht `pb/dht.proto`.
+/// Types of DHT messages, and the protobuf tags of their fields. Go: go-libp2p-kad-dht
+/// `pb/dht.proto`.
 const ADD_PROVIDER: u8 = 2;
 const FIND_NODE: u8 = 4;
 const TYPE_TAG: u8 = 1 << 3;
@@ -28,14 +31,16 @@ const PEER_ADDR_TAG: u8 = (2 << 3) | 2;
 /// Size from which collected messages are written to the stream.
 const WRITE_BYTES: usize = 16 << 10;
 
-/// Timeout for connecting, for each write, and for the confirmation. Go resets a stream that is idle for this long.
+/// Timeout for connecting, for each write, and for the confirmation. Go resets a stream that is
+/// idle for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time that a server has to confirm a single record for which a caller waits.
 const SINGLE_RECORD_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Network {
-    /// Announces this peer as a provider of a block in both DHTs. Succeeds if at least one server has confirmed it.
+    /// Announces this peer as a provider of a block in both DHTs. Succeeds if at least one server
+    /// has confirmed it.
     pub async fn provide(&self, cid: &Cid) -> Result<(), Error> {
         let key = cid.hash().to_bytes();
         match tokio::join!(
@@ -81,7 +86,8 @@ impl Network {
         .await?
     }
 
-    /// Tells a DHT server that this peer provides the blocks with these multihashes, and waits for its confirmation.
+    /// Tells a DHT server that this peer provides the blocks with these multihashes, and waits for
+    /// its confirmation.
     pub async fn add_provider<'a>(
         &self,
         scope: Scope,
@@ -119,13 +125,14 @@ impl Network {
     }
 }
 
-/// Selects the addresses for a provider record. The WAN DHT gets no private addresses, unless there are no others:
-/// servers reject a record without any address.
+/// Selects the addresses for a provider record. The WAN DHT gets no private addresses, unless there
+/// are no others: servers reject a record without any address.
 fn record_addrs(scope: Scope, mut own: Vec<Multiaddr>) -> Vec<Multiaddr> {
     if scope == Scope::Wan && own.iter().any(addrs::is_public) {
         own.retain(addrs::is_public);
     }
-    // Host names come from the operator and are all that browsers can use, so they must survive the truncation.
+    // Host names come from the operator and are all that browsers can use, so they must survive the
+    // truncation.
     own.sort_by_key(|addr| !addrs::is_dns(addr) || addrs::is_relayed(addr));
     own.truncate(MAX_ADDRS_PER_PEER);
     own

@@ -8,8 +8,9 @@ use tokio::sync::mpsc;
 
 use crate::{Admission, Network, Stream};
 
-/// Handles each inbound stream in its own task, called `name`, once the peer is admitted. Runs until `tasks` is
-/// stopped. The network's per-peer stream limit bounds the number of streams that wait for admission.
+/// Handles each inbound stream in its own task, called `name`, once the peer is admitted. Runs
+/// until `tasks` is stopped. The network's per-peer stream limit bounds the number of streams that
+/// wait for admission.
 pub async fn answer_each<F: Future<Output = ()> + Send + 'static>(
     mut streams: mpsc::Receiver<(PeerId, Stream)>,
     name: String,

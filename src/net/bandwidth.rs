@@ -1,8 +1,9 @@
 //! Traffic counters per protocol, for the `health bandwidth` command.
 //!
-//! libp2p does not report which protocol a stream carries, so a wrapper around each stream observes the
-//! multistream-select negotiation. The listener writes length-prefixed lines: `/multistream/1.0.0`, any number of `na`,
-//! and then the agreed protocol. After that, the stream adds its bytes to the counters of that protocol.
+//! libp2p does not report which protocol a stream carries, so a wrapper around each stream observes
+//! the multistream-select negotiation. The listener writes length-prefixed lines:
+//! `/multistream/1.0.0`, any number of `na`, and then the agreed protocol. After that, the stream
+//! adds its bytes to the counters of that protocol.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -19,15 +20,15 @@ use parking_lot::{Mutex, RwLock};
 
 use super::stats::Counts;
 
-/// Maximum number of bytes of a protocol negotiation to parse. The traffic of a stream with a longer negotiation is
-/// counted under an empty protocol name.
+/// Maximum number of bytes of a protocol negotiation to parse. The traffic of a stream with a
+/// longer negotiation is counted under an empty protocol name.
 const MAX_NEGOTIATION_BYTES: usize = 1024;
 
 /// Minimum interval over which a transfer rate is measured.
 const MIN_SAMPLE: Duration = Duration::from_secs(1);
 
-/// Traffic counters of all streams since startup. Both locks are held briefly, by a stream that has just negotiated its
-/// protocol or by a reader of the statistics.
+/// Traffic counters of all streams since startup. Both locks are held briefly, by a stream that has
+/// just negotiated its protocol or by a reader of the statistics.
 pub(super) struct Traffic {
     /// The swarm's connection counters.
     pub(super) counts: Counts,
@@ -80,7 +81,8 @@ impl Traffic {
             .collect()
     }
 
-    /// Returns totals since startup and rates since the previous sample. Samples are at least [`MIN_SAMPLE`] apart.
+    /// Returns totals since startup and rates since the previous sample. Samples are at least
+    /// [`MIN_SAMPLE`] apart.
     pub(super) fn read(&self, now: Instant) -> Bandwidths {
         let totals = self.totals();
         let mut last = self.last.lock();
@@ -275,8 +277,8 @@ impl<S> CountedStream<S> {
             } => {
                 *n_in += new_in;
                 *n_out += new_out;
-                // Parse only the listener's side of the negotiation: writes on inbound streams, reads on outbound
-                // streams.
+                // Parse only the listener's side of the negotiation: writes on inbound streams,
+                // reads on outbound streams.
                 if *is_inbound == is_in {
                     return;
                 }

@@ -14,7 +14,8 @@ use super::plan::{GossipSettings, Plan};
 use super::streams::{self, Streams};
 use super::{Error, addrs, dht, gossip, limits};
 
-/// Interval between pings on a connection. Pings only detect peers that vanished without closing the connection.
+/// Interval between pings on a connection. Pings only detect peers that vanished without closing
+/// the connection.
 const PING_EVERY: Duration = Duration::from_secs(60);
 
 /// Number of peers whose addresses the identify protocol caches for dials by peer id.
@@ -34,7 +35,8 @@ const MAX_DIAL_BACKS_PER_PEER: usize = 3;
 pub(super) struct Behaviour {
     pub(super) limits: connection_limits::Behaviour,
     pub(super) identify: Identify,
-    /// It comes before `ping`, so that the `ping` module gets the inbound pings if it has asked for them.
+    /// It comes before `ping`, so that the `ping` module gets the inbound pings if it has asked for
+    /// them.
     pub(super) streams: streams::Behaviour,
     pub(super) ping: ping::Behaviour,
     pub(super) gossip: Toggle<gossip::Gossip>,
@@ -55,8 +57,8 @@ impl Behaviour {
     ) -> Result<Self, Error> {
         let keypair = &plan.keypair;
         let local_peer = keypair.public().to_peer_id();
-        // libp2p signs the peer record in a format of its own, for which js-libp2p rejects the whole message. So the
-        // embedded node sends none.
+        // libp2p signs the peer record in a format of its own, for which js-libp2p rejects the
+        // whole message. So the embedded node sends none.
         let version = plan.protocol_version.to_owned();
         let identify = match plan.content {
             Some(_) => identify::Config::new(version, keypair.public()),
@@ -69,7 +71,8 @@ impl Behaviour {
             .with_push_listen_addr_updates(true)
             .with_cache_size(IDENTIFY_CACHE_PEERS);
         let autonat = autonat::v1::Config {
-            // The embedded node only serves this protocol. The `autonat` module tests its own addresses.
+            // The embedded node only serves this protocol. The `autonat` module tests its own
+            // addresses.
             use_connected: plan.content.is_none(),
             throttle_clients_period: DIAL_BACK_PERIOD,
             throttle_clients_global_max: MAX_DIAL_BACKS,

@@ -1,7 +1,8 @@
-//! Bootstrapping: dials known peers at startup and when connections are scarce. Go: `pstoremgr/pstoremgr.go`.
+//! Bootstrapping: dials known peers at startup and when connections are scarce. Go:
+//! `pstoremgr/pstoremgr.go`.
 //!
-//! A [`Round`] is a pure state machine that returns the peers to dial and is told the outcomes. It replaces each failed
-//! dial with the next candidate until enough peers are connected.
+//! A [`Round`] is a pure state machine that returns the peers to dial and is told the outcomes. It
+//! replaces each failed dial with the next candidate until enough peers are connected.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
@@ -15,10 +16,12 @@ pub(super) const FIRST_PEERS: usize = 3;
 /// Interval between checks of the number of connections.
 pub(super) const MAINTENANCE_EVERY: Duration = Duration::from_secs(30);
 
-/// Number of periodic connection checks (five minutes in total) between attempts to reconnect to a configured peer.
+/// Number of periodic connection checks (five minutes in total) between attempts to reconnect to a
+/// configured peer.
 pub(super) const TICKS_PER_PRIORITY_ROUND: u64 = 10;
 
-/// Maximum number of concurrent dials while bootstrapping, so that a large peerstore does not cause a dial storm.
+/// Maximum number of concurrent dials while bootstrapping, so that a large peerstore does not cause
+/// a dial storm.
 const MAX_DIALS: usize = 16;
 
 /// One attempt to connect to a given number of peers.
@@ -32,8 +35,8 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// Creates a bootstrap round, which dials `candidates` in order until `wanted` peers are connected. The peers that
-    /// were reached are sent to `respond_to` at the end.
+    /// Creates a bootstrap round, which dials `candidates` in order until `wanted` peers are
+    /// connected. The peers that were reached are sent to `respond_to` at the end.
     pub(super) fn new(
         wanted: usize,
         candidates: impl IntoIterator<Item = PeerId>,
@@ -69,7 +72,8 @@ impl Round {
         was_ours
     }
 
-    /// Returns whether this bootstrap round has finished. If so, sends the peers that it reached to the waiting caller.
+    /// Returns whether this bootstrap round has finished. If so, sends the peers that it reached to
+    /// the waiting caller.
     pub(super) fn is_done(&mut self) -> bool {
         let is_done = self.dialling.is_empty()
             && (self.reached.len() >= self.wanted || self.candidates.is_empty());

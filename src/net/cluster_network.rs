@@ -1,4 +1,5 @@
-//! What a cluster peer needs from its network. The swarm implements it, and so does the simulation of a cluster.
+//! What a cluster peer needs from its network. The swarm implements it, and so does the simulation
+//! of a cluster.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -14,8 +15,8 @@ use super::{Error, Message, Network, Validator};
 /// A shared handle to a peer's network.
 pub type SharedNetwork = Arc<dyn ClusterNetwork>;
 
-/// The connections, addresses, gossip and RPC streams of a cluster peer. The methods of [`Network`] with the same names
-/// document the behaviour.
+/// The connections, addresses, gossip and RPC streams of a cluster peer. The methods of [`Network`]
+/// with the same names document the behaviour.
 #[async_trait]
 pub trait ClusterNetwork: Send + Sync + 'static {
     fn local_peer(&self) -> PeerId;

@@ -1,6 +1,7 @@
 //! Open connections and the identify data of their peers, for the `swarm/peers` and `id` endpoints.
 //!
-//! Only the embedded node's swarm records connections here. Cluster peers learn about each other through RPC.
+//! Only the embedded node's swarm records connections here. Cluster peers learn about each other
+//! through RPC.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -179,7 +180,8 @@ impl Network {
         listening.iter().cloned().collect()
     }
 
-    /// Adds `addr` to the peerstore and dials its peer at all known addresses, unless the peer is connected.
+    /// Adds `addr` to the peerstore and dials its peer at all known addresses, unless the peer is
+    /// connected.
     pub async fn connect(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
         // An address that is only a peer id is resolved through the DHTs.
         let peer = match (addr.iter().next(), addr.iter().nth(1)) {
@@ -206,7 +208,8 @@ impl Network {
         self.dial(contact.peer).await
     }
 
-    /// Closes all connections to a peer, or only those at `addr`. Returns the number of closed connections.
+    /// Closes all connections to a peer, or only those at `addr`. Returns the number of closed
+    /// connections.
     pub async fn disconnect(&self, peer: PeerId, addr: Option<Multiaddr>) -> Result<usize, Error> {
         let (respond_to, answer) = oneshot::channel();
         self.ask(

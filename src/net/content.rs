@@ -1,7 +1,8 @@
-//! DHT content routing: stores provider records and values (such as IPNS records) for other peers, and queries them.
+//! DHT content routing: stores provider records and values (such as IPNS records) for other peers,
+//! and queries them.
 //!
-//! The record store does no I/O except to check for local blocks. The cluster's swarm has no content, so it stores and
-//! serves no records.
+//! The record store does no I/O except to check for local blocks. The cluster's swarm has no
+//! content, so it stores and serves no records.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -17,7 +18,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{Blocks, Cmd, Contact, Error, Network};
 
-/// Maximum number of provider records stored for other peers, at about 300 bytes each. The oldest are evicted first.
+/// Maximum number of provider records stored for other peers, at about 300 bytes each. The oldest
+/// are evicted first.
 const MAX_RECORDS: usize = 16_384;
 
 /// Maximum number of providers stored for one block, which is enough for one DHT response.
@@ -26,7 +28,8 @@ const MAX_PROVIDERS: usize = 20;
 /// Capacity of the channel that delivers the results of a DHT query to the caller.
 const MAX_FOUND: usize = 32;
 
-/// Multicodec of raw blocks. A DHT key is only a multihash, so this codec is added to form a CID for local lookups.
+/// Multicodec of raw blocks. A DHT key is only a multihash, so this codec is added to form a CID
+/// for local lookups.
 const RAW: u64 = 0x55;
 
 /// Maximum number of DHT values stored for other peers. The oldest are evicted first.
@@ -35,7 +38,8 @@ const MAX_VALUES: usize = 4096;
 /// Lifetime of a stored value unless it is republished. Go: go-libp2p-kad-dht, `MaxRecordAge`.
 const VALUE_AGE: Duration = Duration::from_secs(48 * 60 * 60);
 
-/// Decides whether a DHT value is valid for its key and better than the stored value. Runs on the swarm's event loop.
+/// Decides whether a DHT value is valid for its key and better than the stored value. Runs on the
+/// swarm's event loop.
 pub type Judge = fn(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool;
 
 /// The local blocks and the value validator that the embedded node's DHTs use.
@@ -203,8 +207,8 @@ fn key(cid: &Cid) -> Key {
 }
 
 impl Network {
-    /// Searches both DHTs for providers of a block, and yields each provider once as it is found. The channel closes
-    /// when the search ends. Dropping the receiver cancels the search.
+    /// Searches both DHTs for providers of a block, and yields each provider once as it is found.
+    /// The channel closes when the search ends. Dropping the receiver cancels the search.
     pub async fn find_providers(&self, cid: &Cid) -> Result<mpsc::Receiver<Contact>, Error> {
         let (found, providers) = mpsc::channel(MAX_FOUND);
         let cmd = Cmd::FindProviders {
@@ -229,8 +233,8 @@ impl Network {
         .await?
     }
 
-    /// Searches both DHTs for the values of a key, and yields them unvalidated as they arrive. The channel closes when
-    /// the search ends. Dropping the receiver cancels the search.
+    /// Searches both DHTs for the values of a key, and yields them unvalidated as they arrive. The
+    /// channel closes when the search ends. Dropping the receiver cancels the search.
     pub async fn get_values(&self, key: Vec<u8>) -> Result<mpsc::Receiver<Vec<u8>>, Error> {
         let (found, values) = mpsc::channel(MAX_FOUND);
         self.commands
@@ -262,7 +266,8 @@ mod tests {
         Cid::new_v1(0x70, Code::Sha2_256.digest(&n.to_be_bytes()))
     }
 
-    /// Returns a test fixture with one local block and a DHT value validator that prefers higher values.
+    /// Returns a test fixture with one local block and a DHT value validator that prefers higher
+    /// values.
     fn content(block: Cid) -> Content {
         let judge: Judge =
             |key, value, stored| key == b"key" && stored.is_none_or(|stored| stored < value);

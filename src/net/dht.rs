@@ -1,10 +1,13 @@
-//! The two Kademlia DHTs: WAN for the internet and LAN for private networks. Go: `clusterhost.go`, `newDHT`.
+//! The two Kademlia DHTs: WAN for the internet and LAN for private networks. Go: `clusterhost.go`,
+//! `newDHT`.
 //!
-//! The cluster's swarm uses the DHTs only to find the addresses of a peer that it cannot dial otherwise. It drops the
-//! values and provider records that others send. The embedded node also uses content routing (see `content`).
+//! The cluster's swarm uses the DHTs only to find the addresses of a peer that it cannot dial
+//! otherwise. It drops the values and provider records that others send. The embedded node also
+//! uses content routing (see `content`).
 //!
-//! The pure functions here decide which peers and addresses enter a routing table. libp2p would insert every peer and
-//! cannot filter its responses, so addresses that must not appear in a response are never inserted.
+//! The pure functions here decide which peers and addresses enter a routing table. libp2p would
+//! insert every peer and cannot filter its responses, so addresses that must not appear in a
+//! response are never inserted.
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -32,7 +35,8 @@ const REFRESH_EVERY: Duration = Duration::from_secs(10 * 60);
 /// Maximum size of a DHT message, enough for twenty peers with many addresses each.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
-/// Maximum number of WAN routing table entries with the same IP prefix, so that one network cannot fill the table.
+/// Maximum number of WAN routing table entries with the same IP prefix, so that one network cannot
+/// fill the table.
 const MAX_PEERS_PER_PREFIX: usize = 3;
 
 /// Maximum number of addresses of one peer in a routing table or a provider record.
@@ -90,9 +94,10 @@ pub(super) fn behaviour(
     dht
 }
 
-/// Returns the addresses of a peer that may enter a DHT routing table. If there are none, the peer stays out of the
-/// table. `claimed` are the addresses that the peer reports, and `seen` is the remote address of its connection.
-/// `is_loopback_only` is true if the local peer listens only on loopback.
+/// Returns the addresses of a peer that may enter a DHT routing table. If there are none, the peer
+/// stays out of the table. `claimed` are the addresses that the peer reports, and `seen` is the
+/// remote address of its connection. `is_loopback_only` is true if the local peer listens only on
+/// loopback.
 pub(super) fn routable(
     scope: Scope,
     is_loopback_only: bool,
@@ -115,8 +120,8 @@ pub(super) fn routable(
         .collect()
 }
 
-/// Whether an address is useful to the clients of a DHT. If this peer listens only on loopback, all its clients are on
-/// the same machine, so the LAN DHT also accepts loopback addresses.
+/// Whether an address is useful to the clients of a DHT. If this peer listens only on loopback, all
+/// its clients are on the same machine, so the LAN DHT also accepts loopback addresses.
 pub(super) fn is_routable_addr(scope: Scope, is_loopback_only: bool, addr: &Multiaddr) -> bool {
     match (scope, addrs::ip(addr).map(addrs::reach)) {
         (_, None) => false,
@@ -125,8 +130,8 @@ pub(super) fn is_routable_addr(scope: Scope, is_loopback_only: bool, addr: &Mult
     }
 }
 
-/// Whether a peer at `addrs` can join the WAN routing table without exceeding the limit of entries per IP prefix.
-/// `existing` holds the addresses that are already in the table.
+/// Whether a peer at `addrs` can join the WAN routing table without exceeding the limit of entries
+/// per IP prefix. `existing` holds the addresses that are already in the table.
 pub(super) fn is_diverse<'a>(
     existing: impl Iterator<Item = &'a Multiaddr>,
     addrs: &[Multiaddr],
@@ -201,7 +206,8 @@ mod tests {
             claimed[1..3]
         );
         assert_eq!(enters(Scope::Lan, "/ip4/203.0.113.9/tcp/5", &[]), []);
-        // A peer with our own public IP address is behind the same NAT gateway, so it enters the LAN table.
+        // A peer with our own public IP address is behind the same NAT gateway, so it enters the
+        // LAN table.
         assert_eq!(
             enters(
                 Scope::Lan,

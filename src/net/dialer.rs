@@ -1,5 +1,5 @@
-//! The layer between the swarm and its sockets. It resolves DNS names, applies the address filter, and keeps a peer
-//! from connecting to itself.
+//! The layer between the swarm and its sockets. It resolves DNS names, applies the address filter,
+//! and keeps a peer from connecting to itself.
 
 use std::collections::HashSet;
 use std::io;
@@ -21,11 +21,12 @@ use tracing::debug;
 
 use super::{AddressFilter, addrs};
 
-/// How long a resolver and its cache are used. Containers get new addresses and new name servers at any time.
+/// How long a resolver and its cache are used. Containers get new addresses and new name servers at
+/// any time.
 const RESOLVER_LIFETIME: Duration = Duration::from_secs(2);
 
-/// Returns the system's current resolver configuration. If that names no server, the result uses the hosts file and a
-/// server on this machine, as the C library and Go do.
+/// Returns the system's current resolver configuration. If that names no server, the result uses
+/// the hosts file and a server on this machine, as the C library and Go do.
 pub(super) fn resolver_config() -> (ResolverConfig, ResolverOpts) {
     read_system_conf().unwrap_or_else(|cause| {
         debug!(target: "swarm2", "no name server is configured: {cause}");
@@ -119,7 +120,8 @@ where
     }
 }
 
-/// The transport below the resolvers, which outlives each of them. The lock is held for one call at a time.
+/// The transport below the resolvers, which outlives each of them. The lock is held for one call at
+/// a time.
 pub(super) struct Sockets<T> {
     state: Arc<Mutex<SocketState<T>>>,
     filter: AddressFilter,
@@ -175,8 +177,8 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
         if state.listening.contains(&bare) {
             return Err(TransportError::MultiaddrNotSupported(addr));
         }
-        // libp2p dials from its listening port. If the target is that port at another address of this machine, the
-        // socket would connect to itself.
+        // libp2p dials from its listening port. If the target is that port at another address of
+        // this machine, the socket would connect to itself.
         let is_own_port = tcp_port(&addr).is_some_and(|port| {
             state
                 .listening

@@ -1,7 +1,8 @@
 //! Resolves `/dnsaddr/<name>` addresses into peer ids and transport addresses.
 //!
-//! The name's TXT records become a list of addresses, which keep their own host names: a secure WebSocket needs its name
-//! for the TLS handshake. [`Expander`] dials that list concurrently, so a dead entry delays no other.
+//! The name's TXT records become a list of addresses, which keep their own host names: a secure
+//! WebSocket needs its name for the TLS handshake. [`Expander`] dials that list concurrently, so a
+//! dead entry delays no other.
 
 use std::collections::VecDeque;
 use std::io;
@@ -43,7 +44,8 @@ const MAX_LOOKUPS: usize = 32;
 /// Maximum number of a name's addresses that are dialled at the same time.
 const MAX_CONCURRENT_DIALS: usize = 16;
 
-/// Resolves `names` and reports their peers to the swarm. Retries each name until it yields at least one peer.
+/// Resolves `names` and reports their peers to the swarm. Retries each name until it yields at
+/// least one peer.
 pub(super) async fn import(mut names: Vec<Multiaddr>, network: Network, stop: CancellationToken) {
     loop {
         let mut unresolved = Vec::new();
@@ -93,8 +95,8 @@ pub(super) async fn import(mut names: Vec<Multiaddr>, network: Network, stop: Ca
 }
 
 impl Network {
-    /// Like [`Network::add_addr`], but first resolves a `/dnsaddr` address that has no peer id. In that case, adds all
-    /// resolved addresses and returns the peer of the last one.
+    /// Like [`Network::add_addr`], but first resolves a `/dnsaddr` address that has no peer id. In
+    /// that case, adds all resolved addresses and returns the peer of the last one.
     pub async fn import_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
         if !addrs::is_dnsaddr(addr) || addrs::split_peer(addr).is_some() {
             return self.add_addr(addr);
@@ -107,8 +109,8 @@ impl Network {
     }
 }
 
-/// Resolves the DNS names in an address, except the host name of a WebSocket. Returns the addresses that were found
-/// before the timeout.
+/// Resolves the DNS names in an address, except the host name of a WebSocket. Returns the addresses
+/// that were found before the timeout.
 pub async fn resolve(name: &Multiaddr) -> Vec<Multiaddr> {
     let expanded = expand(name).await;
     let resolved = futures::future::join_all(expanded.into_iter().map(resolve_host)).await;
@@ -133,7 +135,8 @@ async fn resolve_host(addr: Multiaddr) -> Vec<Multiaddr> {
         .collect()
 }
 
-/// Replaces a `/dnsaddr` address with those that its TXT records list. Any other address is returned as it is.
+/// Replaces a `/dnsaddr` address with those that its TXT records list. Any other address is
+/// returned as it is.
 async fn expand(name: &Multiaddr) -> Vec<Multiaddr> {
     if !addrs::is_dnsaddr(name) {
         return vec![name.clone()];
@@ -159,7 +162,8 @@ async fn expand(name: &Multiaddr) -> Vec<Multiaddr> {
     expand_with(name, &look_up).await
 }
 
-/// Like [`expand`], with a function that returns the TXT records of a host. Nested names are looked up concurrently.
+/// Like [`expand`], with a function that returns the TXT records of a host. Nested names are looked
+/// up concurrently.
 async fn expand_with<F>(name: &Multiaddr, look_up: &impl Fn(String) -> F) -> Vec<Multiaddr>
 where
     F: Future<Output = Vec<String>>,
@@ -209,8 +213,8 @@ fn matching(texts: &[String], suffix: &Multiaddr) -> Vec<Multiaddr> {
     complete.collect()
 }
 
-/// A transport that dials a `/dnsaddr` address at all the addresses that it stands for, and takes the first connection.
-/// The lock is held for one call at a time.
+/// A transport that dials a `/dnsaddr` address at all the addresses that it stands for, and takes
+/// the first connection. The lock is held for one call at a time.
 pub(super) struct Expander<T>(Arc<Mutex<Boxed<T>>>);
 
 impl<T> Expander<T> {
@@ -242,7 +246,8 @@ impl<T: Send + 'static> Transport for Expander<T> {
         addr: Multiaddr,
         options: DialOpts,
     ) -> Result<Self::Dial, TransportError<io::Error>> {
-        // The relay client dials its relay through the swarm, and so comes back here with the relay's own address.
+        // The relay client dials its relay through the swarm, and so comes back here with the
+        // relay's own address.
         if !addrs::is_dnsaddr(&addr) || addrs::is_relayed(&addr) {
             return self.0.lock().dial(addr, options);
         }

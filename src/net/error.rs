@@ -26,7 +26,8 @@ pub enum Error {
     },
     /// The listen address uses an unsupported transport.
     #[error(
-        "listen address {addr} is not supported: only /ip4 and /ip6 with /tcp, with /tcp and /ws, and for the embedded node with /udp and /quic-v1 are"
+        "listen address {addr} is not supported: only /ip4 and /ip6 with /tcp, with /tcp and \
+         /ws, and for the embedded node with /udp and /quic-v1 are"
     )]
     UnsupportedListenAddress {
         /// The configured listen address.
@@ -38,7 +39,8 @@ pub enum Error {
         /// The configured listen addresses, separated by commas.
         addrs: String,
     },
-    /// The system's resolver configuration cannot be read. This no longer keeps a swarm from starting.
+    /// The system's resolver configuration cannot be read. This no longer keeps a swarm from
+    /// starting.
     #[error("cannot set up name resolution: {source}")]
     Dns {
         /// The underlying I/O error.
@@ -50,7 +52,8 @@ pub enum Error {
         /// Why the identity key cannot be used.
         reason: String,
     },
-    /// `LIBP2P_FORCE_PNET` requires a private network, but no secret is set. Go: go-libp2p `core/pnet/error.go`.
+    /// `LIBP2P_FORCE_PNET` requires a private network, but no secret is set. Go: go-libp2p
+    /// `core/pnet/error.go`.
     #[error("private network was not configured but is enforced by the environment")]
     NotPrivate,
     /// The `cluster.pubsub` settings are inconsistent.
@@ -116,7 +119,8 @@ pub enum Error {
     },
     /// The block cannot be fetched, because its hash cannot be verified.
     #[error(
-        "cannot fetch {cid}: its hash function 0x{code:x}, or the length of its digest, is not supported"
+        "cannot fetch {cid}: its hash function 0x{code:x}, or the length of its digest, is not \
+         supported"
     )]
     Unverifiable {
         /// The CID of the block.

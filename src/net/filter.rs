@@ -1,7 +1,8 @@
 //! Address filters: the ranges that the embedded node does not dial on the word of strangers.
 //!
-//! The filter applies after DNS resolution, so a name cannot lead into a filtered range. Addresses that come from the
-//! operator are exempt by their host and port, and not by their peer ID, which anybody can name.
+//! The filter applies after DNS resolution, so a name cannot lead into a filtered range. Addresses
+//! that come from the operator are exempt by their host and port, and not by their peer ID, which
+//! anybody can name.
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
@@ -13,7 +14,8 @@ use super::addrs;
 /// Returns the addresses that may be dialled despite the filter. It runs on the swarm's event loop.
 pub type Exemptions = Box<dyn Fn() -> Vec<Multiaddr> + Send + Sync>;
 
-/// A set of IP ranges that must not be dialled. The default allows everything. Clones share the exemptions.
+/// A set of IP ranges that must not be dialled. The default allows everything. Clones share the
+/// exemptions.
 #[derive(Clone, Default)]
 pub struct AddressFilter {
     ranges: Arc<[Multiaddr]>,
@@ -47,7 +49,8 @@ impl AddressFilter {
         self.ranges.is_empty()
     }
 
-    /// Fails if an IP address is in a filtered range. An IPv4 address in IPv6 notation counts as IPv4.
+    /// Fails if an IP address is in a filtered range. An IPv4 address in IPv6 notation counts as
+    /// IPv4.
     pub fn check(&self, ip: IpAddr) -> Result<(), Filtered> {
         let ip = ip.to_canonical();
         let addr = Multiaddr::from(ip);
@@ -64,7 +67,8 @@ impl AddressFilter {
         }
     }
 
-    /// Whether the result of resolving `addr` must be checked, because `addr` is neither harmless nor exempt.
+    /// Whether the result of resolving `addr` must be checked, because `addr` is neither harmless
+    /// nor exempt.
     pub(super) fn applies_to(&self, addr: &Multiaddr) -> bool {
         let is_suspect = !self.is_empty()
             && (addrs::is_dns(addr) || addrs::ips(addr).any(|ip| self.check(ip).is_err()));

@@ -1,4 +1,5 @@
-//! Gossipsub, configured to match the Go implementation. Go: `clusterhost.go`, `newPubSub` and `hashMsgID`.
+//! Gossipsub, configured to match the Go implementation. Go: `clusterhost.go`, `newPubSub` and
+//! `hashMsgID`.
 
 mod single_stream;
 
@@ -20,11 +21,12 @@ pub(super) const MAX_MESSAGE_BYTES: usize = 1 << 20;
 /// Bytes reserved for the envelope of a gossip message: topic, signature and ids.
 pub(super) const FRAME_BYTES: usize = 1024;
 
-/// Maximum number of received gossip bytes that libp2p buffers. It covers several frames, because libp2p applies the
-/// limit to its whole read buffer.
+/// Maximum number of received gossip bytes that libp2p buffers. It covers several frames, because
+/// libp2p applies the limit to its whole read buffer.
 const MAX_RECEIVE_BYTES: usize = 4 << 20;
 
-/// Maximum size of a frame's control messages. Go peers announce up to 10,000 ids of 24 bytes in one frame.
+/// Maximum size of a frame's control messages. Go peers announce up to 10,000 ids of 24 bytes in
+/// one frame.
 const MAX_CONTROL_BYTES: usize = 1 << 20;
 
 /// Maximum number of message ids in one IHAVE announcement.
@@ -36,7 +38,8 @@ const MAX_MESSAGES_PER_FRAME: usize = 10_000;
 /// Maximum number of outgoing gossip messages queued for one slow peer.
 const MAX_QUEUED_PER_PEER: usize = 1024;
 
-/// How long message ids are kept for deduplication, regardless of the configuration. Go: `clusterhost.go:279`.
+/// How long message ids are kept for deduplication, regardless of the configuration. Go:
+/// `clusterhost.go:279`.
 const SEEN_TTL: Duration = Duration::from_secs(30 * 60);
 
 /// Minimum number of neighbours that a peer seeks in the mesh of the metrics topic.
@@ -82,10 +85,11 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .max_transmit_size(MAX_RECEIVE_BYTES)
         .duplicate_cache_time(SEEN_TTL)
         .connection_handler_queue_len(MAX_QUEUED_PER_PEER);
-    // Every peer sends several metrics per ping interval, and receives and verifies one copy per mesh neighbour. So this
-    // topic seeks a mesh that is a sixth as dense. It still accepts as many neighbours as a Go peer does, and a message
-    // that the mesh misses is announced at the next heartbeat. The target size applies only to a mesh that has become too
-    // small, and to the number of peers that get this peer's own metrics directly.
+    // Every peer sends several metrics per ping interval, and receives and verifies one copy per
+    // mesh neighbour. So this topic seeks a mesh that is a sixth as dense. It still accepts as many
+    // neighbours as a Go peer does, and a message that the mesh misses is announced at the next
+    // heartbeat. The target size applies only to a mesh that has become too small, and to the
+    // number of peers that get this peer's own metrics directly.
     let metrics = || TopicHash::from_raw(monitor::TOPIC);
     builder
         .mesh_n_for_topic(MAX_DIRECT_PEERS, metrics())
@@ -101,8 +105,8 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .map_err(|e| invalid(e.to_owned()))
 }
 
-/// Returns a message's id: the first 16 bytes of the author's peer id, then the message's sequence number. Go:
-/// `clusterhost.go:227`.
+/// Returns a message's id: the first 16 bytes of the author's peer id, then the message's sequence
+/// number. Go: `clusterhost.go:227`.
 fn message_id(message: &gossipsub::Message) -> MessageId {
     let mut id = message
         .source

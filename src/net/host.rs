@@ -1,11 +1,12 @@
-//! A minimal libp2p host, separate from the cluster's swarm, that serves or calls an HTTP API over libp2p.
+//! A minimal libp2p host, separate from the cluster's swarm, that serves or calls an HTTP API over
+//! libp2p.
 //!
 //! ```text
 //!   serve ──▶ listen ──▶ inbound streams            open ──▶ dial ──▶ outbound stream
 //! ```
 //!
-//! The host reuses the swarm's transport and streams, but has no gossip, DHT or peerstore. It limits total connections,
-//! pending handshakes, and the connections and streams of each peer.
+//! The host reuses the swarm's transport and streams, but has no gossip, DHT or peerstore. It
+//! limits total connections, pending handshakes, and the connections and streams of each peer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,7 +47,8 @@ const MAX_PER_PEER: u32 = 8;
 const MAX_STREAMS_PER_PEER: usize = 128;
 /// Capacity of the queue of dial requests. A client normally makes one dial at a time.
 const MAX_DIALS: usize = 16;
-/// Timeout for a dial and for its handshake. Go allows 5 s (`tcp.DefaultConnectTimeout`) plus 5 s for the upgrade.
+/// Timeout for a dial and for its handshake. Go allows 5 s (`tcp.DefaultConnectTimeout`) plus 5 s
+/// for the upgrade.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for all listeners to report their first address.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -96,8 +98,8 @@ impl Host {
         Self::run(args, Arc::new(streams)).await
     }
 
-    /// Starts a host and returns the queue of its inbound streams for `protocol`. The queue holds `capacity` streams.
-    /// Further streams wait in their connections, up to the per-peer limit.
+    /// Starts a host and returns the queue of its inbound streams for `protocol`. The queue holds
+    /// `capacity` streams. Further streams wait in their connections, up to the per-peer limit.
     pub async fn serve(
         args: HostArgs,
         protocol: &'static str,
@@ -105,7 +107,8 @@ impl Host {
     ) -> Result<(Self, mpsc::Receiver<(PeerId, Stream)>), Error> {
         let streams = Streams::new(args.keypair.public().to_peer_id(), DIAL_TIMEOUT);
         let streams = streams.with_inbound(MAX_STREAMS_PER_PEER);
-        // The protocol must be registered before the first connection, on which identify announces it.
+        // The protocol must be registered before the first connection, on which identify announces
+        // it.
         let accepted = streams.accept(&[protocol], capacity)?;
         Ok((Self::run(args, Arc::new(streams)).await?, accepted))
     }
@@ -359,7 +362,8 @@ impl Worker {
 
     fn answer(&mut self, connection: ConnectionId, result: Result<(), String>) {
         if let Some(respond_to) = self.waiting.remove(&connection) {
-            // A send error is ignored, because the caller may no longer be waiting for the dial's result.
+            // A send error is ignored, because the caller may no longer be waiting for the dial's
+            // result.
             let _ = respond_to.send(result);
         }
     }

@@ -7,12 +7,14 @@
 //!                    without await)       └─▶ subscriptions: one bounded channel per topic
 //! ```
 //!
-//! There are two kinds of swarm, both configured in `plan`. The cluster's swarm ([`Network::start`]) has a secret,
-//! gossip and a peerstore file, and uses its DHTs to find peer addresses. The embedded node's swarm
-//! ([`Network::start_open`]) has no gossip, also listens on QUIC, and uses its DHTs for content routing.
+//! There are two kinds of swarm, both configured in `plan`. The cluster's swarm
+//! ([`Network::start`]) has a secret, gossip and a peerstore file, and uses its DHTs to find peer
+//! addresses. The embedded node's swarm ([`Network::start_open`]) has no gossip, also listens on
+//! QUIC, and uses its DHTs for content routing.
 //!
-//! [`host`] reuses the transport and the streams for HTTP over libp2p. `addrs`, `peerstore`, `bootstrap`, `dht` and
-//! `limits` hold the decision logic and use neither sockets nor clocks. Message formats are in the `wire` crate.
+//! [`host`] reuses the transport and the streams for HTTP over libp2p. `addrs`, `peerstore`,
+//! `bootstrap`, `dht` and `limits` hold the decision logic and use neither sockets nor clocks.
+//! Message formats are in the `wire` crate.
 //!
 //! Invariants:
 //! - Every queue to or from the swarm is bounded.
@@ -98,17 +100,20 @@ pub use self::streams::{PeerEvent, Stream};
 pub use self::websocket::Certificate;
 use self::worker::Worker;
 
-/// Capacity of the command queue of the swarm's event loop. A burst of published messages can fill it.
+/// Capacity of the command queue of the swarm's event loop. A burst of published messages can fill
+/// it.
 const MAX_COMMANDS: usize = 1024;
 
-/// Capacity of a topic's subscriber queue. If the queue is full, messages are dropped and a warning is logged.
+/// Capacity of a topic's subscriber queue. If the queue is full, messages are dropped and a warning
+/// is logged.
 const MAX_MESSAGES: usize = 1024;
 
-/// Decides from a gossip message's signer and payload whether to accept the message. It runs on the swarm's event loop
-/// for every message, so it must be fast and must not wait for contended locks.
+/// Decides from a gossip message's signer and payload whether to accept the message. It runs on the
+/// swarm's event loop for every message, so it must be fast and must not wait for contended locks.
 pub type Validator = Arc<dyn Fn(&PeerId, &[u8]) -> bool + Send + Sync>;
 
-/// Returns the peers whose connections the connection manager must not close. Runs on the swarm's event loop.
+/// Returns the peers whose connections the connection manager must not close. Runs on the swarm's
+/// event loop.
 pub type Members = Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>;
 
 /// A gossip message received on a topic.
@@ -167,7 +172,8 @@ enum Cmd {
         peer: PeerId,
         respond_to: oneshot::Sender<Result<(), Error>>,
     },
-    /// Closes all connections to a peer, or only those at `addr`, and responds with the number of closed connections.
+    /// Closes all connections to a peer, or only those at `addr`, and responds with the number of
+    /// closed connections.
     Disconnect {
         peer: PeerId,
         addr: Option<Multiaddr>,
@@ -214,8 +220,8 @@ struct Topic {
     subscribers: watch::Sender<usize>,
 }
 
-/// State shared between the swarm's event loop and the [`Network`] handles. Each lock is held briefly, never across an
-/// await, and never together with another lock.
+/// State shared between the swarm's event loop and the [`Network`] handles. Each lock is held
+/// briefly, never across an await, and never together with another lock.
 struct Shared {
     announced: RwLock<Vec<Multiaddr>>,
     /// All bound listen addresses, including those that are not announced.
@@ -254,7 +260,8 @@ impl Shared {
 }
 
 impl Network {
-    /// Starts the cluster's swarm. Returns once the listeners are bound, and dials known peers in the background.
+    /// Starts the cluster's swarm. Returns once the listeners are bound, and dials known peers in
+    /// the background.
     pub async fn start(args: NetworkArgs<'_>) -> Result<Self, Error> {
         Self::run(Plan::of_cluster(args)).await
     }
@@ -264,7 +271,8 @@ impl Network {
         Self::start_open_announcing(args, Vec::new()).await
     }
 
-    /// Like [`Network::start_open`]. If `announce` is not empty, it replaces the addresses that the swarm detects.
+    /// Like [`Network::start_open`]. If `announce` is not empty, it replaces the addresses that the
+    /// swarm detects.
     pub async fn start_open_announcing(
         args: OpenArgs,
         announce: Vec<Multiaddr>,
@@ -353,8 +361,8 @@ impl Network {
         self.shared.announced.read().clone()
     }
 
-    /// Returns the known addresses of `peers` with the `/p2p` suffix, sorted by dial priority. The `id` command shows
-    /// them as `cluster_peers_addresses`.
+    /// Returns the known addresses of `peers` with the `/p2p` suffix, sorted by dial priority. The
+    /// `id` command shows them as `cluster_peers_addresses`.
     pub fn addrs_of(&self, peers: &[PeerId]) -> Vec<Multiaddr> {
         self.shared.peerstore().full_addrs(peers, Instant::now())
     }
@@ -364,17 +372,20 @@ impl Network {
         self.shared.connected.read().iter().copied().collect()
     }
 
-    /// Stores an address that ends in `/p2p/<id>` without expiry, unless it is our own. Returns the peer id.
+    /// Stores an address that ends in `/p2p/<id>` without expiry, unless it is our own. Returns the
+    /// peer id.
     pub fn add_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
         self.store_addr(addr, None, None)
     }
 
-    /// Like [`Network::add_addr`], for an address that may become outdated. It expires unless it is learned again.
+    /// Like [`Network::add_addr`], for an address that may become outdated. It expires unless it is
+    /// learned again.
     pub fn learn_addr(&self, addr: &Multiaddr) -> Result<PeerId, Error> {
         self.store_addr(addr, Some(peerstore::RECENT_TTL), None)
     }
 
-    /// Returns the IP addresses at which a peer is known, except those of relays and of this machine's loopback.
+    /// Returns the IP addresses at which a peer is known, except those of relays and of this
+    /// machine's loopback.
     pub fn ips_of(&self, peer: &PeerId) -> BTreeSet<IpAddr> {
         let known = self.shared.peerstore().addrs(peer, Instant::now());
         let direct = known
@@ -393,13 +404,15 @@ impl Network {
         self.shared.protected.lock().extend(peers);
     }
 
-    /// Sets a callback that lists cluster members to exempt from connection trimming. Only the first call takes effect.
+    /// Sets a callback that lists cluster members to exempt from connection trimming. Only the
+    /// first call takes effect.
     pub fn protect_members(&self, members: Members) {
         let _ = self.shared.members.set(members);
     }
 
-    /// Returns the lines of the peerstore file: the addresses of the peers that were configured or have completed a
-    /// handshake, sorted by dial priority. Peers that were only discovered are left out.
+    /// Returns the lines of the peerstore file: the addresses of the peers that were configured or
+    /// have completed a handshake, sorted by dial priority. Peers that were only discovered are
+    /// left out.
     pub fn peerstore_lines(&self) -> Vec<String> {
         self.shared
             .peerstore()
@@ -409,7 +422,8 @@ impl Network {
             .collect()
     }
 
-    /// Dials known peers by priority until `wanted` are connected or none is left. Returns the newly connected peers.
+    /// Dials known peers by priority until `wanted` are connected or none is left. Returns the
+    /// newly connected peers.
     pub async fn bootstrap(&self, wanted: usize) -> Result<Vec<PeerId>, Error> {
         let (respond_to, answer) = oneshot::channel();
         self.ask(Cmd::Bootstrap { wanted, respond_to }, answer)
@@ -422,7 +436,8 @@ impl Network {
         self.ask(Cmd::Dial { peer, respond_to }, answer).await?
     }
 
-    /// Subscribes to a topic. Yields the messages of other peers that `validator` accepts, but not our own.
+    /// Subscribes to a topic. Yields the messages of other peers that `validator` accepts, but not
+    /// our own.
     pub fn subscribe(
         &self,
         topic: &str,
@@ -449,8 +464,8 @@ impl Network {
         Ok(reader)
     }
 
-    /// Publishes a message on a subscribed topic without waiting. Does nothing if no other peer subscribes to the
-    /// topic. Failures are only logged.
+    /// Publishes a message on a subscribed topic without waiting. Does nothing if no other peer
+    /// subscribes to the topic. Failures are only logged.
     pub fn publish(&self, topic: &str, data: Vec<u8>) {
         let known = {
             let topics = self.shared.topics.read();
@@ -475,8 +490,9 @@ impl Network {
         }
     }
 
-    /// Watches the number of other peers that subscribe to a topic. A change that does not lower the number means that a
-    /// subscriber has missed earlier messages. Returns `None` if this peer does not subscribe.
+    /// Watches the number of other peers that subscribe to a topic. A change that does not lower
+    /// the number means that a subscriber has missed earlier messages. Returns `None` if this peer
+    /// does not subscribe.
     pub fn subscribers(&self, topic: &str) -> Option<watch::Receiver<usize>> {
         let topics = self.shared.topics.read();
         topics.get(topic).map(|known| known.subscribers.subscribe())

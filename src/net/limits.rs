@@ -1,7 +1,7 @@
 //! Connection limits and the connection manager. Go: go-libp2p `p2p/net/connmgr`.
 //!
-//! Above the high-water mark, the oldest connections are trimmed until the low-water mark is reached. Connections
-//! within their grace period and connections to protected peers are exempt.
+//! Above the high-water mark, the oldest connections are trimmed until the low-water mark is
+//! reached. Connections within their grace period and connections to protected peers are exempt.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -15,13 +15,15 @@ use tracing::info;
 
 use super::stats::Limits;
 
-/// Maximum number of inbound connections that are still in their handshake. Further ones are refused.
+/// Maximum number of inbound connections that are still in their handshake. Further ones are
+/// refused.
 const MAX_PENDING_INCOMING: u32 = 128;
 
 /// Maximum number of connections to one peer. Two are normal if both sides dial at the same time.
 const MAX_PER_PEER: u32 = 8;
 
-/// Lower bound of the inbound connection limit on any machine. Go: `clusterhost.go`, `makeResourceMgr`.
+/// Lower bound of the inbound connection limit on any machine. Go: `clusterhost.go`,
+/// `makeResourceMgr`.
 const MIN_INCOMING: u32 = 800;
 
 const MEBIBYTE: u64 = 1 << 20;
@@ -54,8 +56,8 @@ impl Resources {
         }
     }
 
-    /// Derives and logs the connection limits. As in the Go implementation, a configured limit of 0 means a quarter of
-    /// the machine's memory, or half of the process's file descriptors.
+    /// Derives and logs the connection limits. As in the Go implementation, a configured limit of 0
+    /// means a quarter of the machine's memory, or half of the process's file descriptors.
     pub(super) fn new(config: &config::ResourceManager) -> Self {
         if !config.enabled {
             info!(target: "cluster", "go-libp2p Resource Manager DISABLED");
@@ -74,7 +76,8 @@ impl Resources {
         };
         info!(
             target: "cluster",
-            "go-libp2p Resource Manager ENABLED: Limits based on max_memory: {}, max_fds: {max_files}",
+            "go-libp2p Resource Manager ENABLED: Limits based on max_memory: {}, max_fds: \
+             {max_files}",
             bytes(max_memory_bytes)
         );
         Self::of(max_memory_bytes, max_files)
@@ -95,8 +98,9 @@ impl Resources {
     }
 }
 
-/// Returns the hard limits that the swarm checks before it establishes a connection. The inbound limit is kept above
-/// the high-water mark, so that the connection manager trims connections before new ones are refused.
+/// Returns the hard limits that the swarm checks before it establishes a connection. The inbound
+/// limit is kept above the high-water mark, so that the connection manager trims connections before
+/// new ones are refused.
 pub(super) fn hard_limits(marks: Watermarks, resources: Resources) -> ConnectionLimits {
     let limits = resources.limits(marks);
     ConnectionLimits::default()
@@ -106,8 +110,8 @@ pub(super) fn hard_limits(marks: Watermarks, resources: Resources) -> Connection
         .with_max_established(limits.max_connections)
 }
 
-/// Returns the lower bound of the inbound connection limit: twice the connection manager's high-water mark, and at
-/// least [`MIN_INCOMING`].
+/// Returns the lower bound of the inbound connection limit: twice the connection manager's
+/// high-water mark, and at least [`MIN_INCOMING`].
 fn floor(marks: Watermarks) -> u32 {
     u32::try_from(marks.high.saturating_mul(2))
         .unwrap_or(u32::MAX)

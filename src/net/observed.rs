@@ -1,7 +1,8 @@
 //! Limits the number of observed addresses, which are our own addresses as other peers report them.
 //!
-//! The identify protocol passes each observed address to all behaviours, and one of them stores every address. Without
-//! a limit, a peer could exhaust our memory by reporting a new address each time.
+//! The identify protocol passes each observed address to all behaviours, and one of them stores
+//! every address. Without a limit, a peer could exhaust our memory by reporting a new address each
+//! time.
 
 use std::collections::HashSet;
 use std::task::{Context, Poll};
@@ -15,7 +16,8 @@ use libp2p::swarm::{
     THandlerOutEvent, ToSwarm,
 };
 
-/// Maximum number of distinct observed addresses. It is enough for a peer that moves to another network.
+/// Maximum number of distinct observed addresses. It is enough for a peer that moves to another
+/// network.
 const MAX_OBSERVED: usize = 64;
 
 /// The identify behaviour, wrapped to limit the number of observed addresses.

@@ -1,10 +1,12 @@
-//! The peerstore: addresses of other peers, with expiry times and dial priorities. Go: `pstoremgr/pstoremgr.go`.
+//! The peerstore: addresses of other peers, with expiry times and dial priorities. Go:
+//! `pstoremgr/pstoremgr.go`.
 //!
-//! The time is passed as an argument. The store is bounded, so a peer that invents addresses uses a fixed amount of
-//! memory.
+//! The time is passed as an argument. The store is bounded, so a peer that invents addresses uses a
+//! fixed amount of memory.
 //!
-//! mDNS also reports the peers of other clusters. A peer is therefore saved to the peerstore file only if it was
-//! configured or has completed a handshake. Discovery keeps its addresses valid, but does not keep it in the file.
+//! mDNS also reports the peers of other clusters. A peer is therefore saved to the peerstore file
+//! only if it was configured or has completed a handshake. Discovery keeps its addresses valid, but
+//! does not keep it in the file.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -75,8 +77,8 @@ fn last(a: &Option<Instant>, b: &Option<Instant>) -> Ordering {
 }
 
 impl Peerstore {
-    /// Stores an address (without `/p2p`) or extends its expiry. A `ttl` of `None` means no expiry. If the store is
-    /// full, the entry that expires first is evicted.
+    /// Stores an address (without `/p2p`) or extends its expiry. A `ttl` of `None` means no expiry.
+    /// If the store is full, the entry that expires first is evicted.
     pub(super) fn add(
         &mut self,
         peer: PeerId,
@@ -101,9 +103,10 @@ impl Peerstore {
         }
     }
 
-    /// Like [`Peerstore::add`], for an address that was not discovered. If it comes from the configuration or the
-    /// peerstore file, it has a `priority`, and its peer is saved for `ttl`. Otherwise that time is only renewed for a
-    /// peer that is saved already, such as an offline member that is being dialled.
+    /// Like [`Peerstore::add`], for an address that was not discovered. If it comes from the
+    /// configuration or the peerstore file, it has a `priority`, and its peer is saved for `ttl`.
+    /// Otherwise that time is only renewed for a peer that is saved already, such as an offline
+    /// member that is being dialled.
     pub(super) fn import(
         &mut self,
         peer: PeerId,
@@ -122,7 +125,8 @@ impl Peerstore {
         }
     }
 
-    /// Evicts the disconnected peer whose addresses expire first. Returns false if no peer can be evicted.
+    /// Evicts the disconnected peer whose addresses expire first. Returns false if no peer can be
+    /// evicted.
     fn evict_peer(&mut self) -> bool {
         let until = |known: &PeerRecord| known.addrs.iter().map(|(_, until)| *until).max_by(last);
         let expiring = self.peers.iter().filter(|(_, known)| !known.is_connected);
@@ -140,7 +144,8 @@ impl Peerstore {
         }
     }
 
-    /// Records whether a peer is connected. Its addresses stay valid while connected, and for [`RECENT_TTL`] after.
+    /// Records whether a peer is connected. Its addresses stay valid while connected, and for
+    /// [`RECENT_TTL`] after.
     pub(super) fn set_connected(&mut self, peer: &PeerId, is_connected: bool, now: Instant) {
         let Some(known) = self.peers.get_mut(peer) else {
             return;
@@ -169,7 +174,8 @@ impl Peerstore {
     /// Removes expired addresses, and disconnected peers that have no address left.
     pub(super) fn expire(&mut self, now: Instant) {
         self.peers.retain(|_, known| {
-            // A connected peer regularly repeats its current addresses, but not the names under which it was found.
+            // A connected peer regularly repeats its current addresses, but not the names under
+            // which it was found.
             let is_connected = known.is_connected;
             known.addrs.retain(|(addr, until)| {
                 until.is_none_or(|until| until > now) || is_connected && is_dns(addr)
@@ -211,7 +217,8 @@ impl Peerstore {
         peers.into_iter().map(|(_, peer)| peer).collect()
     }
 
-    /// Returns the addresses that belong in the peerstore file, ordered as by [`Peerstore::full_addrs`].
+    /// Returns the addresses that belong in the peerstore file, ordered as by
+    /// [`Peerstore::full_addrs`].
     pub(super) fn saved_addrs(&self, now: Instant) -> Vec<Multiaddr> {
         let mut peers = self.by_priority(now);
         peers.retain(|peer| {
@@ -222,8 +229,8 @@ impl Peerstore {
         self.full_addrs(&peers, now)
     }
 
-    /// Returns the addresses of `peers` with the `/p2p` suffix, ordered by peer priority. If a peer has DNS addresses,
-    /// only those are returned. Otherwise, its addresses are sorted as text.
+    /// Returns the addresses of `peers` with the `/p2p` suffix, ordered by peer priority. If a peer
+    /// has DNS addresses, only those are returned. Otherwise, its addresses are sorted as text.
     pub(super) fn full_addrs(&self, peers: &[PeerId], now: Instant) -> Vec<Multiaddr> {
         let mut ranked: Vec<(u32, PeerId)> = peers
             .iter()

@@ -1,5 +1,5 @@
-//! Responds to pings. libp2p's own protocol handler stops responding once a peer has refused one of our pings, and
-//! js-libp2p, which pings without serving pings, then closes the connection.
+//! Responds to pings. libp2p's own protocol handler stops responding once a peer has refused one of
+//! our pings, and js-libp2p, which pings without serving pings, then closes the connection.
 
 use std::time::Duration;
 
@@ -13,10 +13,12 @@ pub(super) const PROTOCOL: &str = "/ipfs/ping/1.0.0";
 
 const PAYLOAD_BYTES: usize = 32;
 
-/// Capacity of the queue of streams that wait for a task. The stream quota of each peer bounds the tasks.
+/// Capacity of the queue of streams that wait for a task. The stream quota of each peer bounds the
+/// tasks.
 const MAX_QUEUED: usize = 64;
 
-/// Time without a ping after which a stream is closed. Rust peers send one every minute on the same stream.
+/// Time without a ping after which a stream is closed. Rust peers send one every minute on the same
+/// stream.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Starts to respond to the pings of all peers.

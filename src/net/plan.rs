@@ -33,7 +33,8 @@ const NODE_MARKS: Watermarks = Watermarks {
     grace: Duration::from_secs(20),
 };
 
-/// The embedded node's timeout for a dial, and again for its handshake. Go's `DialTimeout` is 15 s for both together.
+/// The embedded node's timeout for a dial, and again for its handshake. Go's `DialTimeout` is 15 s
+/// for both together.
 const NODE_DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// DHT query timeout of the cluster's swarm, which only looks up peer addresses.
@@ -46,7 +47,8 @@ const LONG_QUERY: Duration = Duration::from_secs(60);
 pub struct OpenArgs {
     /// The identity of the embedded node.
     pub keypair: Keypair,
-    /// The pre-shared key of a private network, which disables QUIC. `None` selects the public IPFS network.
+    /// The pre-shared key of a private network, which disables QUIC. `None` selects the public IPFS
+    /// network.
     pub secret: Option<[u8; 32]>,
     /// The validator for DHT values.
     pub judge: Judge,
@@ -115,7 +117,8 @@ pub(super) struct Plan {
 /// The settings that the swarm's event loop needs at run time.
 pub(super) struct Settings {
     pub(super) listen: Vec<Multiaddr>,
-    /// Whether the swarm listens only on loopback, in which case the LAN DHT accepts loopback addresses.
+    /// Whether the swarm listens only on loopback, in which case the LAN DHT accepts loopback
+    /// addresses.
     pub(super) is_loopback_only: bool,
     /// Whether the QUIC transport is enabled for listening and dialling.
     pub(super) has_quic: bool,
@@ -165,7 +168,8 @@ impl Plan {
         let configured = config.peer_addresses.iter();
         let configured = configured.map(|addr| known(addr, None, 0, "cluster.peer_addresses"));
         let known = from_file.chain(configured).collect();
-        // mDNS is disabled for a peer that listens only on loopback, because no other machine can reach it.
+        // mDNS is disabled for a peer that listens only on loopback, because no other machine can
+        // reach it.
         let discovers = config.mdns_interval.0 != 0 && !is_local(&config.listen_multiaddress);
         Self {
             keypair: args.keypair,

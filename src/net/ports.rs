@@ -8,12 +8,12 @@ use libp2p::multiaddr::Protocol;
 
 use super::Error;
 
-/// How many of the next higher ports to try if a port is in use. Trying them in order picks the same port after a
-/// restart.
+/// How many of the next higher ports to try if a port is in use. Trying them in order picks the
+/// same port after a restart.
 const NEARBY: u16 = 100;
 
-/// Returns an error if another process listens on `addr`. libp2p binds with `SO_REUSEPORT`, so two peers on one port
-/// would silently share its connections. This check binds without that option.
+/// Returns an error if another process listens on `addr`. libp2p binds with `SO_REUSEPORT`, so two
+/// peers on one port would silently share its connections. This check binds without that option.
 pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
     let mut parts = addr.iter();
     let ip: IpAddr = match parts.next() {
@@ -31,8 +31,8 @@ pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
         // Other errors are reported later, by the real listener.
         bound.is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
     };
-    // Unlike the real listener, a test socket on `::` also binds the IPv4 port. If the port is in use on IPv4, the
-    // conflict says nothing about IPv6 and is ignored.
+    // Unlike the real listener, a test socket on `::` also binds the IPv4 port. If the port is in
+    // use on IPv4, the conflict says nothing about IPv6 and is ignored.
     let is_both = ip == IpAddr::V6(Ipv6Addr::UNSPECIFIED);
     if is_in_use(ip) && !(is_both && is_in_use(Ipv4Addr::UNSPECIFIED.into())) {
         return Err(Error::AddressInUse { addr: addr.clone() });
@@ -40,13 +40,14 @@ pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns `addrs` with each port that is in use replaced by a free port. Addresses that shared a port still share one.
-/// Returns `None` if no port is in use.
+/// Returns `addrs` with each port that is in use replaced by a free port. Addresses that shared a
+/// port still share one. Returns `None` if no port is in use.
 pub fn moved(addrs: &[Multiaddr]) -> Option<Vec<Multiaddr>> {
     let mut free = addrs.to_vec();
     let mut is_moved = false;
     for addr in addrs {
-        // Skip an address whose port was already replaced, because an earlier address had the same port.
+        // Skip an address whose port was already replaced, because an earlier address had the same
+        // port.
         let Some(port) = port(addr).filter(|port| *port != 0 && free.contains(addr)) else {
             continue;
         };
@@ -114,7 +115,8 @@ mod tests {
                 format!("/ip4/127.0.0.1/udp/{new}/quic-v1"),
             ])
         );
-        // The released port could be taken by another process at once, so port 0 stands for a free one.
+        // The released port could be taken by another process at once, so port 0 stands for a free
+        // one.
         assert_eq!(moved(&own[1..2]), None);
     }
 

@@ -1,4 +1,5 @@
-//! Detects handshakes that failed because the remote has a different secret, and logs rate-limited warnings about them.
+//! Detects handshakes that failed because the remote has a different secret, and logs rate-limited
+//! warnings about them.
 
 use std::collections::HashMap;
 use std::io;
@@ -14,13 +15,16 @@ use libp2p::multiaddr::Protocol;
 use parking_lot::Mutex;
 use tracing::warn;
 
-/// Minimum interval between warnings about one remote address. A peer with the wrong secret redials every 30 seconds.
+/// Minimum interval between warnings about one remote address. A peer with the wrong secret redials
+/// every 30 seconds.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// Maximum number of tracked remote addresses. Further addresses are not logged until older entries expire.
+/// Maximum number of tracked remote addresses. Further addresses are not logged until older entries
+/// expire.
 const MAX_REMOTES: usize = 256;
 
-/// The first message of every libp2p peer, in either direction: the multistream-select header with its length.
+/// The first message of every libp2p peer, in either direction: the multistream-select header with
+/// its length.
 pub(super) const GREETING: &[u8] = b"\x13/multistream/1.0.0\n";
 
 /// What a remote has sent in place of [`GREETING`], after decryption with our secret.
@@ -125,7 +129,8 @@ impl SecretMismatchLog {
     }
 }
 
-/// Returns the rate-limiting key of a remote address. The ephemeral port of an inbound connection is removed.
+/// Returns the rate-limiting key of a remote address. The ephemeral port of an inbound connection
+/// is removed.
 fn key(remote: &Multiaddr, is_incoming: bool) -> Multiaddr {
     if !is_incoming {
         return remote.clone();

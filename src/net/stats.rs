@@ -1,4 +1,5 @@
-//! Swarm statistics for the metrics endpoint: connections, key types, identify messages and streams.
+//! Swarm statistics for the metrics endpoint: connections, key types, identify messages and
+//! streams.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -79,7 +80,8 @@ impl Counts {
     }
 }
 
-/// Returns the indexes of an address's transport in [`TRANSPORTS`] and its IP version in [`IP_VERSIONS`].
+/// Returns the indexes of an address's transport in [`TRANSPORTS`] and its IP version in
+/// [`IP_VERSIONS`].
 fn kind(addr: &Multiaddr) -> (usize, usize) {
     let mut transport = 0;
     let mut ip = 2;

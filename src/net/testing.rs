@@ -108,7 +108,8 @@ impl RawPeer {
         raw
     }
 
-    /// Connects to `target` and announces `protocols`. Also returns the inbound streams for those protocols.
+    /// Connects to `target` and announces `protocols`. Also returns the inbound streams for those
+    /// protocols.
     pub(super) async fn connect_speaking(
         target: &TestPeer,
         protocols: &[&'static str],

@@ -7,8 +7,8 @@
 //!   QUIC (open swarm only) ─────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The stack is assembled manually because libp2p's builder cannot apply the pre-shared key. Relayed connections need
-//! the key too, because Go peers also encrypt them with it.
+//! The stack is assembled manually because libp2p's builder cannot apply the pre-shared key.
+//! Relayed connections need the key too, because Go peers also encrypt them with it.
 
 mod frames;
 #[cfg(test)]
@@ -44,24 +44,29 @@ use super::secret_mismatch::{Greeting, GreetingCheck, SecretMismatchLog};
 use super::websocket::WebSockets;
 use super::{Error, OpenOptions};
 
-/// Handshake timeout of an inbound connection, as in Go. The handshake with a peer that has a different cluster secret
-/// hangs until this timeout.
+/// Handshake timeout of an inbound connection, as in Go. The handshake with a peer that has a
+/// different cluster secret hangs until this timeout.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a TCP connection may be idle before it is probed, and how long sent data may stay unacknowledged.
+/// How long a TCP connection may be idle before it is probed, and how long sent data may stay
+/// unacknowledged.
 const DEAD_AFTER: Duration = Duration::from_secs(30);
 const KEEPALIVE_PROBE_EVERY: Duration = Duration::from_secs(3);
 
-/// Maximum number of streams on one yamux connection. yamux closes the connection if the peer opens more.
+/// Maximum number of streams on one yamux connection. yamux closes the connection if the peer opens
+/// more.
 ///
-/// Each possible stream reserves 256 KiB of the connection's receive window of 1 GiB. Busy streams grow their windows
-/// from the remaining 256 MiB. Without that, a stream could carry only 256 KiB per round trip.
+/// Each possible stream reserves 256 KiB of the connection's receive window of 1 GiB. Busy streams
+/// grow their windows from the remaining 256 MiB. Without that, a stream could carry only 256 KiB
+/// per round trip.
 const MAX_STREAMS: usize = 3072;
 
-/// Maximum number of concurrent streams on one QUIC connection. The remote peer waits if it reaches the limit.
+/// Maximum number of concurrent streams on one QUIC connection. The remote peer waits if it reaches
+/// the limit.
 const MAX_QUIC_STREAMS: u32 = 1024;
 
-/// Environment variable that, if set to 1, forbids running without a secret. Go: go-libp2p `core/pnet/env.go`.
+/// Environment variable that, if set to 1, forbids running without a secret. Go: go-libp2p
+/// `core/pnet/env.go`.
 const FORCE_PRIVATE: &str = "LIBP2P_FORCE_PNET";
 
 const NOISE: &str = "/noise";
@@ -89,7 +94,8 @@ pub(super) struct Args<'a> {
 /// A transport that yields authenticated, multiplexed connections.
 type Connected = Boxed<(PeerId, StreamMuxerBox)>;
 
-/// Builds the transport. If there is a secret, only peers that have it reach the security handshake.
+/// Builds the transport. If there is a secret, only peers that have it reach the security
+/// handshake.
 pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
     let Args {
         keypair,
@@ -186,7 +192,8 @@ fn sockets() -> Map<tcp::tokio::Transport, fn(TcpStream, ConnectedPoint) -> TcpS
     })
 }
 
-/// The upgrade from a socket to an authenticated, multiplexed connection. It is cloned for each connection.
+/// The upgrade from a socket to an authenticated, multiplexed connection. It is cloned for each
+/// connection.
 #[derive(Clone)]
 struct Handshake {
     secret: Option<PnetConfig>,
@@ -196,7 +203,8 @@ struct Handshake {
     dial_timeout: Duration,
     traffic: Arc<Traffic>,
     mismatch_explanation: &'static str,
-    /// Warns about secret mismatches. `None` on the public IPFS network, where incompatible peers are normal.
+    /// Warns about secret mismatches. `None` on the public IPFS network, where incompatible peers
+    /// are normal.
     mismatch_log: Option<Arc<SecretMismatchLog>>,
 }
 
@@ -211,7 +219,8 @@ enum HandshakeError {
     #[error("the connection was interrupted during the handshake")]
     Interrupted,
     #[error(
-        "no security protocol in common, or the connection was closed, as it is if the secrets differ"
+        "no security protocol in common, or the connection was closed, as it is if the secrets \
+         differ"
     )]
     NoSecurity,
     #[error("the {protocol} handshake failed: {reason}")]
@@ -274,7 +283,8 @@ impl Handshake {
     ) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
         let has_secret = self.secret.is_some();
         let socket = match self.secret {
-            // A remote that sends nothing is probably a port scanner, so it is not reported as a secret mismatch.
+            // A remote that sends nothing is probably a port scanner, so it is not reported as a
+            // secret mismatch.
             Some(secret) => within(deadline, secret.handshake(socket).boxed())
                 .await?
                 .map(erased)
@@ -292,7 +302,8 @@ impl Handshake {
                 let is_mismatch = match *greeting.lock() {
                     Greeting::Garbage => true,
                     Greeting::Readable => false,
-                    // A Rust listener sends its nonce, but does not respond to a greeting that it cannot read.
+                    // A Rust listener sends its nonce, but does not respond to a greeting that it
+                    // cannot read.
                     Greeting::Nothing => has_secret && role == Endpoint::Dialer,
                 };
                 return Err(if is_mismatch {
@@ -331,8 +342,8 @@ const fn role(endpoint: &ConnectedPoint) -> Endpoint {
     }
 }
 
-/// Negotiates one of `protocols`. A dialer proposes them in order, and does not wait for the listener to confirm the
-/// last proposal.
+/// Negotiates one of `protocols`. A dialer proposes them in order, and does not wait for the
+/// listener to confirm the last proposal.
 fn negotiate(
     role: Endpoint,
     socket: Socket,

@@ -18,14 +18,15 @@ use tracing::{debug, info, warn};
 
 use super::addrs;
 
-/// Maximum size of a WebSocket message, which is read before the peer is authenticated. Go peers send each write, at
-/// most 64 KiB, as one message.
+/// Maximum size of a WebSocket message, which is read before the peer is authenticated. Go peers
+/// send each write, at most 64 KiB, as one message.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
 /// Interval at which the certificate files are read again.
 const RELOAD_EVERY: Duration = Duration::from_secs(5);
 
-/// The certificate of the secure WebSocket listeners. It follows its files, so a renewal needs no restart.
+/// The certificate of the secure WebSocket listeners. It follows its files, so a renewal needs no
+/// restart.
 #[derive(Clone)]
 pub struct Certificate(watch::Receiver<tls::Config>);
 
@@ -95,7 +96,8 @@ fn parse([chain_pem, key_pem]: PemFiles, chain: &Path, key: &Path) -> Result<tls
     })
 }
 
-/// Returns the TLS settings for dials, which trust the system's root certificates besides libp2p's built-in ones.
+/// Returns the TLS settings for dials, which trust the system's root certificates besides libp2p's
+/// built-in ones.
 fn client_config() -> tls::Config {
     static CONFIG: OnceLock<tls::Config> = OnceLock::new();
     let load = || {
@@ -110,8 +112,8 @@ fn client_config() -> tls::Config {
     CONFIG.get_or_init(load).clone()
 }
 
-/// A WebSocket transport over `T`. libp2p copies its TLS settings into each connection when that is dialled or
-/// accepted, so they are set just before.
+/// A WebSocket transport over `T`. libp2p copies its TLS settings into each connection when that is
+/// dialled or accepted, so they are set just before.
 pub(super) struct WebSockets<T: Transport>
 where
     T::Output: futures::AsyncRead + futures::AsyncWrite + Send + Unpin + 'static,

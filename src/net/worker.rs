@@ -44,7 +44,8 @@ use super::{Cmd, Error, PeerEvent, Shared, addrs, transport};
 /// libp2p's idle timeout, set so high that only the connection manager closes idle connections.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Maximum number of inbound streams that negotiate a protocol on one connection. Go peers open hundreds at once.
+/// Maximum number of inbound streams that negotiate a protocol on one connection. Go peers open
+/// hundreds at once.
 const MAX_NEGOTIATING: usize = 1024;
 
 /// Duration of the ban of a misbehaving peer.
@@ -82,11 +83,13 @@ pub(super) struct Worker {
     dials: HashMap<PeerId, Dial>,
     searches: Searches,
     content: Content,
-    /// Whether this is the embedded node's swarm, which records connection details and stores DHT records.
+    /// Whether this is the embedded node's swarm, which records connection details and stores DHT
+    /// records.
     has_contacts: bool,
     reach: Reachability,
     n_ticks: u64,
-    /// Banned peers and the end of each ban. New connections of a banned peer are closed immediately.
+    /// Banned peers and the end of each ban. New connections of a banned peer are closed
+    /// immediately.
     banned: HashMap<PeerId, Instant>,
 }
 
@@ -97,7 +100,8 @@ struct Remote {
     addr: Multiaddr,
     /// Whether this peer has opened the connection.
     is_dialled: bool,
-    /// Whether the other end is a Go peer that did not serve the cluster's RPC yet when it last identified itself.
+    /// Whether the other end is a Go peer that did not serve the cluster's RPC yet when it last
+    /// identified itself.
     is_starting: bool,
     /// Whether the other end has refused a gossip stream.
     has_refused_gossip: bool,

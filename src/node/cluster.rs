@@ -1,5 +1,5 @@
-//! What the node knows about its cluster: the members, and which blocks belong to the pinset. The cluster-only gateway
-//! and `/routing/v1` are built on it.
+//! What the node knows about its cluster: the members, and which blocks belong to the pinset. The
+//! cluster-only gateway and `/routing/v1` are built on it.
 //!
 //! ```text
 //!   scope ─▶ content ─┬─▶ the pinset                 pins
@@ -9,7 +9,8 @@
 //! ```
 //!
 //! Invariants:
-//! - A block belongs to the cluster only through a pin that is in this member's pinset at the time of the request.
+//! - A block belongs to the cluster only through a pin that is in this member's pinset at the time
+//!   of the request.
 //! - Only trusted members are asked, and only members get a response.
 //! - A node without a cluster peer has no members, and its own pins take the place of the pinset.
 
@@ -61,8 +62,8 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
-    /// Creates the view of the cluster peer with the ID `peer`. `pin` looks a CID up in the pinset, and `members` lists
-    /// the other online members without blocking.
+    /// Creates the view of the cluster peer with the ID `peer`. `pin` looks a CID up in the pinset,
+    /// and `members` lists the other online members without blocking.
     pub fn new(
         peer: PeerId,
         pin: impl Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync + 'static,
@@ -130,8 +131,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the other online members, the trusted ones first. Each IPFS node appears once, so an untrusted member
-    /// cannot speak for the node of a trusted one.
+    /// Returns the other online members, the trusted ones first. Each IPFS node appears once, so an
+    /// untrusted member cannot speak for the node of a trusted one.
     pub(super) fn members(&self) -> Vec<Member> {
         let mut members = self
             .view
@@ -144,8 +145,9 @@ impl Cluster {
         members
     }
 
-    /// Returns the IPFS nodes of the online members to which a pin is allocated. This node is first, and connected
-    /// nodes precede the others. A pin without allocations, such as the root of sharded content, yields all members.
+    /// Returns the IPFS nodes of the online members to which a pin is allocated. This node is
+    /// first, and connected nodes precede the others. A pin without allocations, such as the root
+    /// of sharded content, yields all members.
     pub(super) fn providers(&self, pin: &Pin) -> Vec<Contact> {
         let allocations = pin.allocations.as_deref().unwrap_or_default();
         let holds = |peer: &PeerId| allocations.is_empty() || allocations.contains(peer);
@@ -170,8 +172,8 @@ impl Cluster {
         )
     }
 
-    /// Adds the addresses that this node announces, or that a connected node has reported about itself. A member's ping
-    /// lacks some of them.
+    /// Adds the addresses that this node announces, or that a connected node has reported about
+    /// itself. A member's ping lacks some of them.
     pub(super) fn with_announced_addrs(&self, mut nodes: Vec<Contact>) -> Vec<Contact> {
         let connections = self.swarm.connections();
         for node in &mut nodes {

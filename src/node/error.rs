@@ -20,7 +20,8 @@ pub enum Error {
     /// A write failed or was refused.
     #[error("{0}")]
     Write(String),
-    /// The start of the message of an [`Error::Write`] at the storage limit or on a full disk. Go: Kubo `core/corerepo/gc.go`.
+    /// The start of the message of an [`Error::Write`] at the storage limit or on a full disk. Go:
+    /// Kubo `core/corerepo/gc.go`.
     #[error("{}", blockstore::Error::FULL)]
     Full,
     /// The CID to unpin has no pin of its own. Go: boxo `pinning/pinner`.

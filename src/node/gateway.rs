@@ -1,5 +1,6 @@
-//! Read-only HTTP gateway. It serves files to browsers and download tools, and serves blocks, CARs and IPNS records to
-//! clients that verify content. See <https://specs.ipfs.tech/http-gateways/>. Go: boxo `gateway`.
+//! Read-only HTTP gateway. It serves files to browsers and download tools, and serves blocks, CARs
+//! and IPNS records to clients that verify content. See <https://specs.ipfs.tech/http-gateways/>.
+//! Go: boxo `gateway`.
 //!
 //! ```text
 //!   request ─ host ─ format ─ path ─┬─ file, listing        UnixFS
@@ -9,10 +10,12 @@
 //! ```
 //!
 //! Invariants:
-//! - A response starts within [`response::TIMEOUT`], and is aborted if a later chunk takes longer than that.
-//! - With `no_fetch` or `Cache-Control: only-if-cached`, no other IPFS node is asked for a block or an IPNS record.
-//! - Content cannot act on behalf of another web origin: a website's redirect rules and error pages apply only on its
-//!   own subdomain or DNSLink domain.
+//! - A response starts within [`response::TIMEOUT`], and is aborted if a later chunk takes longer
+//!   than that.
+//! - With `no_fetch` or `Cache-Control: only-if-cached`, no other IPFS node is asked for a block or
+//!   an IPNS record.
+//! - Content cannot act on behalf of another web origin: a website's redirect rules and error pages
+//!   apply only on its own subdomain or DNSLink domain.
 //! - A listener for sites serves nothing but the hosts of published names.
 //! - A response reserves its memory in the [`Budget`] before it reads content.
 //! - A request resolves its name once, so its response comes from one version of a website.
@@ -76,7 +79,8 @@ use super::{Core, Error, names};
 use crate::content::denylist::Denylist;
 use crate::content::source::Source;
 
-/// Timeout for resolving the path of an `only-if-cached` request, which may still need a DNS lookup.
+/// Timeout for resolving the path of an `only-if-cached` request, which may still need a DNS
+/// lookup.
 const CACHED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of blocks checked for local presence before an `only-if-cached` response starts.
 const MAX_CHECKED: usize = 10_000;
@@ -141,7 +145,8 @@ fn make_handler(gateway: Arc<Gateway>) -> Handler {
             let gateway = Arc::clone(&gateway);
             async move {
                 let (head, body) = request.into_parts();
-                // The host of a published site may be the only one that is exposed, so it serves nothing else.
+                // The host of a published site may be the only one that is exposed, so it serves
+                // nothing else.
                 let is_site = host::is_published(gateway.core.names.links(), &head);
                 if let Err(refusal) = gateway.check_host(&head, is_site) {
                     return refusal.into_response(false);
@@ -179,7 +184,8 @@ struct ContentRequest<'a> {
     /// The content path as text, such as `/ipfs/CID/a`.
     text: String,
     path: Path,
-    /// The decoded URL path. On a subdomain or DNSLink domain, it lacks the namespace and root of the content path.
+    /// The decoded URL path. On a subdomain or DNSLink domain, it lacks the namespace and root of
+    /// the content path.
     url_path: &'a str,
     origin: Origin,
     raw_query: &'a str,
@@ -197,7 +203,8 @@ struct ContentRequest<'a> {
 }
 
 impl ContentRequest<'_> {
-    /// Waits for the memory of a response that reads up to `n_bytes`. A request calls this at most once.
+    /// Waits for the memory of a response that reads up to `n_bytes`. A request calls this at most
+    /// once.
     async fn reserve(&self, n_bytes: u64) -> Result<(), GatewayError> {
         if !self.is_head
             && let Some(reservation) = self.budget.reserve(n_bytes).await?
@@ -251,7 +258,8 @@ impl ContentRequest<'_> {
         }
     }
 
-    /// Returns the request URL with a trailing slash, so that relative links resolve inside the directory.
+    /// Returns the request URL with a trailing slash, so that relative links resolve inside the
+    /// directory.
     fn with_slash(&self) -> String {
         // Extra slashes are trimmed, because a URL that starts with `//` names a host.
         let url_path = headers::escape(&format!("/{}/", self.url_path.trim_matches('/')));
@@ -262,8 +270,8 @@ impl ContentRequest<'_> {
         }
     }
 
-    /// Returns the `Content-Location`: the same URL with an explicit `format` parameter, so that caches can ignore
-    /// `Accept`.
+    /// Returns the `Content-Location`: the same URL with an explicit `format` parameter, so that
+    /// caches can ignore `Accept`.
     fn location(&self) -> Option<HeaderValue> {
         let format = self
             .format
@@ -447,16 +455,18 @@ impl Gateway {
 
 /// Outcome of resolving the content path of a request.
 enum Lookup {
-    /// The content, with the name of the file that is served. A `_redirects` rule may have chosen another than the URL.
+    /// The content, with the name of the file that is served. A `_redirects` rule may have chosen
+    /// another than the URL.
     Content(Resolved, String),
     /// A response produced by the website's `_redirects` rules.
     Response(Response),
-    /// The path of a CAR request does not exist below this root CID. The blocks read during resolution prove the
-    /// absence.
+    /// The path of a CAR request does not exist below this root CID. The blocks read during
+    /// resolution prove the absence.
     Absent(super::Cid),
 }
 
-/// Resolves the request's path, and applies the website's `_redirects` rules if the path does not exist.
+/// Resolves the request's path, and applies the website's `_redirects` rules if the path does not
+/// exist.
 async fn resolve_request(
     source: &Source,
     request: &ContentRequest<'_>,
@@ -670,7 +680,8 @@ fn is_only_if_cached(headers: &HeaderMap) -> bool {
         .any(|query_value| query_value.trim().eq_ignore_ascii_case("only-if-cached"))
 }
 
-/// Returns whether the blocks for a response are stored locally. Checks at most [`MAX_CHECKED`] blocks.
+/// Returns whether the blocks for a response are stored locally. Checks at most [`MAX_CHECKED`]
+/// blocks.
 async fn is_local(source: &Source, resolved: &Resolved, request: &ContentRequest<'_>) -> bool {
     Export::new(
         source.unrecorded().reader(),
@@ -693,7 +704,8 @@ fn blocks_of(cid: super::Cid, request: &ContentRequest<'_>) -> ExportSpec {
     }
 }
 
-/// Returns whether a request is trustless, which means that the client can verify the response from the path alone.
+/// Returns whether a request is trustless, which means that the client can verify the response from
+/// the path alone.
 fn is_trustless(path: &Path, format: Option<Format>) -> bool {
     match (path, format) {
         (Path::Immutable { .. }, Some(Format::Car)) => true,

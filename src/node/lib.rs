@@ -1,7 +1,8 @@
 //! The embedded IPFS node: a small IPFS daemon that implements Kubo's RPC API and HTTP gateway.
 //!
-//! The rest of the program treats the node like any Kubo daemon. The cluster peer's connector and proxy call it through
-//! a Unix socket. Only the stored blocks are also offered directly, so that a download is not copied and hashed twice.
+//! The rest of the program treats the node like any Kubo daemon. The cluster peer's connector and
+//! proxy call it through a Unix socket. Only the stored blocks are also offered directly, so that a
+//! download is not copied and hashed twice.
 //!
 //! ```text
 //!   rpc ─────┬─▶ content, ipld::read ─▶ content::source ─┬─▶ blockstore
@@ -16,16 +17,21 @@
 //! - `content` pins, edits and repairs what the crate `blockstore` stores.
 //! - `network` has the swarm, and fetches and announces blocks.
 //! - `names` manages keys, publishes and resolves IPNS records, and resolves domains.
-//! - `cluster` tells which blocks belong to the pinset, for the cluster-only gateway and `/routing/v1`.
+//! - `cluster` tells which blocks belong to the pinset, for the cluster-only gateway and
+//!   `/routing/v1`.
 //!
 //! # Invariants
 //!
-//! - Acknowledged writes are durable: a block is on disk before `block/put` responds, and a pin before `pin/add` does.
-//! - Garbage collection never removes a block that is pinned, being added, or being pinned (see `blockstore::lease`).
-//! - Blocks and IPNS records from the network, and blocks from the disk, are verified before they are used.
-//! - Request bodies and responses are streamed, and the DAG traversals of a request have memory limits (see
-//!   `ipld::read`). A garbage collection keeps its marks on disk.
-//! - No CID or block causes a panic. At the storage limit, new blocks are rejected with an error that starts like Kubo's.
+//! - Acknowledged writes are durable: a block is on disk before `block/put` responds, and a pin
+//!   before `pin/add` does.
+//! - Garbage collection never removes a block that is pinned, being added, or being pinned (see
+//!   `blockstore::lease`).
+//! - Blocks and IPNS records from the network, and blocks from the disk, are verified before they
+//!   are used.
+//! - Request bodies and responses are streamed, and the DAG traversals of a request have memory
+//!   limits (see `ipld::read`). A garbage collection keeps its marks on disk.
+//! - No CID or block causes a panic. At the storage limit, new blocks are rejected with an error
+//!   that starts like Kubo's.
 
 mod cluster;
 mod content;
@@ -94,7 +100,8 @@ pub const IDENTITY: &str = "identity.json";
 pub const UNFINISHED_ADOPTION: &str = "adoption-unfinished";
 /// Block of the empty UnixFS directory, which every new Kubo repository stores and pins.
 pub const EMPTY_DIRECTORY: &[u8] = &[0x0a, 2, 8, 1];
-/// Maximum size of a request line and headers. The limit is high because RPC arguments are sent in the query string.
+/// Maximum size of a request line and headers. The limit is high because RPC arguments are sent in
+/// the query string.
 const MAX_HEADER_BYTES: usize = 1 << 20;
 /// How long the start waits for the block index. A longer scan continues in the background.
 const INDEX_START_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
@@ -103,7 +110,8 @@ const INDEX_START_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(
 pub struct NodeArgs {
     /// The `ipfs_connector.embedded` section of the configuration.
     pub config: Embedded,
-    /// The configuration directory, which contains the RPC socket and, by default, the node's own directory.
+    /// The configuration directory, which contains the RPC socket and, by default, the node's own
+    /// directory.
     pub folder: PathBuf,
     /// Key pair to use instead of the identity stored in the node's directory.
     pub keypair: Option<Keypair>,
@@ -123,7 +131,8 @@ pub struct NodeOptions {
     pub published_hosts: BTreeMap<String, String>,
     /// `ipfs_connector.names.listen_multiaddress`: the listeners that serve only these hosts.
     pub site_listeners: Vec<Multiaddr>,
-    /// `cluster.memory_limit`, from which the gateway's budget follows. 0 selects the default budget.
+    /// `cluster.memory_limit`, from which the gateway's budget follows. 0 selects the default
+    /// budget.
     pub memory_limit: u64,
 }
 
@@ -167,7 +176,8 @@ impl Core {
         self.source_with((!is_offline).then(|| self.fetcher.session()), is_offline)
     }
 
-    /// Like [`Self::source`] for a request that only passes content on. It works even if the node is full.
+    /// Like [`Self::source`] for a request that only passes content on. It works even if the node
+    /// is full.
     fn reading_source(&self, is_offline: bool) -> Source {
         self.source_with(
             (!is_offline).then(|| self.fetcher.session().for_reading()),
@@ -181,8 +191,8 @@ impl Core {
             .filtered(self.denylist.as_ref().map(Denylist::filter))
     }
 
-    /// Returns a block source for a gateway request. If the node has no connected peers, the source resolves IPNS names
-    /// from local records.
+    /// Returns a block source for a gateway request. If the node has no connected peers, the source
+    /// resolves IPNS names from local records.
     fn gateway_source(&self, is_offline: bool) -> Source {
         let session = (!is_offline).then(|| self.fetcher.session().for_gateway());
         self.source_with(session, is_offline || self.swarm.connections().is_empty())
@@ -215,7 +225,8 @@ impl Core {
         self.swarm.provide(cids);
     }
 
-    /// Notifies Bitswap that blocks were stored, so that it sends them to the peers that are waiting for them.
+    /// Notifies Bitswap that blocks were stored, so that it sends them to the peers that are
+    /// waiting for them.
     fn stored(&self, cids: &[Cid]) {
         self.swarm.stored(cids);
     }
@@ -275,8 +286,9 @@ impl Node {
         let marker = node_dir.join(UNFINISHED_ADOPTION);
         if marker.exists() {
             return Err(Error::Start(format!(
-                "the adoption of a Kubo repository is unfinished; repeat `ipfs-cluster-service adopt`. To give it up, \
-                 and to lose the blocks that --delete-blocks has moved, delete {}",
+                "the adoption of a Kubo repository is unfinished; repeat `ipfs-cluster-service \
+                 adopt`. To give it up, and to lose the blocks that --delete-blocks has moved, \
+                 delete {}",
                 marker.display()
             )));
         }
@@ -453,7 +465,8 @@ impl Node {
         Some(Box::new(move || denylist.filter()))
     }
 
-    /// Returns a function that says which parts of the denylists are not in force. It returns nothing if all are.
+    /// Returns a function that says which parts of the denylists are not in force. It returns
+    /// nothing if all are.
     pub fn denylist_fault(&self) -> impl Fn() -> String + Send + Sync + use<> {
         let denylist = self
             .core
@@ -499,7 +512,8 @@ impl Node {
         self.core.keypair.public().to_peer_id()
     }
 
-    /// Sets the function that names the IPFS nodes to ask first for a DAG. Only the first call has an effect.
+    /// Sets the function that names the IPFS nodes to ask first for a DAG. Only the first call has
+    /// an effect.
     pub fn set_holders(&self, holders: Holders) {
         let _ = self.core.fetcher.holders.set(holders);
     }
@@ -541,7 +555,8 @@ impl Node {
         }
     }
 
-    /// Stops the HTTP servers and then the background tasks. The repository closes when the last task ends.
+    /// Stops the HTTP servers and then the background tasks. The repository closes when the last
+    /// task ends.
     pub async fn stop(self) {
         self.serving.stop();
         self.serving.join(GRACE).await;
@@ -597,12 +612,14 @@ fn identity(dir: &Path) -> Result<Keypair, Error> {
             .and_then(|identity| identity.save(&path))
             .map_err(failed)?;
     }
-    // Environment variables are ignored, because they override the cluster peer's identity and not the node's.
+    // Environment variables are ignored, because they override the cluster peer's identity and not
+    // the node's.
     let (identity, _) = Identity::load(&path, &path, &Env::default()).map_err(failed)?;
     Ok(identity.keypair)
 }
 
-/// Returns the address of the RPC socket in a configuration directory, or `None` if the path is not valid UTF-8.
+/// Returns the address of the RPC socket in a configuration directory, or `None` if the path is not
+/// valid UTF-8.
 pub fn socket_address(dir: &Path) -> Option<Multiaddr> {
     let path = dir.join(SOCKET);
     // The multiaddress encoding adds its own leading slash to the path.

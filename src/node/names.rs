@@ -1,8 +1,9 @@
 //! IPNS names: the keystore, and publishing and resolving records.
 //!
-//! The node's own key is called `self`, and the others are in the [`keystore`]. The repository holds the last published
-//! record of each key, and a background task republishes it before it expires. Resolved records are kept in `cache`, and
-//! `replicas` shares records with the other members.
+//! The node's own key is called `self`, and the others are in the [`keystore`]. The repository
+//! holds the last published record of each key, and a background task republishes it before it
+//! expires. Resolved records are kept in `cache`, and `replicas` shares records with the other
+//! members.
 
 mod cache;
 pub(crate) mod dnslink;
@@ -41,7 +42,8 @@ use crate::network::swarm::Swarm;
 
 /// Name of the node's own key.
 pub(super) const SELF: &str = "self";
-/// Default lifetime of an IPNS record. Go: boxo `ipns`, `DefaultRecordLifetime` (and `DefaultRecordTTL` for the TTL).
+/// Default lifetime of an IPNS record. Go: boxo `ipns`, `DefaultRecordLifetime` (and
+/// `DefaultRecordTTL` for the TTL).
 pub(super) const LIFETIME: Duration = Duration::from_secs(48 * 3600);
 pub(super) const TTL: Duration = Duration::from_secs(5 * 60);
 /// Maximum interval between two publications of an IPNS record. Go: Kubo `Ipns.RepublishPeriod`.
@@ -50,11 +52,14 @@ const REPUBLISH_EVERY: Duration = Duration::from_secs(4 * 3600);
 const MIN_REPUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a failed republication of an IPNS record is retried.
 const RETRY_EVERY: Duration = Duration::from_secs(30);
-/// Maximum length of a chain of names that resolve to other names. Go: boxo `namesys`, `DefaultDepthLimit`.
+/// Maximum length of a chain of names that resolve to other names. Go: boxo `namesys`,
+/// `DefaultDepthLimit`.
 const MAX_DEPTH: usize = 32;
-/// Timeout of a DHT search for the records of a name. Go: boxo `namesys`, `DefaultResolverDhtTimeout`.
+/// Timeout of a DHT search for the records of a name. Go: boxo `namesys`,
+/// `DefaultResolverDhtTimeout`.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
-/// Number of records after which a DHT search stops. Go: boxo `namesys`, `DefaultResolverDhtRecordCount`.
+/// Number of records after which a DHT search stops. Go: boxo `namesys`,
+/// `DefaultResolverDhtRecordCount`.
 const SEARCH_RECORDS: u64 = 16;
 
 /// The keystore, and the publisher and resolver of names. Clones share their state.
@@ -70,10 +75,11 @@ pub(super) struct Names {
     tasks: Tasks,
     /// When each name was last published to the DHTs. The lock is never held across an await.
     published: Arc<Mutex<HashMap<PeerId, Instant>>>,
-    /// Names whose keys were imported since the node started. The lock is never held across an await.
+    /// Names whose keys were imported since the node started. The lock is never held across an
+    /// await.
     imported: Arc<Mutex<HashSet<PeerId>>>,
-    /// Wakes the republish task after a publication, because the new record may need republishing sooner than the
-    /// others.
+    /// Wakes the republish task after a publication, because the new record may need republishing
+    /// sooner than the others.
     changed: Arc<Notify>,
     search: Search,
     replicas: Replicas,
@@ -118,9 +124,11 @@ pub(super) struct PublishArgs {
     pub(super) ttl: Duration,
     /// Explicit sequence number, which must be higher than that of the current record.
     pub(super) sequence: Option<u64>,
-    /// Whether publishing succeeds without DHT peers, in which case the record is only stored locally.
+    /// Whether publishing succeeds without DHT peers, in which case the record is only stored
+    /// locally.
     pub(super) allow_offline: bool,
-    /// Whether the call must not use the network. The record is then left for the next republication.
+    /// Whether the call must not use the network. The record is then left for the next
+    /// republication.
     pub(super) is_offline: bool,
 }
 
@@ -172,7 +180,8 @@ impl Names {
         &self.links
     }
 
-    /// Records that a key was imported, so the DHTs may have a record for its name that another node published.
+    /// Records that a key was imported, so the DHTs may have a record for its name that another
+    /// node published.
     pub(super) fn mark_imported(&self, key: &Keypair) {
         self.imported.lock().insert(key.public().to_peer_id());
     }
@@ -287,7 +296,8 @@ impl Names {
             (Some(wanted), Some(before)) if wanted <= before.sequence => {
                 let current = before.sequence;
                 return Err(Error::message(format!(
-                    "cannot publish with sequence {wanted}: it must be higher than {current}, the current one"
+                    "cannot publish with sequence {wanted}: it must be higher than {current}, \
+                     the current one"
                 )));
             }
             (Some(wanted), _) => wanted,
@@ -314,7 +324,8 @@ impl Names {
         }
     }
 
-    /// Signs, stores and publishes a record. The inner result is the outcome of publishing to the DHTs.
+    /// Signs, stores and publishes a record. The inner result is the outcome of publishing to the
+    /// DHTs.
     async fn sign_and_publish(
         &self,
         key: &Keypair,
@@ -377,7 +388,8 @@ impl Names {
         Ok(bytes)
     }
 
-    /// Stores a record in the repository and in the cache, unless a valid one with a higher sequence number is stored.
+    /// Stores a record in the repository and in the cache, unless a valid one with a higher
+    /// sequence number is stored.
     async fn store_record(
         &self,
         name: PeerId,
@@ -392,7 +404,8 @@ impl Names {
         } = self.clone();
         // Both happen in the blocking task, which completes even if the request is dropped.
         blocking(move || {
-            // A republication must not overwrite a record that was published since it read the old one.
+            // A republication must not overwrite a record that was published since it read the old
+            // one.
             let _writing = replicas.writing.lock();
             let row = name.to_bytes();
             let stored = repo
@@ -416,12 +429,13 @@ impl Names {
         let repo = self.repo.clone();
         let row = name.to_bytes();
         let bytes = blocking(move || Ok(repo.name_record(&row)?)).await?;
-        // Verifying at the Unix epoch accepts an expired record, whose sequence number still matters.
+        // Verifying at the Unix epoch accepts an expired record, whose sequence number still
+        // matters.
         Ok(bytes.and_then(|bytes| ipns::verify(name, &bytes, UNIX_EPOCH).ok()))
     }
 
-    /// Returns the latest record, expired or not, that the next publication of a local key must supersede. The DHTs are
-    /// searched too if the key was imported or has no local record.
+    /// Returns the latest record, expired or not, that the next publication of a local key must
+    /// supersede. The DHTs are searched too if the key was imported or has no local record.
     async fn latest(&self, name: &PeerId, is_offline: bool) -> Result<Option<Record>, Error> {
         let stored = self.local_record(name).await?;
         let may_have_another = stored.is_none() || self.imported.lock().contains(name);
@@ -458,12 +472,14 @@ impl Names {
         }
     }
 
-    /// Resolves a name recursively, through at most [`MAX_DEPTH`] names. The result has the shortest TTL of the chain.
+    /// Resolves a name recursively, through at most [`MAX_DEPTH`] names. The result has the
+    /// shortest TTL of the chain.
     pub(super) async fn resolve(&self, name: &str, is_offline: bool) -> Result<Resolution, Error> {
         self.resolve_checked(name, is_offline, |_, _| Ok(())).await
     }
 
-    /// Like [`Self::resolve`], but first calls `check` with each name of the chain and the path below that name.
+    /// Like [`Self::resolve`], but first calls `check` with each name of the chain and the path
+    /// below that name.
     pub(super) async fn resolve_checked(
         &self,
         name: &str,
@@ -510,7 +526,8 @@ impl Names {
         })
     }
 
-    /// Returns the newest unexpired record of a name. If `is_offline` is set, the DHTs are not searched.
+    /// Returns the newest unexpired record of a name. If `is_offline` is set, the DHTs are not
+    /// searched.
     pub(super) async fn record(
         &self,
         name: &PeerId,
@@ -547,7 +564,8 @@ impl Names {
         self.conclude_lookup(name, found).await
     }
 
-    /// Sends the provisional result of a lookup to the waiting requests. A newer record that arrives later is cached.
+    /// Sends the provisional result of a lookup to the waiting requests. A newer record that
+    /// arrives later is cached.
     async fn run_shared_lookup(self, name: PeerId, outcome: watch::Sender<Outcome>) {
         if let Some(known) = self.refresh_from_members(&name).await.transpose() {
             outcome.send_replace(Some(known.clone()));
@@ -579,8 +597,8 @@ impl Names {
         Ok(Lookup::new(*name, found, valid_at, self.search))
     }
 
-    /// Caches and returns the newer of a lookup's result and the local record. As in Kubo, a node without peers finds
-    /// nothing.
+    /// Caches and returns the newer of a lookup's result and the local record. As in Kubo, a node
+    /// without peers finds nothing.
     async fn conclude_lookup(
         &self,
         name: &PeerId,
@@ -609,7 +627,8 @@ impl Names {
         Ok(stored.or_else(|| self.replicas.guest(name)))
     }
 
-    /// Verifies and stores an already signed IPNS record, and publishes it to the DHTs unless `is_offline` is set.
+    /// Verifies and stores an already signed IPNS record, and publishes it to the DHTs unless
+    /// `is_offline` is set.
     pub(super) async fn put_record(
         &self,
         name: &PeerId,
@@ -639,7 +658,8 @@ impl Names {
         }
     }
 
-    /// Republishes the records of all local keys at startup and before they expire, until `stop` is cancelled.
+    /// Republishes the records of all local keys at startup and before they expire, until `stop` is
+    /// cancelled.
     pub(super) async fn republish(self, stop: CancellationToken) {
         loop {
             let delay = self.republish_due().await.unwrap_or_else(|cause| {
@@ -666,15 +686,16 @@ impl Names {
             let row = name.to_bytes();
             let remaining = record.remaining_lifetime(SystemTime::now());
             let lifetime = blocking(move || Ok(repo.name_lifetime(&row)?)).await?;
-            // A record without a stored lifetime gets the default lifetime, or its remaining lifetime if that is
-            // longer.
+            // A record without a stored lifetime gets the default lifetime, or its remaining
+            // lifetime if that is longer.
             let lifetime = lifetime.unwrap_or_else(|| LIFETIME.max(remaining));
             let every = REPUBLISH_EVERY
                 .min(lifetime / 3)
                 .max(MIN_REPUBLISH_INTERVAL);
             let published = self.published.lock().get(&name).copied();
             let due = published.map_or(Duration::ZERO, |at| every.saturating_sub(at.elapsed()));
-            // Without connected peers, a record is renewed only after half of its lifetime has passed.
+            // Without connected peers, a record is renewed only after half of its lifetime has
+            // passed.
             let can_defer = self.swarm.connections().is_empty() && remaining > lifetime / 2;
             if can_defer || !due.is_zero() {
                 next = next.min(if can_defer {

@@ -1,9 +1,10 @@
 //! The allocator: chooses the peers that should hold a pin.
 //!
-//! [`allocate`] computes how many peers are missing to satisfy the replication factors, and the `balanced` order
-//! decides which peers are added. It is a pure function of metrics and peer lists; the caller filters out expired
-//! metrics. The Go implementation leaves the order of equal peers unspecified. Here ties are broken by a hash of the
-//! CID and the peer id, so every peer computes the same result and pins are spread evenly over equal peers.
+//! [`allocate`] computes how many peers are missing to satisfy the replication factors, and the
+//! `balanced` order decides which peers are added. It is a pure function of metrics and peer lists;
+//! the caller filters out expired metrics. The Go implementation leaves the order of equal peers
+//! unspecified. Here ties are broken by a hash of the CID and the peer id, so every peer computes
+//! the same result and pins are spread evenly over equal peers.
 //!
 //! ```text
 //!   metrics by name ──► groups: current · preferred · candidates ──► partition trees ──► peers, round robin
@@ -29,8 +30,8 @@ pub enum Error {
     },
     /// Too few peers are available to reach the minimum replication factor.
     #[error(
-        "not enough peers to allocate CID. Needed at least: {needed}. Wanted at most: {wanted}. Available \
-         candidates: {available}. See logs for more info."
+        "not enough peers to allocate CID. Needed at least: {needed}. Wanted at most: {wanted}. \
+         Available candidates: {available}. See logs for more info."
     )]
     NotEnough {
         /// Number of additional peers needed to reach the minimum replication factor.
@@ -52,8 +53,9 @@ pub struct AllocateArgs<'a> {
     pub max: i64,
     /// The current allocations. Empty if the pin is new or was allocated to every peer.
     pub current: &'a [PeerId],
-    /// The currently allocated peers that are known to have the complete content. They count as replicas even without
-    /// metrics (a peer with a full disk publishes none), and are the last to be dropped if there are too many replicas.
+    /// The currently allocated peers that are known to have the complete content. They count as
+    /// replicas even without metrics (a peer with a full disk publishes none), and are the last to
+    /// be dropped if there are too many replicas.
     pub complete: &'a [PeerId],
     /// Peers that must not be chosen.
     pub blacklist: &'a [PeerId],
@@ -61,7 +63,8 @@ pub struct AllocateArgs<'a> {
     pub preferred: &'a [PeerId],
     /// The latest valid metric of each peer, for every metric name in `allocate_by`, in that order.
     pub metrics: &'a [(String, Vec<Metric>)],
-    /// Whether a peer may hold pins at all (`pin_only_on_trusted_peers`, `pin_only_on_untrusted_peers`).
+    /// Whether a peer may hold pins at all (`pin_only_on_trusted_peers`,
+    /// `pin_only_on_untrusted_peers`).
     pub is_eligible: &'a dyn Fn(&PeerId) -> bool,
 }
 
@@ -132,11 +135,12 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
     Ok(chosen)
 }
 
-/// The failure domain of a peer: the values of its partitionable metrics (its tags), from the widest to the narrowest.
+/// The failure domain of a peer: the values of its partitionable metrics (its tags), from the
+/// widest to the narrowest.
 pub type Zone = Vec<String>;
 
-/// Counts how many of the `others` share a failure domain with `zone`. The result has one count per level, for example
-/// same region, then same region and rack. Lower counts mean a better spread.
+/// Counts how many of the `others` share a failure domain with `zone`. The result has one count per
+/// level, for example same region, then same region and rack. Lower counts mean a better spread.
 pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<usize> {
     let mut counts = vec![0; zone.len()];
     for other in others {
@@ -146,8 +150,8 @@ pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<
     counts
 }
 
-/// Greedily chooses up to `n` candidates, each from the failure domain that has the fewest replicas so far, counting
-/// `staying` and the earlier choices. Ties go to the earlier candidate.
+/// Greedily chooses up to `n` candidates, each from the failure domain that has the fewest replicas
+/// so far, counting `staying` and the earlier choices. Ties go to the earlier candidate.
 pub fn spread<'a>(
     mut candidates: Vec<PeerId>,
     staying: &[PeerId],
@@ -220,7 +224,8 @@ fn in_tie_break_order(peers: &Peers) -> Vec<PeerId> {
     tie_breakers.into_iter().map(|(_, peer)| peer).collect()
 }
 
-/// Logs the available candidates and builds [`Error::NotEnough`]. Go: `allocate.go`, `allocationError`.
+/// Logs the available candidates and builds [`Error::NotEnough`]. Go: `allocate.go`,
+/// `allocationError`.
 fn not_enough(cid: &Cid, needed: i64, wanted: i64, available: &[PeerId]) -> Error {
     error!(target: "cluster", "Not enough candidates to allocate {cid}:");
     error!(target: "cluster", "  Needed: {needed}");
@@ -236,8 +241,8 @@ fn not_enough(cid: &Cid, needed: i64, wanted: i64, available: &[PeerId]) -> Erro
     }
 }
 
-/// The eligible peers in three groups: already allocated, preferred by the user, and other candidates. Peers that lack
-/// one of the metrics are left out.
+/// The eligible peers in three groups: already allocated, preferred by the user, and other
+/// candidates. Peers that lack one of the metrics are left out.
 struct Groups {
     current: Peers,
     preferred: Peers,
@@ -285,8 +290,8 @@ impl Groups {
     }
 }
 
-/// Sorts `peers` in the `balanced` order: peers are grouped by metric value (such as a tag), and the groups take turns
-/// to supply the next peer.
+/// Sorts `peers` in the `balanced` order: peers are grouped by metric value (such as a tag), and
+/// the groups take turns to supply the next peer.
 fn order(metrics: &[(String, Vec<Metric>)], peers: &Peers) -> Vec<PeerId> {
     let Some(mut root) = Level::build(metrics, peers) else {
         return Vec::new();
@@ -303,7 +308,8 @@ struct Level {
 struct Partition {
     value: String,
     weight: i64,
-    /// Total weight of this partition (peers with the same metric value) and of all partitions nested in it.
+    /// Total weight of this partition (peers with the same metric value) and of all partitions
+    /// nested in it.
     aggregate: i64,
     contents: Contents,
 }
@@ -314,8 +320,8 @@ enum Contents {
     Level(Level),
 }
 
-/// Returns the weight of a metric. Negative free space counts as the maximum: Go peers report it for an IPFS daemon
-/// without a storage limit, whose free space overflows the signed field.
+/// Returns the weight of a metric. Negative free space counts as the maximum: Go peers report it
+/// for an IPFS daemon without a storage limit, whose free space overflows the signed field.
 fn weight_of(metric: &Metric) -> i64 {
     if metric.name == "freespace" && metric.weight < 0 {
         i64::MAX
@@ -335,8 +341,8 @@ impl Level {
             else {
                 continue;
             };
-            // Peers with equal values are grouped only if the metric is partitionable. Otherwise three peers with 100
-            // free bytes each would outweigh one with 200.
+            // Peers with equal values are grouped only if the metric is partitionable. Otherwise
+            // three peers with 100 free bytes each would outweigh one with 200.
             let existing = metric
                 .partitionable
                 .then(|| by_value.get(metric.value.as_str()).copied())

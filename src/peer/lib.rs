@@ -1,7 +1,8 @@
-//! The cluster peer, which implements `ClusterApi` on top of a consensus, a pin tracker and the network.
+//! The cluster peer, which implements `ClusterApi` on top of a consensus, a pin tracker and the
+//! network.
 //!
-//! This crate uses the consensus only through the `Consensus` trait, and the IPFS daemon only through Kubo's RPC API.
-//! The header of [`cluster`] lists the components of a peer.
+//! This crate uses the consensus only through the `Consensus` trait, and the IPFS daemon only
+//! through Kubo's RPC API. The header of [`cluster`] lists the components of a peer.
 //! `docs/design/placement.md` describes the design of [`placement`].
 
 pub mod allocator;

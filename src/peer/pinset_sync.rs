@@ -1,10 +1,10 @@
 //! Whether this peer knows the pinset. An empty database is no evidence of an empty pinset.
 //!
-//! A CRDT peer whose state is new or was cleaned, and that has been told of other members, is *never synchronised* until
-//! one of these happens:
+//! A CRDT peer whose state is new or was cleaned, and that has been told of other members, is
+//! *never synchronised* until one of these happens:
 //! - It has merged the heads of a trusted peer that knows the pinset.
-//! - All peers that it or they have been told of respond, none of them knows the pinset, and it has merged whatever they
-//!   have. That is how a new cluster starts.
+//! - All peers that it or they have been told of respond, none of them knows the pinset, and it has
+//!   merged whatever they have. That is how a new cluster starts.
 //! - The operator imports a pinset, or declares the current one complete.
 //!
 //! Go peers and older Rust peers cannot be asked for their heads. They list their pins instead.
@@ -49,7 +49,8 @@ const WARN_AFTER: Duration = Duration::from_secs(20);
 /// Maximum number of peers that a message names.
 const MAX_NAMED: usize = 3;
 
-/// What a starting peer has been told about its cluster, apart from its configuration and its peerstore.
+/// What a starting peer has been told about its cluster, apart from its configuration and its
+/// peerstore.
 #[derive(Debug, Clone, Default)]
 pub struct Contacts {
     /// The addresses of `--bootstrap`.
@@ -65,13 +66,15 @@ enum Answer {
     Synced,
     /// The peer knows the pinset, but did not serve all of its history.
     Partial,
-    /// The peer has nothing that this one lacks, but does not know the pinset either. It waits for these peers.
+    /// The peer has nothing that this one lacks, but does not know the pinset either. It waits for
+    /// these peers.
     Exhausted(Vec<PeerId>),
     /// The peer has not responded, or has changes that have not been merged.
     Open,
 }
 
-/// Finds out whether this peer knows the pinset, and brings it up to date before somebody acts on it.
+/// Finds out whether this peer knows the pinset, and brings it up to date before somebody acts on
+/// it.
 pub struct PinsetSync {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
@@ -84,7 +87,8 @@ pub struct PinsetSync {
     has_unnamed: bool,
     max_silence: Duration,
     is_synced: watch::Sender<bool>,
-    /// The peers that the last round got no sufficient answer from. No lock is held across an await.
+    /// The peers that the last round got no sufficient answer from. No lock is held across an
+    /// await.
     unanswered: Mutex<BTreeSet<PeerId>>,
     /// When each peer that can only announce its heads was first reached.
     listening_since: Mutex<BTreeMap<PeerId, Instant>>,
@@ -175,9 +179,9 @@ impl PinsetSync {
             n_more => format!("{} and {n_more} more", named.join(", ")),
         };
         Err(Error::internal(format!(
-            "this peer has not received the pinset since its state was created or cleaned, and is waiting for \
-             {awaited}. Start a trusted member that has the pinset. If there is none, run `ipfs-cluster-ctl health \
-             assume-synced`"
+            "this peer has not received the pinset since its state was created or cleaned, and \
+             is waiting for {awaited}. Start a trusted member that has the pinset. If there is \
+             none, run `ipfs-cluster-ctl health assume-synced`"
         )))
     }
 
@@ -220,8 +224,8 @@ impl PinsetSync {
         Ok(())
     }
 
-    /// Fails unless this peer knows the pinset and has the latest changes of the trusted peers that it is connected to.
-    /// A Raft member needs a read barrier for the latter.
+    /// Fails unless this peer knows the pinset and has the latest changes of the trusted peers that
+    /// it is connected to. A Raft member needs a read barrier for the latter.
     pub(crate) async fn catch_up(&self) -> Result<()> {
         self.require()?;
         if self.consensus.dag_heads().is_none() {
@@ -246,8 +250,8 @@ impl PinsetSync {
         merges.buffer_unordered(MAX_CONCURRENT).try_collect().await
     }
 
-    /// Fails unless a majority of `members` confirms that this peer has all of their changes. A Raft member needs a
-    /// read barrier instead.
+    /// Fails unless a majority of `members` confirms that this peer has all of their changes. A
+    /// Raft member needs a read barrier instead.
     pub(crate) async fn confirm_with_majority(&self, members: Vec<PeerId>) -> Result<()> {
         if self.consensus.dag_heads().is_none() {
             return Ok(());
@@ -324,8 +328,9 @@ impl PinsetSync {
         }
     }
 
-    /// Asks every peer once, and returns whether this peer now knows the pinset. `partial` collects the peers that did
-    /// not serve all of their history. If such a peer responds again, it did not fail halfway, and nobody has the rest.
+    /// Asks every peer once, and returns whether this peer now knows the pinset. `partial` collects
+    /// the peers that did not serve all of their history. If such a peer responds again, it did not
+    /// fail halfway, and nobody has the rest.
     async fn round(&self, partial: &mut BTreeSet<PeerId>) -> bool {
         let was_partial = std::mem::take(partial);
         let mut asked: BTreeSet<PeerId> = self
@@ -398,8 +403,9 @@ impl PinsetSync {
         }
     }
 
-    /// Judges a peer that lacks `Cluster.Heads`. Such a peer is taken to know the pinset if it has a pin that is older than
-    /// this peer's state. A newer pin shows nothing, because a cleaned peer accepts and replicates writes.
+    /// Judges a peer that lacks `Cluster.Heads`. Such a peer is taken to know the pinset if it has
+    /// a pin that is older than this peer's state. A newer pin shows nothing, because a cleaned
+    /// peer accepts and replicates writes.
     async fn compare_pins(&self, peer: PeerId) -> Answer {
         let pinset = self.consensus.pinset();
         let is_old =
@@ -427,7 +433,8 @@ impl PinsetSync {
         };
         let has_old_pins = match timeout(LISTING_TIMEOUT, compared).await {
             Ok(Ok(Some(has_old_pins))) => has_old_pins,
-            // A peer that does not trust this one only announces its heads, and announces nothing if it has none.
+            // A peer that does not trust this one only announces its heads, and announces nothing
+            // if it has none.
             Ok(Err(rpc::Error::Authorization(_))) => {
                 let reached_at = *self
                     .listening_since
@@ -473,8 +480,8 @@ impl PinsetSync {
     }
 }
 
-/// Returns whether a pin is known to be older than this peer's state. After a cleanup, only the pins that it removed are,
-/// because another peer may have been cleaned and restarted earlier.
+/// Returns whether a pin is known to be older than this peer's state. After a cleanup, only the
+/// pins that it removed are, because another peer may have been cleaned and restarted earlier.
 fn predates_state(view: &dyn KvRead, pin: &Pin) -> Result<bool, store::Error> {
     if view.len(Table::Former)? > 0 {
         return Ok(orphan_candidates::get(view, wire::key::of_cid(&pin.cid).as_bytes())?.is_some());
@@ -482,7 +489,8 @@ fn predates_state(view: &dyn KvRead, pin: &Pin) -> Result<bool, store::Error> {
     Ok(sync_state::waiting_since(view)?.is_some_and(|since| pin.timestamp.unix() < since))
 }
 
-/// Returns the stored state. A peer that has been told of nobody founds a cluster, whose pinset it knows.
+/// Returns the stored state. A peer that has been told of nobody founds a cluster, whose pinset it
+/// knows.
 fn load(db: &dyn Kv, is_alone: bool) -> Result<bool, store::Error> {
     let is_synced = kv::read(db, sync_state::is_synced)?;
     if is_alone && !is_synced {

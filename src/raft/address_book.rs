@@ -1,7 +1,8 @@
 //! Removes departed members from the address book.
 //!
-//! A member's addresses are removed as soon as it leaves the membership. A member that lost its state is removed and
-//! then added again, so the addresses are restored if the member returns shortly afterwards.
+//! A member's addresses are removed as soon as it leaves the membership. A member that lost its
+//! state is removed and then added again, so the addresses are restored if the member returns
+//! shortly afterwards.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -37,7 +38,8 @@ pub(super) async fn run(local: Arc<RaftNode>, network: Network) {
                     .collect()
             };
             if now.is_empty() {
-                // A Raft engine that has just started has not loaded the membership yet, so keep the previous one.
+                // A Raft engine that has just started has not loaded the membership yet, so keep
+                // the previous one.
                 now.clone_from(&members);
             }
             departed.retain(|_, (since, _)| since.elapsed() < RETAIN_ADDRS_FOR);

@@ -1,5 +1,5 @@
-//! Group commit for the Raft database: a single writer commits all queued writes in one transaction, while readers run
-//! concurrently.
+//! Group commit for the Raft database: a single writer commits all queued writes in one
+//! transaction, while readers run concurrently.
 //!
 //! ```text
 //! log ───────────┐
@@ -19,14 +19,15 @@ use tokio::sync::{mpsc, oneshot};
 /// Capacity of the database write queue, and the maximum number of writes in one group commit.
 const MAX_QUEUED_WRITES: usize = 64;
 
-/// One write to the database. It may share a transaction with other writes, which then all succeed or all fail.
+/// One write to the database. It may share a transaction with other writes, which then all succeed
+/// or all fail.
 pub(super) type Job = Box<dyn FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send>;
 
 /// A long read of the database, which must run off the async threads.
 pub(super) type BlockingRead = Box<dyn FnOnce(&dyn Kv) + Send>;
 
-/// Completion callback of a write. It receives the result before the next transaction starts, or an error if the write
-/// is dropped without being run.
+/// Completion callback of a write. It receives the result before the next transaction starts, or an
+/// error if the write is dropped without being run.
 struct Completion(Option<Callback>);
 
 type Callback = Box<dyn FnOnce(Result<(), String>) + Send>;
@@ -55,13 +56,14 @@ impl Drop for Completion {
 pub(super) struct QueuedWrite {
     job: Job,
     done: Completion,
-    /// Whether the caller has continued without waiting for this write, so that later writes may depend on it.
+    /// Whether the caller has continued without waiting for this write, so that later writes may
+    /// depend on it.
     is_async: bool,
     sticky_error: StickyError,
 }
 
-/// The error of a failed asynchronous write. While this error is set, all writes fail, because they may depend on the
-/// lost write.
+/// The error of a failed asynchronous write. While this error is set, all writes fail, because they
+/// may depend on the lost write.
 type StickyError = Arc<Mutex<Option<String>>>;
 
 /// The storage of a Raft node: LMDB in production, a simulated disk in tests.
@@ -72,14 +74,15 @@ pub(super) trait Disk: Send + Sync + 'static {
     /// Returns this node's directory for temporary snapshot files.
     fn directory(&self) -> PathBuf;
 
-    /// Starts the writer, which runs [`write_group`] on queued writes until all senders are dropped.
+    /// Starts the writer, which runs [`write_group`] on queued writes until all senders are
+    /// dropped.
     fn serve(self: Arc<Self>, writes: mpsc::Receiver<QueuedWrite>, tasks: &Tasks);
 
     /// Runs a job that performs blocking I/O, such as a long read of the database.
     fn background(self: Arc<Self>, job: BlockingRead);
 
-    /// Whether [`Disk::background`] runs a job synchronously, before it returns. In that case the job must not wait for
-    /// the caller, or it would deadlock.
+    /// Whether [`Disk::background`] runs a job synchronously, before it returns. In that case the
+    /// job must not wait for the caller, or it would deadlock.
     fn is_inline(&self) -> bool {
         false
     }
@@ -92,7 +95,8 @@ pub(super) struct WriteQueue {
     sticky_error: StickyError,
 }
 
-/// A [`WriteQueue`] handle that does not keep the writer running, for objects that outlive the node's tasks.
+/// A [`WriteQueue`] handle that does not keep the writer running, for objects that outlive the
+/// node's tasks.
 pub(super) struct WeakWriteQueue {
     queue: mpsc::WeakSender<QueuedWrite>,
     sticky_error: StickyError,
@@ -125,7 +129,8 @@ impl WriteQueue {
         }
     }
 
-    /// Runs `job` in a transaction. On success the write is durable; on failure it has had no effect.
+    /// Runs `job` in a transaction. On success the write is durable; on failure it has had no
+    /// effect.
     pub(super) async fn commit(
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
@@ -140,8 +145,8 @@ impl WriteQueue {
             .map_err(Error::Message)
     }
 
-    /// Queues `job` without waiting for the transaction; `done` receives the result. If the job fails, all later writes
-    /// fail too until [`WriteQueue::clear_error`] is called.
+    /// Queues `job` without waiting for the transaction; `done` receives the result. If the job
+    /// fails, all later writes fail too until [`WriteQueue::clear_error`] is called.
     pub(super) async fn enqueue(
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
@@ -160,10 +165,11 @@ impl WriteQueue {
         self.queue.send(write).await.map_err(|_| closed())
     }
 
-    /// Clears the error that blocks all writes after a failed asynchronous write. First waits until the writes that are
-    /// already queued have been rejected.
+    /// Clears the error that blocks all writes after a failed asynchronous write. First waits until
+    /// the writes that are already queued have been rejected.
     pub(super) async fn clear_error(&self) {
-        // The queue is first in, first out, so all earlier writes have finished once this empty write has.
+        // The queue is first in, first out, so all earlier writes have finished once this empty
+        // write has.
         let _ = self.commit(|_| Ok(())).await;
         *self.sticky_error.lock() = None;
     }
@@ -254,7 +260,8 @@ impl Disk for Lmdb {
     }
 
     fn background(self: Arc<Self>, job: BlockingRead) {
-        // The task needs no handle, because it ends when the job is done or when the job's receiver is dropped.
+        // The task needs no handle, because it ends when the job is done or when the job's receiver
+        // is dropped.
         drop(tokio::task::spawn_blocking(move || job(&self.0)));
     }
 }

@@ -13,7 +13,8 @@ use crate::protocol::{Reply, Request};
 /// How long the leader may take to report the lag of its followers.
 const LAG_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns this node's view of the Raft cluster. The replication lag of each member comes from the leader.
+/// Returns this node's view of the Raft cluster. The replication lag of each member comes from the
+/// leader.
 pub(super) async fn report(
     local: &RaftNode,
     client: &LeaderClient,

@@ -1,5 +1,5 @@
-//! Creates the identity of a cluster. Its origin, a digest of the initial members and pins, is computed at founding or
-//! import. Its random id is assigned once it has a leader.
+//! Creates the identity of a cluster. Its origin, a digest of the initial members and pins, is
+//! computed at founding or import. Its random id is assigned once it has a leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,8 +15,9 @@ use crate::protocol::{BatchWriter, Member, Origin, Request};
 /// Interval at which a node of a cluster without an id checks whether it has become the leader.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
-/// Computes the origin of a cluster: a digest that identifies it until it has an id. Peers that start with the same
-/// members and pins compute the same origin, which lets them elect a leader together.
+/// Computes the origin of a cluster: a digest that identifies it until it has an id. Peers that
+/// start with the same members and pins compute the same origin, which lets them elect a leader
+/// together.
 pub(super) struct OriginDigest(Sha256);
 
 impl OriginDigest {
@@ -26,8 +27,8 @@ impl OriginDigest {
             .iter()
             .for_each(|member| digest.add(&member.0.to_bytes()));
         if members.len() == 1 {
-            // A peer that founds a cluster alone need not agree on the digest with anyone, so random bytes are added to
-            // make it unique.
+            // A peer that founds a cluster alone need not agree on the digest with anyone, so
+            // random bytes are added to make it unique.
             digest.add(&rng::bytes::<16>());
         }
         digest
@@ -46,8 +47,8 @@ impl OriginDigest {
     }
 }
 
-/// Makes sure that the cluster gets an id, which is the random id of the first batch of writes in its log. If the log
-/// has no batch yet, the leader commits an empty one.
+/// Makes sure that the cluster gets an id, which is the random id of the first batch of writes in
+/// its log. If the log has no batch yet, the leader commits an empty one.
 pub(super) async fn assign_id(local: Arc<RaftNode>) {
     while local.gate.cluster_id().is_none() {
         if local.leader() == Some(local.peer) {

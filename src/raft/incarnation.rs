@@ -1,15 +1,18 @@
-//! Admission to Raft streams: fencing of peers from other clusters and of members that lost their state.
+//! Admission to Raft streams: fencing of peers from other clusters and of members that lost their
+//! state.
 //!
-//! Logs of different clusters must never mix, so both ends of a stream name their cluster in a handshake.
+//! Logs of different clusters must never mix, so both ends of a stream name their cluster in a
+//! handshake.
 //!
-//! Raft is safe only if a member never loses its vote or acknowledged entries. A replaced data directory, or a second
-//! process with a member's identity, breaks that assumption. So each data directory has a random *incarnation id*.
-//! Other members record that id at first contact, and refuse any other incarnation until the member has been removed.
+//! Raft is safe only if a member never loses its vote or acknowledged entries. A replaced data
+//! directory, or a second process with a member's identity, breaks that assumption. So each data
+//! directory has a random *incarnation id*. Other members record that id at first contact, and
+//! refuse any other incarnation until the member has been removed.
 //!
-//! A member that was offline while another was removed and added again still has the old incarnation on record,
-//! although the new one may be the leader by now. So the handshake also carries the log id of the sender's latest
-//! membership. A new incarnation can have a later membership than the old one was seen with only if a leader has
-//! admitted it.
+//! A member that was offline while another was removed and added again still has the old
+//! incarnation on record, although the new one may be the leader by now. So the handshake also
+//! carries the log id of the sender's latest membership. A new incarnation can have a later
+//! membership than the old one was seen with only if a leader has admitted it.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -29,7 +32,8 @@ use crate::protocol::{
 /// Length in bytes of an incarnation id, the random id of a Raft data directory.
 const ID_BYTES: usize = 16;
 
-/// Prefix of a version 1.1.0 handshake. A length byte, the cluster identity and a version 1.0.0 handshake follow.
+/// Prefix of a version 1.1.0 handshake. A length byte, the cluster identity and a version 1.0.0
+/// handshake follow.
 const IDENTITY_PREFIX: &[u8; ID_BYTES] = b"cluster identity";
 
 /// The first message on a Raft stream, which identifies the sender's cluster and incarnation.
@@ -68,16 +72,18 @@ pub(super) struct IncarnationGate {
     /// The incarnation id of this node's data directory.
     id: Vec<u8>,
     peer: PeerId,
-    /// What this node knows about its cluster and the other members. The lock is never held across an await.
+    /// What this node knows about its cluster and the other members. The lock is never held across
+    /// an await.
     registry: Mutex<Registry>,
 }
 
 #[derive(Default)]
 struct Registry {
-    /// The incarnation (data directory id) on record for each other peer. [`IncarnationGate::update_membership`]
-    /// persists new records.
+    /// The incarnation (data directory id) on record for each other peer.
+    /// [`IncarnationGate::update_membership`] persists new records.
     incarnations: HashMap<PeerId, IncarnationRecord>,
-    /// The log id of the latest membership. `is_member` says whether that membership includes this node.
+    /// The log id of the latest membership. `is_member` says whether that membership includes this
+    /// node.
     membership_at: Option<LogId>,
     is_member: bool,
     /// The cluster id, which is the id of the first batch in the log.
@@ -98,8 +104,8 @@ impl Registry {
 
     fn check_cluster(&mut self, peer: &PeerId, handshake: &Handshake<'_>) -> Result<(), String> {
         let own = self.cluster().ok_or(NO_CLUSTER)?;
-        // A version 1.0.0 handshake identifies the sender's cluster by its id at most, so assume that the missing part
-        // of the cluster identity matches ours.
+        // A version 1.0.0 handshake identifies the sender's cluster by its id at most, so assume
+        // that the missing part of the cluster identity matches ours.
         let theirs = handshake.cluster.unwrap_or(ClusterIdentity {
             id: handshake.membership.map(|(id, _)| id),
             ..own
@@ -122,20 +128,22 @@ const NO_CLUSTER: &str = "this peer has not chosen a cluster yet";
 
 struct IncarnationRecord {
     incarnation: Vec<u8>,
-    /// The membership log id that the peer presented when it came back with a new data directory. `None` if that has
-    /// not happened since this node started.
+    /// The membership log id that the peer presented when it came back with a new data directory.
+    /// `None` if that has not happened since this node started.
     since: Option<LogId>,
-    /// The log id of the latest membership that was seen while the peer used this data directory. If the peer comes
-    /// back with a new directory, it must present a later membership to be admitted.
+    /// The log id of the latest membership that was seen while the peer used this data directory.
+    /// If the peer comes back with a new directory, it must present a later membership to be
+    /// admitted.
     seen_at: Option<LogId>,
     is_persisted: bool,
-    /// The id of the last data directory that was refused for this peer. Remembering it avoids logging the same refusal
-    /// twice.
+    /// The id of the last data directory that was refused for this peer. Remembering it avoids
+    /// logging the same refusal twice.
     conflicting_id: Option<Vec<u8>>,
 }
 
 impl IncarnationGate {
-    /// Loads the incarnation id of the data directory, or creates one. Fails if the directory belongs to another peer.
+    /// Loads the incarnation id of the data directory, or creates one. Fails if the directory
+    /// belongs to another peer.
     pub(super) async fn open(
         disk: &Arc<dyn Disk>,
         writes: &WriteQueue,
@@ -153,8 +161,8 @@ impl IncarnationGate {
             let owner =
                 PeerId::from_bytes(&owner).map_or_else(|_| hex::encode(&owner), |p| p.to_string());
             return Err(Error::Message(format!(
-                "{} holds the raft state of {owner}, and this peer is {peer}: restore its identity.json, or move the \
-                 folder away and start with --bootstrap",
+                "{} holds the raft state of {owner}, and this peer is {peer}: restore its \
+                 identity.json, or move the folder away and start with --bootstrap",
                 disk.directory().display()
             )));
         }
@@ -187,7 +195,8 @@ impl IncarnationGate {
         self.lock().cluster()
     }
 
-    /// Binds a data directory without a log to `cluster`. Does nothing if the directory already has a cluster.
+    /// Binds a data directory without a log to `cluster`. Does nothing if the directory already has
+    /// a cluster.
     pub(super) async fn bind(&self, cluster: ClusterIdentity) -> Result<(), Error> {
         if self.cluster().is_none() {
             let writes = self
@@ -216,8 +225,8 @@ impl IncarnationGate {
         registry.cluster_id = registry.cluster_id.or(cluster_id);
     }
 
-    /// Builds this node's handshake: the cluster identity (if `is_identified`), the incarnation id, and the cluster id
-    /// and latest membership if they are known.
+    /// Builds this node's handshake: the cluster identity (if `is_identified`), the incarnation id,
+    /// and the cluster id and latest membership if they are known.
     pub(super) fn handshake(&self, is_identified: bool) -> Result<Vec<u8>, String> {
         let registry = self.lock();
         let identity = registry.cluster().ok_or(NO_CLUSTER)?.encode();
@@ -226,8 +235,8 @@ impl IncarnationGate {
             handshake = [&IDENTITY_PREFIX[..], &[identity.len() as u8], &identity].concat();
         }
         handshake.extend_from_slice(&self.id);
-        // The initial membership (log index 0) is not sent. It does not prove that a leader admitted this node, because
-        // any peer with an empty directory can write that entry itself.
+        // The initial membership (log index 0) is not sent. It does not prove that a leader
+        // admitted this node, because any peer with an empty directory can write that entry itself.
         let membership_at = registry
             .membership_at
             .filter(|at| registry.is_member && at.index > 0);
@@ -238,8 +247,8 @@ impl IncarnationGate {
         Ok(handshake)
     }
 
-    /// Checks a peer's handshake. The peer must belong to this cluster. It must also use the data directory that is on
-    /// record for it, unless a leader has since admitted it with a new one.
+    /// Checks a peer's handshake. The peer must belong to this cluster. It must also use the data
+    /// directory that is on record for it, unless a leader has since admitted it with a new one.
     pub(super) fn admit(&self, peer: &PeerId, handshake: &[u8]) -> Result<(), String> {
         let parsed =
             parse_handshake(handshake).ok_or_else(|| format!("{peer} does not say who it is"))?;
@@ -283,8 +292,9 @@ impl IncarnationGate {
             }
             return Ok(());
         }
-        // A peer that rejoined with a new data directory may have missed the latest membership change. So it is enough
-        // that the peer presents a newer membership than the last one seen with its old directory.
+        // A peer that rejoined with a new data directory may have missed the latest membership
+        // change. So it is enough that the peer presents a newer membership than the last one seen
+        // with its old directory.
         let is_successor = member.seen_at.is_some() && membership_at > member.seen_at;
         if (is_successor || membership_at >= *local_membership_at) && membership_at > member.since {
             info!(target: "raft", "{peer} has left the cluster and come back with a new folder");
@@ -298,8 +308,9 @@ impl IncarnationGate {
             return Ok(());
         }
         let refusal = format!(
-            "{peer} is not the member of that name: its raft folder is another one. If its folder was lost or replaced, \
-             it joins again when it starts. Otherwise a second peer runs with the same identity; stop that one"
+            "{peer} is not the member of that name: its raft folder is another one. If its \
+             folder was lost or replaced, it joins again when it starts. Otherwise a second peer \
+             runs with the same identity; stop that one"
         );
         if member.conflicting_id.as_deref() != Some(presented) {
             member.conflicting_id = Some(presented.to_vec());
@@ -319,7 +330,8 @@ impl IncarnationGate {
             || stored().is_ok_and(|stored: Option<Vec<u8>>| stored.is_some())
     }
 
-    /// Whether a process has tried to connect as `peer` with a different data directory id than the one on record.
+    /// Whether a process has tried to connect as `peer` with a different data directory id than the
+    /// one on record.
     pub(super) fn has_conflicting_incarnation(&self, peer: &PeerId) -> bool {
         self.lock()
             .incarnations
@@ -327,12 +339,14 @@ impl IncarnationGate {
             .is_some_and(|record| record.conflicting_id.is_some())
     }
 
-    /// Forgets, in memory only, which data directory `peer` uses, so that the peer can connect with a new one.
+    /// Forgets, in memory only, which data directory `peer` uses, so that the peer can connect with
+    /// a new one.
     pub(super) fn forget(&self, peer: &PeerId) {
         self.lock().incarnations.remove(peer);
     }
 
-    /// Records the latest membership, and persists any new or changed records of which data directory each member uses.
+    /// Records the latest membership, and persists any new or changed records of which data
+    /// directory each member uses.
     pub(super) async fn update_membership(
         &self,
         members: &StoredMembership,
@@ -409,8 +423,8 @@ mod tests {
         gate.admit(&other, &handshake(1, 10)).unwrap();
         gate.update_membership(&members(10), &writes).await.unwrap();
 
-        // This node has caught up through a snapshot, so it never saw the other member being removed and added again
-        // (at index 35). One more membership change followed.
+        // This node has caught up through a snapshot, so it never saw the other member being
+        // removed and added again (at index 35). One more membership change followed.
         let gate = started(45).await;
         assert!(
             gate.admit(&other, &[3; ID_BYTES]).is_err(),

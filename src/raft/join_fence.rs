@@ -1,16 +1,19 @@
-//! The join fence: limits which leaders and candidates a node that started with an empty data directory may support.
+//! The join fence: limits which leaders and candidates a node that started with an empty data
+//! directory may support.
 //!
-//! An earlier member may have had the same peer id. A stale peer that missed that member's removal still counts the id
-//! as a voter, and the [incarnation check](super::incarnation) cannot help if the stale peer never met the old
-//! incarnation. Together the two could form a quorum that lacks committed entries. So an empty node neither votes nor
-//! accepts entries until it has a *minimum log id*, which is one of:
+//! An earlier member may have had the same peer id. A stale peer that missed that member's removal
+//! still counts the id as a voter, and the [incarnation check](super::incarnation) cannot help if
+//! the stale peer never met the old incarnation. Together the two could form a quorum that lacks
+//! committed entries. So an empty node neither votes nor accepts entries until it has a *minimum
+//! log id*, which is one of:
 //! - the read index of a leader whose leadership a quorum has confirmed without this node;
-//! - the first log entry, if all of `init_peerset` report that the membership has never changed, so this node is a
-//!   founder;
-//! - the log id of an imported pinset, if a candidate's log ends there, because an import starts a new cluster.
+//! - the first log entry, if all of `init_peerset` report that the membership has never changed, so
+//!   this node is a founder;
+//! - the log id of an imported pinset, if a candidate's log ends there, because an import starts a
+//!   new cluster.
 //!
-//! From then on the node rejects leaders of earlier terms, and candidates (including itself) whose log ends before that
-//! id.
+//! From then on the node rejects leaders of earlier terms, and candidates (including itself) whose
+//! log ends before that id.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Once, OnceLock};
@@ -30,8 +33,8 @@ use super::restart::EngineDeps;
 use super::schema;
 use crate::protocol::{LogId, Reply, Request, Vote};
 
-/// Backoff after a failed attempt to learn the minimum log id that leaders and candidates must reach. Without it, a
-/// leader's immediate retries would cause a busy loop.
+/// Backoff after a failed attempt to learn the minimum log id that leaders and candidates must
+/// reach. Without it, a leader's immediate retries would cause a busy loop.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Whether a request to a node without a log came from a leader or from a candidate.
@@ -45,7 +48,8 @@ enum Sender {
 /// Keeps a node that started without a log from forming a quorum with stale members.
 pub(super) struct JoinFence {
     min_log_id: OnceLock<LogId>,
-    /// Allows one attempt at a time to learn the minimum log id that leaders and candidates must reach.
+    /// Allows one attempt at a time to learn the minimum log id that leaders and candidates must
+    /// reach.
     search: Semaphore,
     /// The other peers in `init_peerset`.
     founders: BTreeSet<PeerId>,
@@ -57,8 +61,9 @@ pub(super) struct JoinFence {
 }
 
 impl JoinFence {
-    /// Loads the minimum log id that leaders and candidates must reach to get this node's support. If there is a log
-    /// but no stored minimum, nothing is restricted. A node without a log has to learn the minimum from its peers.
+    /// Loads the minimum log id that leaders and candidates must reach to get this node's support.
+    /// If there is a log but no stored minimum, nothing is restricted. A node without a log has to
+    /// learn the minimum from its peers.
     pub(super) fn open(deps: &EngineDeps, config: &config::Raft) -> Result<Self, store::Error> {
         let min_log_id = kv::read(deps.disk.kv(), |view| match schema::last(view)? {
             Some(_) => Ok::<_, store::Error>(OnceLock::from(
@@ -82,8 +87,8 @@ impl JoinFence {
         })
     }
 
-    /// Whether a log that ends with `last` is recent enough for this node to support its owner in an election. False
-    /// until this node has learned the minimum log id to require.
+    /// Whether a log that ends with `last` is recent enough for this node to support its owner in
+    /// an election. False until this node has learned the minimum log id to require.
     pub(super) fn is_reached_by(&self, last: Option<LogId>) -> bool {
         self.min_log_id
             .get()
@@ -99,8 +104,9 @@ impl JoinFence {
             .is_some_and(|min_log_id| leader.leader_id >= min_log_id.leader_id)
     }
 
-    /// Whether this node may vote for a candidate whose log ends with `last`. A node that started without a log may
-    /// have to ask its peers first. It does not ask if `last` is `None`, which marks a liveness check.
+    /// Whether this node may vote for a candidate whose log ends with `last`. A node that started
+    /// without a log may have to ask its peers first. It does not ask if `last` is `None`, which
+    /// marks a liveness check.
     pub(super) async fn may_support(&self, candidate: PeerId, last: Option<LogId>) -> bool {
         if let Some(last) = last {
             self.establish_min_log_id(candidate, Sender::Candidate(last))
@@ -113,8 +119,9 @@ impl JoinFence {
         if self.min_log_id.get().is_some() {
             return;
         }
-        // Only one request at a time may trigger the queries to other peers. Wait for a turn instead of giving up, or
-        // frequent requests from a stale peer could starve the real leader.
+        // Only one request at a time may trigger the queries to other peers. Wait for a turn
+        // instead of giving up, or frequent requests from a stale peer could starve the real
+        // leader.
         let Ok(Ok(_permit)) =
             tokio::time::timeout(self.request_timeout, self.search.acquire()).await
         else {
@@ -161,9 +168,9 @@ impl JoinFence {
         let Ok(Reply::Index(index)) = self.call(leader, Request::ReadIndex).await else {
             return None;
         };
-        // The read index has no term, and belongs to the term of `vote` only if that term is still current. To check
-        // that, send a request with the lowest possible vote: the leader always rejects it, and the rejection reveals
-        // its current vote.
+        // The read index has no term, and belongs to the term of `vote` only if that term is still
+        // current. To check that, send a request with the lowest possible vote: the leader always
+        // rejects it, and the rejection reveals its current vote.
         let present = self
             .call(
                 leader,
@@ -177,8 +184,8 @@ impl JoinFence {
         is_same_term.then(|| LogId::new(vote.leader_id, index))
     }
 
-    /// Whether this node is a founding member: `from` lists it in the initial membership, and all other peers of
-    /// `init_peerset` report that the membership has never changed.
+    /// Whether this node is a founding member: `from` lists it in the initial membership, and all
+    /// other peers of `init_peerset` report that the membership has never changed.
     async fn is_founder(&self, from: PeerId) -> bool {
         let probe = |peer| self.call(peer, Request::Probe { last: None });
         if !matches!(
@@ -204,8 +211,9 @@ impl JoinFence {
             self.warned.call_once(|| {
                 warn!(
                     target: "raft",
-                    "this peer has no state, and votes once there is a leader or all of init_peerset answer (missing: \
-                     {}). If it has never been a member, start it without --bootstrap",
+                    "this peer has no state, and votes once there is a leader or all of \
+                     init_peerset answer (missing: {}). If it has never been a member, start it \
+                     without --bootstrap",
                     silent.join(", ")
                 );
             });

@@ -1,4 +1,5 @@
-//! Sends requests to the current leader, with retries and a deadline, and implements linearizable reads (ReadIndex).
+//! Sends requests to the current leader, with retries and a deadline, and implements linearizable
+//! reads (ReadIndex).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +31,8 @@ pub(super) struct LeaderClient {
 pub(super) enum DeliveryError {
     /// The request was never sent to a leader.
     NotSent(String),
-    /// A leader may have received the request. This includes a node that responds that it is no longer the leader,
-    /// because it may have replicated the entry before it stepped down.
+    /// A leader may have received the request. This includes a node that responds that it is no
+    /// longer the leader, because it may have replicated the entry before it stepped down.
     NoReply(String),
     /// The leader rejected the last attempt with this reason.
     Refused(String),
@@ -51,7 +52,8 @@ impl DeliveryError {
         cause
     }
 
-    /// Converts the failure of a write into an error that says whether the write may still take effect.
+    /// Converts the failure of a write into an error that says whether the write may still take
+    /// effect.
     pub(super) fn into_error(self) -> Error {
         match self {
             Self::NotSent(cause) => Error::not_applied(&cause),
@@ -60,19 +62,21 @@ impl DeliveryError {
     }
 }
 
-/// Lets concurrent linearizable reads share one ReadIndex request to the leader. A read may use the result of any
-/// request that started after the read did.
+/// Lets concurrent linearizable reads share one ReadIndex request to the leader. A read may use the
+/// result of any request that started after the read did.
 pub(super) struct ReadBarrier {
     /// Allows one ReadIndex request to the leader at a time.
     round_permit: Semaphore,
-    /// Counters of the started and the successful ReadIndex requests. The lock is never held across an await.
+    /// Counters of the started and the successful ReadIndex requests. The lock is never held across
+    /// an await.
     rounds: Mutex<ReadRounds>,
 }
 
 #[derive(Default, Clone, Copy)]
 struct ReadRounds {
     n_started: u64,
-    /// The sequence number of the last successful ReadIndex request. `index` is the commit index that it returned.
+    /// The sequence number of the last successful ReadIndex request. `index` is the commit index
+    /// that it returned.
     confirmed: u64,
     index: u64,
 }
@@ -92,8 +96,8 @@ impl LeaderClient {
         operation::deadline(self.wait_for_leader)
     }
 
-    /// The read barrier: waits until the local pinset contains every write that any member acknowledged before this
-    /// call.
+    /// The read barrier: waits until the local pinset contains every write that any member
+    /// acknowledged before this call.
     pub(super) async fn catch_up(&self) -> Result<(), String> {
         let deadline = self.deadline();
         let index = timeout_at(deadline, self.read_index(deadline))
@@ -104,7 +108,8 @@ impl LeaderClient {
         Ok(())
     }
 
-    /// Returns the commit index from a leader whose leadership a quorum confirmed after this call started.
+    /// Returns the commit index from a leader whose leadership a quorum confirmed after this call
+    /// started.
     async fn read_index(&self, deadline: Instant) -> Result<u64, String> {
         let n_earlier = self.read_barrier.rounds.lock().n_started;
         let _permit = self.read_barrier.round_permit.acquire().await;
@@ -147,8 +152,8 @@ impl LeaderClient {
         }
     }
 
-    /// Sends a request to the leader within the deadline of the current client request. If the leader rejects the
-    /// request, the error is the leader's own text.
+    /// Sends a request to the leader within the deadline of the current client request. If the
+    /// leader rejects the request, the error is the leader's own text.
     pub(super) async fn deliver(&self, request: Request) -> Result<Reply, String> {
         match self.deliver_by(request, self.deadline()).await {
             Ok((_, reply)) => Ok(reply),
@@ -157,8 +162,9 @@ impl LeaderClient {
         }
     }
 
-    /// Sends a request to the leader, and returns the leader's id and its reply. The request is retried up to
-    /// `commit_retries` times if the leader is lost or rejects it. A `NotLeader` reply does not count as an attempt.
+    /// Sends a request to the leader, and returns the leader's id and its reply. The request is
+    /// retried up to `commit_retries` times if the leader is lost or rejects it. A `NotLeader`
+    /// reply does not count as an attempt.
     pub(super) async fn deliver_by(
         &self,
         request: Request,
@@ -177,8 +183,8 @@ impl LeaderClient {
                     ..
                 }
             ) {
-                // Adding a member includes transferring the pinset, so this request does not count against the
-                // deadline.
+                // Adding a member includes transferring the pinset, so this request does not count
+                // against the deadline.
                 let response = pending.await;
                 deadline += started_at.elapsed();
                 response
@@ -219,7 +225,8 @@ impl LeaderClient {
         Err(DeliveryError::without_reply(cause, was_sent))
     }
 
-    /// Returns the error text for a request that reached its deadline without a reply from a leader.
+    /// Returns the error text for a request that reached its deadline without a reply from a
+    /// leader.
     pub(super) fn no_leader_error(&self) -> String {
         match self.local.metrics().running_state {
             Err(cause) => format!("{NO_LEADER}: this peer takes no part: {cause}"),
@@ -239,7 +246,8 @@ impl LeaderClient {
         self.local.wait_for_leader(None, time_left(deadline)).await
     }
 
-    /// Sends the request once. Fails early if `leader` loses its leadership, because a reply is unlikely after that.
+    /// Sends the request once. Fails early if `leader` loses its leadership, because a reply is
+    /// unlikely after that.
     async fn send_once(&self, leader: PeerId, request: Request) -> Result<Reply, String> {
         let local = &self.local;
         let response = async {
@@ -261,7 +269,8 @@ impl LeaderClient {
 }
 
 impl RaftNode {
-    /// Waits up to `limit` for the entry at `index` to be applied to the local pinset. Returns whether it was applied.
+    /// Waits up to `limit` for the entry at `index` to be applied to the local pinset. Returns
+    /// whether it was applied.
     pub(super) async fn is_applied(&self, index: u64, limit: Duration) -> bool {
         let mut applied = self.applied.clone();
         matches!(

@@ -1,4 +1,5 @@
-//! Raft consensus for the pinset: one leader orders all writes, and a write is committed once a quorum has stored it.
+//! Raft consensus for the pinset: one leader orders all writes, and a write is committed once a
+//! quorum has stored it.
 //!
 //! ```text
 //!   log_pin ─▶ propose ─▶ openraft on the leader ─▶ log ─▶ network ─▶ logs of the followers
@@ -8,7 +9,8 @@
 //! ```
 //!
 //! openraft implements the core algorithm. This crate adds:
-//! - storage in LMDB: `log`, `unstable_log`, `state_machine`, `snapshot`, and group commit in `disk`;
+//! - storage in LMDB: `log`, `unstable_log`, `state_machine`, `snapshot`, and group commit in
+//!   `disk`;
 //! - the transport: `network`, `link`, `server` and [`protocol`];
 //! - elections with pre-vote: `pre_vote`;
 //! - fencing of members that lost their state: `incarnation` and `join_fence`;
@@ -19,9 +21,11 @@
 //! - An acknowledged write is on the disks of a quorum.
 //! - A write takes effect at most once, however often it is retried internally.
 //! - The pinset stays on disk. Neither start-up nor a snapshot loads all pins into memory.
-//! - A member whose disk fails stops participating, logs the cause, and restarts from its durable state.
+//! - A member whose disk fails stops participating, logs the cause, and restarts from its durable
+//!   state.
 //!
-//! The design is described in `docs/design/raft.md`, and the wire formats in `docs/protocols/raft*.proto`.
+//! The design is described in `docs/design/raft.md`, and the wire formats in
+//! `docs/protocols/raft*.proto`.
 
 mod address_book;
 mod disk;
@@ -89,8 +93,9 @@ use self::unstable_log::UnstableLog;
 use crate::protocol::{EncodedChange, Entry, LogId, Member, Membership, Payload, Reply, Request};
 
 /// Error text that explains why a Go peer cannot be in the same Raft cluster as a Rust peer.
-pub(crate) const GO_PEER_ADVICE: &str = "runs the Go implementation in raft mode, whose log has another format: restart \
-    all members of its cluster with ipfs-cluster-rs, which takes their logs over";
+pub(crate) const GO_PEER_ADVICE: &str = "runs the Go implementation in raft mode, whose log has \
+    another format: restart all members of its cluster with ipfs-cluster-rs, which takes their \
+    logs over";
 
 /// Maximum number of AppendEntries messages that are pipelined to one follower.
 const MESSAGES_IN_FLIGHT: u64 = 8;
@@ -98,8 +103,8 @@ const MESSAGES_IN_FLIGHT: u64 = 8;
 /// Interval at which a starting peer checks whether it has become a voter with a leader.
 const READY_POLL_EVERY: Duration = Duration::from_millis(20);
 
-/// Time added to `wait_for_leader_timeout` before a starting peer that makes no progress gives up. Go:
-/// `cmd/ipfs-cluster-service/daemon.go`.
+/// Time added to `wait_for_leader_timeout` before a starting peer that makes no progress gives up.
+/// Go: `cmd/ipfs-cluster-service/daemon.go`.
 const READY_MARGIN: Duration = Duration::from_secs(5);
 
 /// Arguments for starting a Raft member.
@@ -128,13 +133,14 @@ pub struct Raft {
     removed: watch::Receiver<bool>,
     wait_for_leader: Duration,
     tasks: Tasks,
-    /// The start-up decision to found, join or resume a cluster. It is unset in simulations, which have no libp2p
-    /// network.
+    /// The start-up decision to found, join or resume a cluster. It is unset in simulations, which
+    /// have no libp2p network.
     startup: OnceLock<Startup>,
 }
 
 impl Raft {
-    /// Loads the Raft state and starts the member. `is_staging` decides whether a peer without a log founds a cluster.
+    /// Loads the Raft state and starts the member. `is_staging` decides whether a peer without a
+    /// log founds a cluster.
     pub async fn start(args: RaftArgs) -> Result<Arc<Self>, Error> {
         let startup =
             Startup::without_survey(&args.network, &args.config, args.is_staging, &args.tasks)?;
@@ -214,8 +220,9 @@ impl Raft {
         Ok(raft)
     }
 
-    /// Finishes the member's start-up and then monitors it. Calls `join` with peer addresses if this peer has to ask a
-    /// cluster to add it. Returns only if the peer must stop, with the reason.
+    /// Finishes the member's start-up and then monitors it. Calls `join` with peer addresses if
+    /// this peer has to ask a cluster to add it. Returns only if the peer must stop, with the
+    /// reason.
     pub async fn supervise(&self, join: impl Fn(Vec<Multiaddr>)) -> String {
         match self.startup.get() {
             Some(startup) => startup.supervise(&self.local, join).await,
@@ -223,7 +230,8 @@ impl Raft {
         }
     }
 
-    /// Whether the cluster has committed the removal of this member. Until then the cluster may still need its vote.
+    /// Whether the cluster has committed the removal of this member. Until then the cluster may
+    /// still need its vote.
     pub async fn is_removal_confirmed(&self) -> bool {
         let Some(startup) = self.startup.get() else {
             return false;
@@ -335,7 +343,8 @@ impl Raft {
         peers
     }
 
-    /// Waits until this node is a voter, knows a leader, and has applied everything that was committed at that point.
+    /// Waits until this node is a voter, knows a leader, and has applied everything that was
+    /// committed at that point.
     async fn join(&self) {
         loop {
             let metrics = self.local.metrics();
@@ -384,7 +393,8 @@ struct RunArgs {
     indexer: Indexer,
 }
 
-/// Waits for `work` and returns true. Returns false if `progress` is not notified for `stall_timeout`.
+/// Waits for `work` and returns true. Returns false if `progress` is not notified for
+/// `stall_timeout`.
 async fn wait_while_progressing(
     work: impl Future<Output = ()>,
     mut progress: watch::Receiver<()>,
@@ -404,8 +414,8 @@ async fn wait_while_progressing(
     }
 }
 
-/// Builds openraft's configuration. Automatic elections are disabled in favour of pre-vote, so openraft's election
-/// timeout mainly serves as the leader lease.
+/// Builds openraft's configuration. Automatic elections are disabled in favour of pre-vote, so
+/// openraft's election timeout mainly serves as the leader lease.
 fn engine_config(config: &config::Raft) -> Config {
     let millis = |span: cluster_compat::go::time::Duration| {
         u64::try_from(span.to_std().as_millis()).unwrap_or(u64::MAX)
@@ -430,7 +440,8 @@ fn engine_config(config: &config::Raft) -> Config {
     }
 }
 
-/// Writes the first log entry of a new cluster, which is its initial membership. All founders write an identical entry.
+/// Writes the first log entry of a new cluster, which is its initial membership. All founders write
+/// an identical entry.
 async fn bootstrap_log(
     config: &config::Raft,
     peer: PeerId,
@@ -470,11 +481,11 @@ async fn bootstrap_log(
     initial.await
 }
 
-/// Log compaction. Every `snapshot_interval`, if `snapshot_threshold` entries were applied since the last snapshot,
-/// deletes the applied entries except for the last `trailing_logs`.
+/// Log compaction. Every `snapshot_interval`, if `snapshot_threshold` entries were applied since
+/// the last snapshot, deletes the applied entries except for the last `trailing_logs`.
 async fn compact_log(local: Arc<RaftNode>, config: config::Raft) {
-    // `snapshot_threshold` only counts entries applied since this process started, so the first pass purges the entries
-    // that the previous run left in the log.
+    // `snapshot_threshold` only counts entries applied since this process started, so the first
+    // pass purges the entries that the previous run left in the log.
     let mut is_first = true;
     loop {
         let metrics = local.metrics();

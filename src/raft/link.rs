@@ -1,12 +1,13 @@
-//! The client side of the Raft transport: one multiplexed request stream per member, and one stream per snapshot.
+//! The client side of the Raft transport: one multiplexed request stream per member, and one stream
+//! per snapshot.
 //!
 //! ```text
 //!   send ─▶ queue ─▶ link task ─▶ stream ─▶ the other member
 //!   replies, by request number ◀────┘
 //! ```
 //!
-//! A link opens its stream on the first request and reconnects after a failure. Both ends exchange a handshake, which
-//! [`IncarnationGate`] checks, before any request is sent or served.
+//! A link opens its stream on the first request and reconnects after a failure. Both ends exchange
+//! a handshake, which [`IncarnationGate`] checks, before any request is sent or served.
 
 use std::collections::HashMap;
 use std::io;
@@ -33,10 +34,12 @@ use crate::protocol::{
     encode_snapshot_header,
 };
 
-/// Maximum number of requests queued for one member, for example while it is being dialled. Further requests fail.
+/// Maximum number of requests queued for one member, for example while it is being dialled. Further
+/// requests fail.
 const MAX_QUEUED_REQUESTS: usize = 1024;
 
-/// Backoff after a link failure. During this time, requests fail with the same error and no connection is attempted.
+/// Backoff after a link failure. During this time, requests fail with the same error and no
+/// connection is attempted.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Maximum size of one frame of snapshot data.
@@ -132,7 +135,8 @@ impl Links {
                 .await
                 .map_err(text)?;
         }
-        // Installing a large snapshot takes long, so the follower sends empty keepalive frames until it replies.
+        // Installing a large snapshot takes long, so the follower sends empty keepalive frames
+        // until it replies.
         loop {
             let read = timeout(
                 self.stall_timeout,
@@ -302,6 +306,7 @@ impl Link {
             sent = sends => sent,
             responded = responses => responded,
         }
-        // Dropping the reply senders tells callers that are still waiting that the connection was lost.
+        // Dropping the reply senders tells callers that are still waiting that the connection was
+        // lost.
     }
 }

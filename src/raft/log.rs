@@ -1,4 +1,5 @@
-//! openraft's log storage: log entries and the vote in LMDB, with the newest entries cached in memory.
+//! openraft's log storage: log entries and the vote in LMDB, with the newest entries cached in
+//! memory.
 
 use std::fmt::Debug;
 use std::ops::{Bound, ControlFlow, RangeBounds};
@@ -15,7 +16,8 @@ use super::types::Types;
 use super::unstable_log::UnstableLog;
 use crate::protocol::{Entry, LogId, Member, Vote};
 
-/// Maximum bytes of log entries that one replication read returns. A single larger entry is still returned.
+/// Maximum bytes of log entries that one replication read returns. A single larger entry is still
+/// returned.
 const MAX_READ_BYTES: usize = 256 << 10;
 
 /// The Raft log of this node. Clones share the same storage.
@@ -24,8 +26,8 @@ pub(super) struct Log {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) writes: WriteQueue,
     pub(super) unstable: Arc<UnstableLog>,
-    /// The highest log index that may be purged. Entries up to this index are already in the pinset or in a durable
-    /// snapshot file.
+    /// The highest log index that may be purged. Entries up to this index are already in the pinset
+    /// or in a durable snapshot file.
     pub(super) purgeable: watch::Receiver<u64>,
 }
 
@@ -42,7 +44,8 @@ pub(super) fn unwritable(cause: impl std::fmt::Display) -> StorageError<Member> 
 impl Log {
     /// Reads the entries in `start..end`: as many as fit into `max_bytes`, but at least one.
     fn read(&self, start: u64, end: u64, max_bytes: usize) -> Result<Vec<Entry>, store::Error> {
-        // Read memory before disk. Entries are evicted from memory only once they are on disk, so none is missed.
+        // Read memory before disk. Entries are evicted from memory only once they are on disk, so
+        // none is missed.
         let (newest, first) = self.unstable.read(start, end, max_bytes);
         if start >= first {
             return Ok(newest);
@@ -178,7 +181,8 @@ impl RaftLogStorage<Types> for Log {
                 .await
                 .map_err(unwritable)?;
         }
-        // Report the entries as flushed before they are. `UnstableLog` waits for the disk wherever safety requires it.
+        // Report the entries as flushed before they are. `UnstableLog` waits for the disk wherever
+        // safety requires it.
         callback.log_io_completed(Ok(()));
         Ok(())
     }
@@ -198,9 +202,9 @@ impl RaftLogStorage<Types> for Log {
         Ok(())
     }
 
-    /// Deletes the log entries up to `upto`, but first waits until the pinset or a durable snapshot file includes them.
-    /// openraft requests the purge while a snapshot is still being installed, when a crash could lose both the entries
-    /// and the snapshot.
+    /// Deletes the log entries up to `upto`, but first waits until the pinset or a durable snapshot
+    /// file includes them. openraft requests the purge while a snapshot is still being installed,
+    /// when a crash could lose both the entries and the snapshot.
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError<Member>> {
         let purgeable = self
             .purgeable
@@ -222,7 +226,8 @@ impl RaftLogStorage<Types> for Log {
     }
 }
 
-/// Returns the log id of the entry at `index`, or the last purged log id if that entry is not in the log.
+/// Returns the log id of the entry at `index`, or the last purged log id if that entry is not in
+/// the log.
 fn last_at(view: &dyn KvRead, index: u64) -> Result<Option<LogId>, store::Error> {
     let key = schema::key(index);
     match view.get(Table::RaftLog, &key)? {

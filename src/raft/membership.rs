@@ -1,7 +1,8 @@
 //! Membership changes, which the leader performs.
 //!
-//! A change takes several log entries. A new member starts as a learner, and the voter set changes through joint
-//! consensus. If the leader or the caller fails in between, the current leader completes the remaining steps.
+//! A change takes several log entries. A new member starts as a learner, and the voter set changes
+//! through joint consensus. If the leader or the caller fails in between, the current leader
+//! completes the remaining steps.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,8 +55,9 @@ fn has_caught_up(metrics: &Metrics, member: &Member) -> bool {
 impl RaftNode {
     /// Returns openraft's metrics if this node is the leader and may change the membership.
     async fn as_leader(&self) -> Result<Metrics, Reply> {
-        // A leader that has removed itself keeps leading until the removal commits, but must not start another change.
-        // The metrics may be stale, so this check reads openraft's state directly.
+        // A leader that has removed itself keeps leading until the removal commits, but must not
+        // start another change. The metrics may be stale, so this check reads openraft's state
+        // directly.
         let engine = self.engine();
         let me = Member(self.peer);
         let leads = engine.with_raft_state(move |state| {
@@ -72,7 +74,8 @@ impl RaftNode {
         Ok(metrics)
     }
 
-    /// Leaves joint consensus if the cluster is in it. Until then, every commit needs a quorum of both voter sets.
+    /// Leaves joint consensus if the cluster is in it. Until then, every commit needs a quorum of
+    /// both voter sets.
     async fn leave_joint(&self) -> Result<(), Reply> {
         let metrics = self.as_leader().await?;
         let [old, new] = &metrics.membership_config.membership().get_joint_config()[..] else {
@@ -133,15 +136,17 @@ impl RaftNode {
                 self.change(ChangeMembers::RemoveNodes([member].into()))
                     .await
             }
-            // The peer to remove is already absent from this leader's membership. The peer may delete its state when it
-            // gets the reply, so confirm first that the earlier removal is committed.
+            // The peer to remove is already absent from this leader's membership. The peer may
+            // delete its state when it gets the reply, so confirm first that the earlier removal is
+            // committed.
             (true, false) => self
                 .engine()
                 .ensure_linearizable()
                 .await
                 .map(drop)
                 .map_err(|_| Reply::NotLeader(None)),
-            // A voter that has lost its data directory must be removed before it can be added again with its new one.
+            // A voter that has lost its data directory must be removed before it can be added again
+            // with its new one.
             (false, true) if voters.len() > 1 && self.has_lost_its_state(&member).await => {
                 self.remove(member).await?;
                 self.add(member).await
@@ -162,8 +167,9 @@ impl RaftNode {
         }
     }
 
-    /// Whether a joining peer has lost its data directory since this node last saw it. Only a new handshake reveals the
-    /// directory's id, so this probes the peer until any connection from before the peer's restart has been replaced.
+    /// Whether a joining peer has lost its data directory since this node last saw it. Only a new
+    /// handshake reveals the directory's id, so this probes the peer until any connection from
+    /// before the peer's restart has been replaced.
     async fn has_lost_its_state(&self, member: &Member) -> bool {
         let pending = async {
             while !self.gate.has_conflicting_incarnation(&member.0) {
@@ -187,8 +193,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Commits an entry that makes all members forget `member`'s incarnation (data directory id), so that the peer id
-    /// can rejoin with a new directory.
+    /// Commits an entry that makes all members forget `member`'s incarnation (data directory id),
+    /// so that the peer id can rejoin with a new directory.
     async fn forget(&self, member: &Member) {
         let mut batch = BatchWriter::default();
         batch.push(&EncodedChange::forget(&member.0));
@@ -196,13 +202,13 @@ impl RaftNode {
             &rng::bytes(),
             self.contact.committed().max(*self.applied.borrow()),
         );
-        // The write fails if the leader has just removed itself. The failure is ignored, and the members then keep the
-        // removed peer's data directory id on record.
+        // The write fails if the leader has just removed itself. The failure is ignored, and the
+        // members then keep the removed peer's data directory id on record.
         let _ = self.engine().client_write(batch).await;
     }
 
-    /// Adds a peer as a learner, which does not count towards the quorum, and promotes it to voter once it has caught
-    /// up.
+    /// Adds a peer as a learner, which does not count towards the quorum, and promotes it to voter
+    /// once it has caught up.
     async fn add(&self, member: Member) -> Result<(), Reply> {
         self.wait_until_reachable(&member).await?;
         self.engine()
@@ -233,8 +239,8 @@ impl RaftNode {
         let _ = caught_up.await;
     }
 
-    /// Waits briefly until a joining peer is reachable. If the peer asked another member to add it, that member may not
-    /// have forwarded the peer's address yet.
+    /// Waits briefly until a joining peer is reachable. If the peer asked another member to add it,
+    /// that member may not have forwarded the peer's address yet.
     async fn wait_until_reachable(&self, member: &Member) -> Result<(), Reply> {
         let started_at = Instant::now();
         loop {

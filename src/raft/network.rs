@@ -1,8 +1,9 @@
 //! openraft's network interface, implemented on top of a [`Transport`].
 //!
-//! openraft cancels an AppendEntries call after one heartbeat interval and then repeats it. The first message is still
-//! in flight at that point, so the repeated call waits for its reply instead of sending the entries again. A follower
-//! with a slow link or disk therefore still makes progress.
+//! openraft cancels an AppendEntries call after one heartbeat interval and then repeats it. The
+//! first message is still in flight at that point, so the repeated call waits for its reply instead
+//! of sending the entries again. A follower with a slow link or disk therefore still makes
+//! progress.
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -36,11 +37,12 @@ pub(super) type RpcResult = Result<Reply, String>;
 /// Carries requests to other members: libp2p streams in production, a simulated network in tests.
 #[async_trait]
 pub(super) trait Transport: Send + Sync + 'static {
-    /// Sends a request without waiting. Requests to one member arrive in order; replies may arrive in any order.
+    /// Sends a request without waiting. Requests to one member arrive in order; replies may arrive
+    /// in any order.
     fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<RpcResult>;
 
-    /// Sends a snapshot and waits for its installation. The transfer has no overall timeout as long as it makes
-    /// progress.
+    /// Sends a snapshot and waits for its installation. The transfer has no overall timeout as long
+    /// as it makes progress.
     async fn send_snapshot(&self, to: PeerId, header: SnapshotHeader, file: TempFile) -> RpcResult;
 }
 
@@ -60,8 +62,8 @@ pub(super) async fn call(
 /// Error text for a request whose stream closed before the reply arrived.
 const LOST: &str = "the connection was lost";
 
-/// How long a heartbeat waits for the leader's disk to store the committed entries. After this timeout the heartbeat
-/// carries an older commit index, and a later heartbeat reports the new one.
+/// How long a heartbeat waits for the leader's disk to store the committed entries. After this
+/// timeout the heartbeat carries an older commit index, and a later heartbeat reports the new one.
 const COMMIT_SYNC_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Backoff before openraft retries an unreachable member.
@@ -72,7 +74,8 @@ pub(super) struct ClientFactory {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) unstable: Arc<UnstableLog>,
-    /// How long a log write may stall before the leader stops sending AppendEntries and so gives up its leadership.
+    /// How long a log write may stall before the leader stops sending AppendEntries and so gives up
+    /// its leadership.
     pub(super) disk_stall_timeout: Duration,
     /// Maximum number of entries in one AppendEntries message.
     pub(super) max_entries: usize,
@@ -143,8 +146,9 @@ fn unexpected(reply: &Reply) -> RpcError {
 }
 
 impl MemberClient {
-    /// Returns the commit index that followers may be told. openraft counts the leader towards the quorum before the
-    /// leader's disk has the entry, so a commit index is withheld until the entry is durable locally.
+    /// Returns the commit index that followers may be told. openraft counts the leader towards the
+    /// quorum before the leader's disk has the entry, so a commit index is withheld until the entry
+    /// is durable locally.
     fn durable_commit(&mut self, committed: Option<LogId>) -> Option<LogId> {
         if committed.is_some_and(|at| self.unstable.is_durable(at.index)) {
             self.committed = committed;
@@ -152,7 +156,8 @@ impl MemberClient {
         self.committed
     }
 
-    /// Splits the entries into messages of at most `max_entries`, and sends them all without waiting for replies.
+    /// Splits the entries into messages of at most `max_entries`, and sends them all without
+    /// waiting for replies.
     fn start(&self, rpc: AppendEntriesRequest<Types>) -> InFlight {
         let mut pending = InFlight {
             vote: rpc.vote,
@@ -180,8 +185,9 @@ impl MemberClient {
         pending
     }
 
-    /// Whether an AppendEntries request was built from the log as it was under the request's leader. After this node is
-    /// deposed, its replication task can run a moment longer while the new leader already overwrites the log.
+    /// Whether an AppendEntries request was built from the log as it was under the request's
+    /// leader. After this node is deposed, its replication task can run a moment longer while the
+    /// new leader already overwrites the log.
     fn is_from_current_log(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
         let vote = kv::read(self.disk.kv(), schema::vote).ok().flatten();
         let next = rpc.prev_log_id.map_or(0, |at| at.index + 1);
@@ -192,12 +198,13 @@ impl MemberClient {
                 .is_some_and(|entry| entry.log_id.index == next)
     }
 
-    /// Returns the response for openraft when the follower's log does not contain the entry `previous`.
+    /// Returns the response for openraft when the follower's log does not contain the entry
+    /// `previous`.
     ///
-    /// If the follower has acknowledged that entry before, it has lost data. openraft cannot retract an
-    /// acknowledgement, and with its `loosen-follower-log-revert` feature the follower would still count towards the
-    /// quorum. So this returns a made-up higher vote, which ends the term. The next leader determines each follower's
-    /// progress afresh.
+    /// If the follower has acknowledged that entry before, it has lost data. openraft cannot
+    /// retract an acknowledgement, and with its `loosen-follower-log-revert` feature the follower
+    /// would still count towards the quorum. So this returns a made-up higher vote, which ends the
+    /// term. The next leader determines each follower's progress afresh.
     fn on_conflict(&self, vote: Vote, previous: Option<LogId>) -> AppendEntriesResponse<Member> {
         let confirmed = self.metrics.get().and_then(|metrics| {
             let metrics = metrics.borrow();
@@ -212,14 +219,15 @@ impl MemberClient {
         }
         warn!(
             target: "raft",
-            "{} has lost entries that it had confirmed, as with a folder from a backup: it gets them again after an election",
+            "{} has lost entries that it had confirmed, as with a folder from a backup: it gets \
+             them again after an election",
             self.target
         );
         AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, Member::default()))
     }
 
-    /// Waits for the replies to all messages in flight. Cancel safe: replies that have arrived are recorded in
-    /// `pending`.
+    /// Waits for the replies to all messages in flight. Cancel safe: replies that have arrived are
+    /// recorded in `pending`.
     async fn finish(pending: &mut InFlight) -> Result<AppendEntriesResponse<Member>, RpcError> {
         while let Some((last, response)) = pending.sent.first_mut() {
             let reply = response
@@ -295,7 +303,8 @@ impl RaftNetwork<Types> for MemberClient {
             }
             self.pending = Some(self.start(rpc));
         }
-        // The messages in flight are stored in `self`, so they survive if openraft cancels this call.
+        // The messages in flight are stored in `self`, so they survive if openraft cancels this
+        // call.
         let Some(pending) = &mut self.pending else {
             return Err(unreachable(LOST));
         };

@@ -1,4 +1,5 @@
-//! The local Raft node: access to openraft, leader tracking, and the handlers for requests from other members.
+//! The local Raft node: access to openraft, leader tracking, and the handlers for requests from
+//! other members.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,11 +25,12 @@ use super::types::{Applied, Engine, Metrics};
 use super::unstable_log::UnstableLog;
 use crate::protocol::{Batch, LogId, Member, Reply, Request, SnapshotHeader, Vote};
 
-/// Error text for a batch of writes that is so old that the state machine can no longer tell whether it is a duplicate.
+/// Error text for a batch of writes that is so old that the state machine can no longer tell
+/// whether it is a duplicate.
 const TOO_OLD: &str = "the write is too old: whether it took effect is not known any more";
 
-/// Error text for a leader's request that a node without a log rejects, because it cannot confirm that the leader is
-/// current.
+/// Error text for a leader's request that a node without a log rejects, because it cannot confirm
+/// that the leader is current.
 const UNCONFIRMED: &str = "this peer is new, and no majority has confirmed that leader";
 
 /// Maximum number of batches that the leader replicates concurrently. Further proposals wait.
@@ -50,7 +52,8 @@ impl LeaderContact {
         }
     }
 
-    /// Returns the time since the last message from a leader, or since this node started if there was none.
+    /// Returns the time since the last message from a leader, or since this node started if there
+    /// was none.
     pub(super) fn silence(&self) -> Duration {
         self.at.lock().elapsed()
     }
@@ -89,7 +92,8 @@ pub(super) struct RaftNode {
     pub(super) transport: Arc<dyn Transport>,
     /// Allows one membership change at a time.
     pub(super) changes: Semaphore,
-    /// One permit per batch being replicated. A compare-and-swap takes all permits to exclude other writes.
+    /// One permit per batch being replicated. A compare-and-swap takes all permits to exclude other
+    /// writes.
     pub(super) proposals: Semaphore,
 }
 
@@ -140,22 +144,25 @@ impl RaftNode {
         self.engine().metrics().borrow().clone()
     }
 
-    /// Returns the id of the last log entry. Returns `None` if the log is empty or unreadable; openraft reports read
-    /// errors.
+    /// Returns the id of the last log entry. Returns `None` if the log is empty or unreadable;
+    /// openraft reports read errors.
     pub(super) fn last(&self) -> Option<LogId> {
         self.unstable
             .last()
             .or_else(|| kv::read(self.disk.kv(), schema::last).ok().flatten())
     }
 
-    /// Returns the id of the last log entry after openraft has processed all requests that were submitted earlier.
+    /// Returns the id of the last log entry after openraft has processed all requests that were
+    /// submitted earlier.
     pub(super) async fn last_submitted(&self) -> Option<LogId> {
-        // openraft handles requests in order, so this no-op acts as a barrier. A stopped engine appends nothing more.
+        // openraft handles requests in order, so this no-op acts as a barrier. A stopped engine
+        // appends nothing more.
         let _ = self.engine().with_raft_state(|_| ()).await;
         self.last()
     }
 
-    /// Returns the number of entries that each member has not acknowledged. The list is empty unless this node leads.
+    /// Returns the number of entries that each member has not acknowledged. The list is empty
+    /// unless this node leads.
     pub(super) fn lags(&self) -> Vec<(PeerId, u64)> {
         let metrics = self.metrics();
         let last = metrics.last_log_index.unwrap_or(0);
@@ -166,8 +173,9 @@ impl RaftNode {
             .collect()
     }
 
-    /// Returns the current leader. This node counts as the leader only while a quorum acknowledges it within the lease,
-    /// and another node only if it was heard from within two heartbeat timeouts.
+    /// Returns the current leader. This node counts as the leader only while a quorum acknowledges
+    /// it within the lease, and another node only if it was heard from within two heartbeat
+    /// timeouts.
     pub(super) fn leader(&self) -> Option<PeerId> {
         self.leader_of(&self.metrics())
     }
@@ -198,8 +206,8 @@ impl RaftNode {
                 if leader.is_some() && leader != not {
                     return leader;
                 }
-                // Poll as well, because a silent leader can resume its heartbeats without any change in openraft's
-                // metrics.
+                // Poll as well, because a silent leader can resume its heartbeats without any
+                // change in openraft's metrics.
                 let changed = tokio::time::timeout(self.leader_lease / 4, metrics.changed()).await;
                 if matches!(changed, Ok(Err(_))) {
                     tokio::time::sleep(self.leader_lease / 4).await;
@@ -210,7 +218,8 @@ impl RaftNode {
         tokio::time::timeout(limit, found).await.unwrap_or(None)
     }
 
-    /// Resolves when a node other than `leader` leads, or when no leader has been known for two heartbeat timeouts.
+    /// Resolves when a node other than `leader` leads, or when no leader has been known for two
+    /// heartbeat timeouts.
     pub(super) async fn wait_until_deposed(&self, leader: PeerId) {
         let mut missing_since = None;
         loop {
@@ -332,9 +341,9 @@ impl RaftNode {
         }
     }
 
-    /// Handles a pre-vote request. The pre-vote is granted if this node has no live leader and the candidate's log is
-    /// at least as up to date as the local log. A node that started without a log also requires the candidate to have
-    /// reached a minimum log id.
+    /// Handles a pre-vote request. The pre-vote is granted if this node has no live leader and the
+    /// candidate's log is at least as up to date as the local log. A node that started without a
+    /// log also requires the candidate to have reached a minimum log id.
     async fn on_probe(&self, from: PeerId, last: Option<LogId>) -> Reply {
         let may_support = self.join_fence.may_support(from, last).await;
         let metrics = self.metrics();

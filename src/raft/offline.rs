@@ -17,8 +17,8 @@ use super::identity::OriginDigest;
 use super::schema;
 use crate::protocol::{ClusterIdentity, LogId, Member, Membership, StoredMembership};
 
-/// Returns the log id that an imported pinset is given. As in the Go implementation, it is later than the first entry
-/// of a new log.
+/// Returns the log id that an imported pinset is given. As in the Go implementation, it is later
+/// than the first entry of a new log.
 pub(super) fn imported_at() -> LogId {
     LogId::new(CommittedLeaderId::new(1, Member::default()), 2)
 }
@@ -39,20 +39,23 @@ impl RaftDirectory {
         move |cause| message(format!("{}: {cause}", self.path.display()))
     }
 
-    /// Opens the Raft database at `path`. The error message names the configuration setting for that path.
+    /// Opens the Raft database at `path`. The error message names the configuration setting for
+    /// that path.
     pub fn open(path: &Path, map_size_bytes: u64) -> Result<Db, store::Error> {
         let opened = Db::open(path, map_size_bytes);
         opened
             .map_err(|cause| cause.set_by("consensus.raft.data_folder", "CLUSTER_RAFT_DATAFOLDER"))
     }
 
-    /// Whether the directory holds a state that ipfs-cluster-rs cannot read: a Go peer's, or a damaged one.
+    /// Whether the directory holds a state that ipfs-cluster-rs cannot read: a Go peer's, or a
+    /// damaged one.
     pub(crate) fn is_unreadable(&self) -> bool {
         backups::is_go_state(&self.path) || self.damage().is_some()
     }
 
-    /// Checks the Raft database for damage and returns the error, if any. Ignores other failures, such as a missing
-    /// permission, which are reported when the database is opened. Performs blocking I/O.
+    /// Checks the Raft database for damage and returns the error, if any. Ignores other failures,
+    /// such as a missing permission, which are reported when the database is opened. Performs
+    /// blocking I/O.
     pub fn damage(&self) -> Option<store::Error> {
         self.check(Scope::Start)
             .err()
@@ -86,8 +89,8 @@ impl RaftDirectory {
         }
     }
 
-    /// Copies the Raft state to the newest backup, unless the state is empty. Returns the data directory, in which the
-    /// caller may then replace the state.
+    /// Copies the Raft state to the newest backup, unless the state is empty. Returns the data
+    /// directory, in which the caller may then replace the state.
     fn back_up(&self, condition: Condition) -> Result<DataDirectory, Error> {
         let directory = DataDirectory::raft(&self.path).map_err(self.failed())?;
         if condition != Condition::Empty {
@@ -99,7 +102,8 @@ impl RaftDirectory {
         Ok(directory)
     }
 
-    /// Returns the applied membership, or `None` if there is no readable state or no entry has been applied.
+    /// Returns the applied membership, or `None` if there is no readable state or no entry has been
+    /// applied.
     pub fn members(&self) -> Result<Option<StoredMembership>, Error> {
         if !store::exists(&self.path) || self.is_unreadable() {
             return Ok(None);
@@ -111,8 +115,8 @@ impl RaftDirectory {
         Ok(state.0.map(|_| state.1))
     }
 
-    /// Copies unfinished cleanup work from the old database into `next`: pending unpins, and former pins that the IPFS
-    /// daemon may still hold.
+    /// Copies unfinished cleanup work from the old database into `next`: pending unpins, and former
+    /// pins that the IPFS daemon may still hold.
     fn carry_over(&self, next: &Db) -> Result<(), Error> {
         let old = Self::open(&self.path, self.map_size_bytes)?;
         outbox::enqueue_unpins(next, &outbox::unpins(&old)?)?;
@@ -161,8 +165,8 @@ fn check_rows(view: &dyn KvRead, directory: &Path) -> Result<(), store::Error> {
     })
 }
 
-/// Returns the other members in the stored state of `peer`. There are none if the state cannot be read or does not list
-/// `peer`. Performs blocking I/O.
+/// Returns the other members in the stored state of `peer`. There are none if the state cannot be
+/// read or does not list `peer`. Performs blocking I/O.
 pub fn other_members(directory: &RaftDirectory, peer: PeerId) -> Vec<PeerId> {
     let stored = directory.members().ok().flatten().unwrap_or_default();
     let members: Vec<PeerId> = stored.nodes().map(|(member, _)| member.0).collect();
@@ -173,8 +177,8 @@ pub fn other_members(directory: &RaftDirectory, peer: PeerId) -> Vec<PeerId> {
         .collect()
 }
 
-/// Removes a member's state in one durable step, after keeping it as the newest backup unless it is empty. Performs
-/// blocking I/O.
+/// Removes a member's state in one durable step, after keeping it as the newest backup unless it is
+/// empty. Performs blocking I/O.
 pub fn clean(directory: &RaftDirectory) -> Result<(), Error> {
     directory
         .back_up(directory.condition()?)?
@@ -182,9 +186,9 @@ pub fn clean(directory: &RaftDirectory) -> Result<(), Error> {
         .map_err(directory.failed())
 }
 
-/// Replaces the Raft state with an imported pinset in one durable step. The membership is that of the old state, or
-/// `members` if there was none. The old state is backed up as in [`clean`]. Returns the number of pins read. Performs
-/// blocking I/O.
+/// Replaces the Raft state with an imported pinset in one durable step. The membership is that of
+/// the old state, or `members` if there was none. The old state is backed up as in [`clean`].
+/// Returns the number of pins read. Performs blocking I/O.
 pub fn import<E: std::fmt::Display>(
     directory: &RaftDirectory,
     members: &[PeerId],
@@ -209,8 +213,9 @@ pub fn import<E: std::fmt::Display>(
     Ok(n_pins)
 }
 
-/// Replaces the state of a Go peer with a new cluster that has the same pins and members, in one durable step. The Go
-/// peer's files become the newest backup. Returns the number of pins. Performs blocking I/O.
+/// Replaces the state of a Go peer with a new cluster that has the same pins and members, in one
+/// durable step. The Go peer's files become the newest backup. Returns the number of pins. Performs
+/// blocking I/O.
 pub(crate) fn take_over(directory: &RaftDirectory) -> Result<u64, Error> {
     let (staged, n_pins) =
         Staged::build(&directory.path, directory.map_size_bytes, |db, scratch| {
@@ -234,8 +239,8 @@ fn fill<E: std::fmt::Display>(
 ) -> Result<u64, Error> {
     let (mut sorted, n_pins) = import::sort_pins(pins, overrides, scratch)?;
     let mut digest = OriginDigest::new(&voters);
-    // Add a marker to the digest that identifies the new cluster, so that even an empty import differs from a cluster
-    // founded by the same members.
+    // Add a marker to the digest that identifies the new cluster, so that even an empty import
+    // differs from a cluster founded by the same members.
     digest.add(b"import");
     while !kv::write(db, |t| write_some(&mut sorted, &mut digest, t))? {}
     kv::write(db, |t| {

@@ -1,9 +1,9 @@
 //! The election timer with pre-vote, and logging of leader changes.
 //!
-//! openraft starts an election as soon as its own timer expires. A member that was partitioned or stalled then returns
-//! with a higher term and deposes a healthy leader. That timer is therefore disabled. A member first sends a pre-vote
-//! request (`Request::Probe`), which changes no term or vote, and starts an election only if a quorum has lost contact
-//! with the leader too.
+//! openraft starts an election as soon as its own timer expires. A member that was partitioned or
+//! stalled then returns with a higher term and deposes a healthy leader. That timer is therefore
+//! disabled. A member first sends a pre-vote request (`Request::Probe`), which changes no term or
+//! vote, and starts an election only if a quorum has lost contact with the leader too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +36,8 @@ pub(super) struct ElectionTimer {
     pub(super) election_timeout: Duration,
     /// Set to true when this node learns that it has been removed from the cluster.
     pub(super) removed: watch::Sender<bool>,
-    /// The leader (or lack of one) that the last log message reported, so that each change is logged once.
+    /// The leader (or lack of one) that the last log message reported, so that each change is
+    /// logged once.
     pub(super) logged: LoggedLeader,
     /// When this node was last the leader, or when it started if it has never led.
     pub(super) led_at: Instant,
@@ -55,7 +56,8 @@ pub(super) enum LoggedLeader {
 impl ElectionTimer {
     /// Runs the election timer. Never returns.
     pub(super) async fn run(mut self) {
-        // The timeout is randomized so that members who lose their leader together do not all campaign at once.
+        // The timeout is randomized so that members who lose their leader together do not all
+        // campaign at once.
         let mut leader_timeout = self.randomized_timeout();
         let mut was_member = false;
         loop {
@@ -67,10 +69,11 @@ impl ElectionTimer {
             if was_member && !is_member {
                 self.removed.send_replace(true);
             }
-            // Old log entries may remove an earlier member that had the same peer id as this node. Do not mistake that
-            // for the removal of this node.
+            // Old log entries may remove an earlier member that had the same peer id as this node.
+            // Do not mistake that for the removal of this node.
             was_member |= is_member && self.local.join_fence.is_reached_by(metrics.last_applied);
-            // A stopped engine and a removal are logged elsewhere, so they are not also reported as a missing leader.
+            // A stopped engine and a removal are logged elsewhere, so they are not also reported as
+            // a missing leader.
             if metrics.running_state.is_ok() && !*self.removed.borrow() {
                 self.log_leader(&metrics, voters.len());
             }
@@ -115,8 +118,8 @@ impl ElectionTimer {
         }
     }
 
-    /// Starts an election and waits up to a randomized election timeout for the result. Starting another election
-    /// sooner would discard the votes of this one.
+    /// Starts an election and waits up to a randomized election timeout for the result. Starting
+    /// another election sooner would discard the votes of this one.
     async fn campaign(&self, term: u64) {
         let engine = self.local.engine();
         let _ = engine.trigger().elect().await;
@@ -137,7 +140,8 @@ impl ElectionTimer {
             .mul_f32(1.0 + 0.2 * rng::fraction())
     }
 
-    /// Runs a pre-vote round. Returns whether a majority of every voter set would vote for this node.
+    /// Runs a pre-vote round. Returns whether a majority of every voter set would vote for this
+    /// node.
     async fn wins_pre_vote(&self, configs: &[BTreeSet<Member>], metrics: &Metrics) -> bool {
         let last = self.local.last();
         let me = Member(self.local.peer);
@@ -173,8 +177,8 @@ impl ElectionTimer {
             if is_welcome {
                 granted.insert(other);
             }
-            // Decide as soon as a quorum agrees, because the old leader may never respond. If the local vote has
-            // changed meanwhile, a new leader may exist and must not be deposed.
+            // Decide as soon as a quorum agrees, because the old leader may never respond. If the
+            // local vote has changed meanwhile, a new leader may exist and must not be deposed.
             if configs
                 .iter()
                 .all(|config| config.intersection(&granted).count() * 2 > config.len())
@@ -211,8 +215,8 @@ impl ElectionTimer {
             LoggedLeader::Leader(leader) => info!(target: "raft", "Current Raft Leader: {leader}"),
             _ => warn!(
                 target: "raft",
-                "there is no leader: fewer than {} of {n_voters} members answer. Pins can be read, not changed, until \
-                 enough are back",
+                "there is no leader: fewer than {} of {n_voters} members answer. Pins can be \
+                 read, not changed, until enough are back",
                 n_voters / 2 + 1
             ),
         }

@@ -6,11 +6,11 @@
 //!   log_pin ─┘
 //! ```
 //!
-//! If the leader fails during a proposal, the outcome is unknown. The batch is then proposed again with the same id,
-//! and the [state machine](super::state_machine) applies it only once.
+//! If the leader fails during a proposal, the outcome is unknown. The batch is then proposed again
+//! with the same id, and the [state machine](super::state_machine) applies it only once.
 //!
-//! Each write has its own deadline. Writes stay in the queue while there is no leader, so a write that times out there
-//! is withdrawn and certainly never takes effect.
+//! Each write has its own deadline. Writes stay in the queue while there is no leader, so a write
+//! that times out there is withdrawn and certainly never takes effect.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -34,12 +34,14 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 /// Maximum number of batches that this node has in flight.
 const MAX_BATCHES: u32 = 3;
 
-/// How long a batch waits for the previous batch to commit. Writes that arrive meanwhile join the batch, which saves
-/// fsyncs on all members. The limit bounds the delay that a slow link or a failed leader adds.
+/// How long a batch waits for the previous batch to commit. Writes that arrive meanwhile join the
+/// batch, which saves fsyncs on all members. The limit bounds the delay that a slow link or a
+/// failed leader adds.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// Limits how long a batch waits for more writes: at most the previous batch's latency divided by this number. Waiting
-/// helps because the callers of one batch tend to send their next writes at about the same time.
+/// Limits how long a batch waits for more writes: at most the previous batch's latency divided by
+/// this number. Waiting helps because the callers of one batch tend to send their next writes at
+/// about the same time.
 const LINGER_DIVISOR: u32 = 8;
 
 /// Maximum size of one encoded write, which equals the size limit of RPC calls between peers.
@@ -49,10 +51,11 @@ pub(super) const MAX_WRITE_BYTES: usize = 4 << 20;
 struct QueuedWrite {
     change: EncodedChange,
     deadline: Instant,
-    /// Set by whichever comes first: the batch that takes this write from the queue, or the caller that withdraws it
-    /// after a timeout.
+    /// Set by whichever comes first: the batch that takes this write from the queue, or the caller
+    /// that withdraws it after a timeout.
     is_claimed: Arc<AtomicBool>,
-    /// Receives the index of the log entry that contains the write, or `None` if its condition does not hold.
+    /// Receives the index of the log entry that contains the write, or `None` if its condition does
+    /// not hold.
     respond_to: oneshot::Sender<Result<Option<u64>, DeliveryError>>,
 }
 
@@ -69,8 +72,8 @@ struct Batches {
     permits: Arc<Semaphore>,
     /// The highest log index at which a batch from this node was committed.
     last_index: AtomicU64,
-    /// The number of batches that failed after being sent, and so may still be committed. `n_decided` counts how many
-    /// of those batches now have a final outcome.
+    /// The number of batches that failed after being sent, and so may still be committed.
+    /// `n_decided` counts how many of those batches now have a final outcome.
     n_in_doubt: AtomicU64,
     n_decided: AtomicU64,
     /// Allows one caller at a time to resolve the batches whose outcome is unknown.
@@ -107,8 +110,8 @@ impl Proposals {
         self.try_write(change).await.map(drop)
     }
 
-    /// Like [`Self::write`], but returns false if the change has a condition that does not hold. The local pinset then
-    /// shows the write that came first.
+    /// Like [`Self::write`], but returns false if the change has a condition that does not hold.
+    /// The local pinset then shows the write that came first.
     pub(super) async fn try_write(&self, change: EncodedChange) -> Result<bool, Error> {
         if change.len() > MAX_WRITE_BYTES {
             let text = format!(
@@ -161,7 +164,8 @@ impl Proposals {
         Ok(true)
     }
 
-    /// Waits until each batch that has been sent so far is applied here, or can no longer be committed.
+    /// Waits until each batch that has been sent so far is applied here, or can no longer be
+    /// committed.
     pub(super) async fn wait_for_pending(&self) {
         let client = &self.client;
         let batches = &self.batches;
@@ -169,7 +173,8 @@ impl Proposals {
         drop(batches.permits.acquire_many(MAX_BATCHES).await);
         let n_in_doubt = batches.n_in_doubt.load(Ordering::Relaxed);
         while batches.n_decided.load(Ordering::Relaxed) < n_in_doubt {
-            // Commit an empty batch as a barrier: an earlier batch that is not committed before it never will be.
+            // Commit an empty batch as a barrier: an earlier batch that is not committed before it
+            // never will be.
             if client
                 .local
                 .wait_for_leader(None, client.wait_for_leader)
@@ -282,7 +287,8 @@ async fn collect(
                 let _ = write.respond_to.send(response.clone());
             }
             if let Ok(Some(index)) = response {
-                // Callers send their next writes once this batch is applied locally, so hold the next batch until then.
+                // Callers send their next writes once this batch is applied locally, so hold the
+                // next batch until then.
                 client
                     .local
                     .is_applied(index, client.local.heartbeat_timeout)
@@ -294,8 +300,9 @@ async fn collect(
     }
 }
 
-/// Proposes writes to the leader as one batch, and returns the index of its log entry once it is committed. A write whose
-/// condition does not hold gets its response here and leaves `writes`. Returns `None` if that leaves none.
+/// Proposes writes to the leader as one batch, and returns the index of its log entry once it is
+/// committed. A write whose condition does not hold gets its response here and leaves `writes`.
+/// Returns `None` if that leaves none.
 async fn propose(
     client: &LeaderClient,
     writes: &mut Vec<QueuedWrite>,

@@ -1,8 +1,10 @@
-//! Conditional writes: a pin is written or removed only if its stored value has not changed since the caller read it.
+//! Conditional writes: a pin is written or removed only if its stored value has not changed since
+//! the caller read it.
 //!
-//! The leader decides for all members. It blocks other proposals while it compares and writes, so it cannot miss a
-//! concurrent write. If it is deposed meanwhile, its entry is committed before all later writes or not at all. The log
-//! has only the writes whose conditions held, so members of every release apply it in the same way.
+//! The leader decides for all members. It blocks other proposals while it compares and writes, so
+//! it cannot miss a concurrent write. If it is deposed meanwhile, its entry is committed before all
+//! later writes or not at all. The log has only the writes whose conditions held, so members of
+//! every release apply it in the same way.
 
 use std::collections::HashSet;
 
@@ -26,9 +28,9 @@ enum Checked {
 }
 
 impl LeaderClient {
-    /// Asks the leader to compare and swap pins, and returns for each pin whether it was replaced. After a retry, a pin
-    /// that the first attempt replaced may be reported as not replaced. The local pinset shows the outcome when this
-    /// returns.
+    /// Asks the leader to compare and swap pins, and returns for each pin whether it was replaced.
+    /// After a retry, a pin that the first attempt replaced may be reported as not replaced. The
+    /// local pinset shows the outcome when this returns.
     pub(super) async fn replace(&self, replacements: &[Replacement]) -> Result<Vec<bool>, Error> {
         let mut pins = BatchWriter::default();
         replacements
@@ -58,9 +60,9 @@ impl LeaderClient {
             other => return Err(Error::in_doubt(&format!("unexpected reply {other:?}"))),
         };
         operation::note_quorum(true);
-        // The reply has no log index to wait for, so a follower catches up through a linearizable read (ReadIndex). If
-        // no pin was replaced, the leader needs that read too: without a commit, no quorum has confirmed that its
-        // pinset was current.
+        // The reply has no log index to wait for, so a follower catches up through a linearizable
+        // read (ReadIndex). If no pin was replaced, the leader needs that read too: without a
+        // commit, no quorum has confirmed that its pinset was current.
         let is_committed = replaced.contains(&true);
         if leader != self.local.peer || !is_committed {
             let error = if is_committed {
@@ -75,8 +77,8 @@ impl LeaderClient {
 }
 
 impl RaftNode {
-    /// Handles a batch of writes on the leader. It is committed only if all of its conditions hold. Otherwise the reply
-    /// says which of them do.
+    /// Handles a batch of writes on the leader. It is committed only if all of its conditions hold.
+    /// Otherwise the reply says which of them do.
     pub(super) async fn on_propose(&self, batch: Batch) -> Reply {
         let conditions = batch.conditions().unwrap_or_default();
         if conditions.iter().all(Option::is_none) {
@@ -138,7 +140,8 @@ impl RaftNode {
         })
     }
 
-    /// Blocks other proposals, and waits until the whole log is applied. Returns the index of its last entry too.
+    /// Blocks other proposals, and waits until the whole log is applied. Returns the index of its
+    /// last entry too.
     async fn exclude_proposals(&self) -> Result<(SemaphorePermit<'_>, u64), Reply> {
         let permit = self
             .proposals
@@ -157,7 +160,8 @@ impl RaftNode {
         }
     }
 
-    /// Handles a compare-and-swap on the leader: replaces each pin whose stored bytes still equal those in `read`.
+    /// Handles a compare-and-swap on the leader: replaces each pin whose stored bytes still equal
+    /// those in `read`.
     pub(super) async fn on_replace(&self, read: Vec<Vec<u8>>, pins: &Batch) -> Reply {
         let changes = match pins.read() {
             Ok((_, _, changes)) if changes.len() == read.len() => changes,

@@ -1,4 +1,5 @@
-//! Starts the Raft engine, and restarts it from durable state after a disk failure once the disk accepts writes again.
+//! Starts the Raft engine, and restarts it from durable state after a disk failure once the disk
+//! accepts writes again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,8 +42,8 @@ pub(super) struct EngineDeps {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) disk_stall_timeout: Duration,
     pub(super) max_entries: usize,
-    /// A handle that is cloned into each of openraft's tasks, so that a panic in one of them stops the peer. After such
-    /// a panic, the Raft state can no longer be trusted.
+    /// A handle that is cloned into each of openraft's tasks, so that a panic in one of them stops
+    /// the peer. After such a panic, the Raft state can no longer be trusted.
     pub(super) panic_guard: PanicGuard,
 }
 
@@ -80,8 +81,8 @@ impl EngineDeps {
         Ok(engine)
     }
 
-    /// Keeps a former leader from resuming its term after a restart. Followers may hold entries of that term that never
-    /// reached the leader's disk, and new entries would reuse their log ids.
+    /// Keeps a former leader from resuming its term after a restart. Followers may hold entries of
+    /// that term that never reached the leader's disk, and new entries would reuse their log ids.
     async fn step_down(&self) -> Result<(), Error> {
         let vote = kv::read(self.disk.kv(), schema::vote)?;
         match vote.filter(|vote| vote.committed && vote.leader_id.node_id == Member(self.peer)) {
@@ -102,7 +103,8 @@ impl EngineDeps {
         }
     }
 
-    /// Restarts the Raft engine whenever it fails, and publishes each new instance through `engines`.
+    /// Restarts the Raft engine whenever it fails, and publishes each new instance through
+    /// `engines`.
     pub(super) async fn keep_running(
         self,
         engines: watch::Sender<Engine>,
@@ -114,7 +116,8 @@ impl EngineDeps {
                 // During shutdown the engine stops too, which must not be logged as a failure.
                 () = stop.cancelled() => return,
                 cause = self.unstable.wait_for_failure() => {
-                    // openraft notices the failed log write only at its next write, so stop the engine explicitly.
+                    // openraft notices the failed log write only at its next write, so stop the
+                    // engine explicitly.
                     let engine = engines.borrow().clone();
                     let _ = engine.shutdown().await;
                     cause
@@ -141,8 +144,8 @@ impl EngineDeps {
         }
     }
 
-    /// Restarts the engine if a test write succeeds. A node that cannot write would only disrupt the others with
-    /// elections.
+    /// Restarts the engine if a test write succeeds. A node that cannot write would only disrupt
+    /// the others with elections.
     async fn try_restart(&self) -> Result<Engine, Error> {
         self.writes.clear_error().await;
         self.writes

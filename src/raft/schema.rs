@@ -29,25 +29,27 @@ const MEMBERS_AT: &[u8] = b"members at";
 const CLUSTER_ID: &[u8] = b"first";
 /// Key of the cluster identity as it was known when this directory was founded, imported or joined.
 const CLUSTER: &[u8] = b"cluster";
-/// Key of the generation number, a counter that is also stored in `raft-member.json`. If that file has a higher number,
-/// this directory was restored from an older copy.
+/// Key of the generation number, a counter that is also stored in `raft-member.json`. If that file
+/// has a higher number, this directory was restored from an older copy.
 const GENERATION: &[u8] = b"generation";
-/// Key of the header of the snapshot that is being installed. The key exists only during installation.
+/// Key of the header of the snapshot that is being installed. The key exists only during
+/// installation.
 const INSTALLING: &[u8] = b"installing";
-/// Key prefix, followed by a member's peer id, of the incarnation (data directory id) on record for that member.
+/// Key prefix, followed by a member's peer id, of the incarnation (data directory id) on record for
+/// that member.
 const INCARNATION_OF: &[u8] = b"folder of ";
-/// Key prefix, followed by the id of a member's data directory. The value identifies the latest membership that was
-/// seen while the member used that directory.
+/// Key prefix, followed by the id of a member's data directory. The value identifies the latest
+/// membership that was seen while the member used that directory.
 const SEEN_AT: &[u8] = b"seen at ";
-/// Key of the minimum log id that leaders and candidates must reach to get this node's support ([join
-/// fence](super::join_fence)).
+/// Key of the minimum log id that leaders and candidates must reach to get this node's support
+/// ([join fence](super::join_fence)).
 const MIN_LOG_ID: &[u8] = b"floor";
 /// Key of an empty row that is present if the log began with the pins of a Go peer's log.
 const TAKEN_OVER: &[u8] = b"taken over";
 /// Key of the temporary row that tests whether the disk accepts writes again.
 const TEST_WRITE: &[u8] = b"trial";
-/// Key of this data directory's random id (its incarnation id). [`OWNER`] holds the id of the peer that the directory
-/// belongs to.
+/// Key of this data directory's random id (its incarnation id). [`OWNER`] holds the id of the peer
+/// that the directory belongs to.
 const INCARNATION: &[u8] = b"folder";
 const OWNER: &[u8] = b"owner";
 

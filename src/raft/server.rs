@@ -26,23 +26,27 @@ use crate::protocol::{
     SNAPSHOT_PROTOCOL, decode_request, decode_snapshot_header, encode_reply,
 };
 
-/// Maximum number of incoming request streams that wait to be accepted. Each member normally opens one.
+/// Maximum number of incoming request streams that wait to be accepted. Each member normally opens
+/// one.
 const ACCEPT_BACKLOG: usize = 256;
 
-/// Limits on concurrently served request streams. Streams of broken connections may linger beside a member's current
-/// one.
+/// Limits on concurrently served request streams. Streams of broken connections may linger beside a
+/// member's current one.
 const STREAMS: Quota = Quota {
     per_peer: 16,
     total: 256,
 };
 
-/// Maximum number of concurrent requests on one stream. At the limit, reading pauses to apply backpressure.
+/// Maximum number of concurrent requests on one stream. At the limit, reading pauses to apply
+/// backpressure.
 const MAX_REQUESTS: usize = 1024;
 
-/// Maximum number of snapshots received concurrently: one from the current leader and one from a deposed leader.
+/// Maximum number of snapshots received concurrently: one from the current leader and one from a
+/// deposed leader.
 const MAX_SNAPSHOTS: usize = 2;
 
-/// Interval of the keepalive frames that a follower sends to the leader while it installs a snapshot.
+/// Interval of the keepalive frames that a follower sends to the leader while it installs a
+/// snapshot.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
 
 /// Starts serving the Raft request and snapshot protocols.
@@ -112,7 +116,8 @@ async fn log_failure(peer: PeerId, served: impl Future<Output = io::Result<()>>)
     }
 }
 
-/// Reads the other peer's handshake, responds in the same protocol version, and checks whether the peer is admitted.
+/// Reads the other peer's handshake, responds in the same protocol version, and checks whether the
+/// peer is admitted.
 async fn exchange_handshakes(
     stream: &mut Stream,
     peer: &PeerId,
@@ -133,7 +138,8 @@ async fn exchange_handshakes(
     gate.admit(peer, &theirs).map_err(io::Error::other)
 }
 
-/// Serves one member's request stream. Requests start in order and run concurrently, so a slow one blocks no other.
+/// Serves one member's request stream. Requests start in order and run concurrently, so a slow one
+/// blocks no other.
 async fn serve_requests(
     mut stream: Stream,
     peer: PeerId,

@@ -1,9 +1,11 @@
-//! Raft snapshots: export of the pinset for a follower that is too far behind, and installation on that follower.
+//! Raft snapshots: export of the pinset for a follower that is too far behind, and installation on
+//! that follower.
 //!
-//! The pinset is already on disk, so no snapshot is written until a follower needs one. The leader then copies one read
-//! transaction into a file, so that a slow follower does not keep the transaction open, and sends the file. The
-//! follower merge-joins the sorted file with its sorted pinset. Identical rows are not rewritten, and differences are
-//! reported to the pin tracker. A follower that crashes during installation resumes from the file at its next start.
+//! The pinset is already on disk, so no snapshot is written until a follower needs one. The leader
+//! then copies one read transaction into a file, so that a slow follower does not keep the
+//! transaction open, and sends the file. The follower merge-joins the sorted file with its sorted
+//! pinset. Identical rows are not rewritten, and differences are reported to the pin tracker. A
+//! follower that crashes during installation resumes from the file at its next start.
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write as _};
@@ -29,10 +31,12 @@ const INSTALLING: &str = "installing";
 /// File name prefix of temporary snapshot files.
 const TEMP_PREFIX: &str = "snapshot-";
 
-/// Maximum bytes that one installation transaction processes, because LMDB keeps dirty pages in memory.
+/// Maximum bytes that one installation transaction processes, because LMDB keeps dirty pages in
+/// memory.
 const MAX_WRITE_BYTES: usize = 1 << 20;
 
-/// Maximum number of pinset events from one installation transaction. They stay in memory until the tracker takes them.
+/// Maximum number of pinset events from one installation transaction. They stay in memory until the
+/// tracker takes them.
 const MAX_CHANGES: usize = 4096;
 
 /// Number of rows of the local pinset that are read at a time during installation.
@@ -44,7 +48,8 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Maximum size of one row in a snapshot file. A pin may be up to 4 MiB.
 const MAX_ROW_BYTES: usize = 8 << 20;
 
-/// The state machine's state apart from the pins: last applied entry, membership, recent batch ids and cluster id.
+/// The state machine's state apart from the pins: last applied entry, membership, recent batch ids
+/// and cluster id.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Metadata {
     pub(super) applied: Option<LogId>,
@@ -156,14 +161,15 @@ pub(super) fn read_metadata(view: &dyn KvRead) -> Result<Metadata, store::Error>
     })
 }
 
-/// Takes a snapshot of the current pinset. The metadata is returned at once; the pins are copied only on request.
+/// Takes a snapshot of the current pinset. The metadata is returned at once; the pins are copied
+/// only on request.
 pub(super) async fn capture(disk: &Arc<dyn Disk>) -> Result<(Metadata, SnapshotBody), Error> {
     let (start, started) = mpsc::channel();
     let (send_metadata, metadata) = oneshot::channel();
     let (respond_to, written) = oneshot::channel();
     if disk.is_inline() {
-        // If the export job runs synchronously, the caller has no chance to request the pins while it runs. So request
-        // them in advance.
+        // If the export job runs synchronously, the caller has no chance to request the pins while
+        // it runs. So request them in advance.
         let _ = start.send(());
     }
     let directory = disk.directory();
@@ -221,7 +227,8 @@ fn export_pins(view: &dyn KvRead, directory: &Path) -> Result<TempFile, Error> {
         }
     })?;
     outcome.and_then(|()| out.flush()).map_err(failed)?;
-    // A damaged page can hide rows from the scan, and the follower would unpin every pin that is missing.
+    // A damaged page can hide rows from the scan, and the follower would unpin every pin that is
+    // missing.
     let n_pins = view.len(Table::Values)?;
     if n_rows != n_pins {
         let message = format!("{n_rows} rows were read where there are {n_pins}");
@@ -234,7 +241,8 @@ fn export_pins(view: &dyn KvRead, directory: &Path) -> Result<TempFile, Error> {
     Ok(file)
 }
 
-/// Syncs a completely received snapshot file and renames it to [`INSTALLING`], so that it survives a crash.
+/// Syncs a completely received snapshot file and renames it to [`INSTALLING`], so that it survives
+/// a crash.
 pub(super) fn persist(file: &TempFile, directory: &Path) -> Result<(), Error> {
     let target = directory.join(INSTALLING);
     let persisted = File::open(file.path())
@@ -257,7 +265,8 @@ pub(super) fn remove_leftovers(directory: &Path, is_installing: bool) {
     }
 }
 
-/// A merge join that makes the local pinset equal to a snapshot file, in as many transactions as necessary.
+/// A merge join that makes the local pinset equal to a snapshot file, in as many transactions as
+/// necessary.
 pub(super) struct Merge {
     new: RowReader,
     /// Rows of the local pinset that have been read but not yet compared with the snapshot.
@@ -334,7 +343,8 @@ impl Merge {
         Ok(())
     }
 
-    /// Writes the next row of the snapshot file to the pinset. `before` is the stored pin that the row replaces.
+    /// Writes the next row of the snapshot file to the pinset. `before` is the stored pin that the
+    /// row replaces.
     fn put(&mut self, t: &mut dyn KvWrite, before: Option<&[u8]>) -> Result<usize, store::Error> {
         let Some((key, value)) = self.new.next.take() else {
             return Ok(0);

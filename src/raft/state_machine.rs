@@ -1,8 +1,10 @@
-//! The Raft state machine: applies committed entries to the pinset and sends events to the pin tracker.
+//! The Raft state machine: applies committed entries to the pinset and sends events to the pin
+//! tracker.
 //!
-//! Applying a batch is idempotent, because a proposer retries a batch whose outcome it does not know. Each member
-//! remembers the batch ids of the last [`schema::MAX_RECENT`] entries and skips duplicates. It also skips a batch that
-//! was created before that window, since an earlier copy may have been forgotten.
+//! Applying a batch is idempotent, because a proposer retries a batch whose outcome it does not
+//! know. Each member remembers the batch ids of the last [`schema::MAX_RECENT`] entries and skips
+//! duplicates. It also skips a batch that was created before that window, since an earlier copy may
+//! have been forgotten.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -62,8 +64,8 @@ impl RecentBatches {
         }
     }
 
-    /// Decides whether to apply the batch at `index` or to skip it as a possible duplicate. Records the id of a batch
-    /// that is applied.
+    /// Decides whether to apply the batch at `index` or to skip it as a possible duplicate. Records
+    /// the id of a batch that is applied.
     fn classify(&mut self, index: u64, id: BatchId, base: u64) -> Verdict {
         if self.ids.contains(&id) {
             return Verdict::Duplicate;
@@ -212,7 +214,8 @@ impl StateMachine {
 }
 
 impl StateMachine {
-    /// Returns the stored pin that `change` overwrites, or `None` if there is none or it cannot be read.
+    /// Returns the stored pin that `change` overwrites, or `None` if there is none or it cannot be
+    /// read.
     fn stored(&self, change: &Change) -> Option<Pin> {
         let Change::Pin(pin) = change else {
             return None;
@@ -366,7 +369,8 @@ impl RaftStateMachine<Types> for StateMachine {
 }
 
 impl Update {
-    /// Adds one change to the transaction and queues its events. `before` is the pin that the change overwrites.
+    /// Adds one change to the transaction and queues its events. `before` is the pin that the
+    /// change overwrites.
     fn add(&mut self, change: Change, before: Option<&Pin>, events: &mut Vec<PinsetEvent>) {
         match change {
             Change::Pin(pin) => {
@@ -413,8 +417,8 @@ impl Update {
     }
 }
 
-/// Builds snapshots that have only metadata. The pinset is already durable, so openraft just needs to know how far it
-/// may purge the log.
+/// Builds snapshots that have only metadata. The pinset is already durable, so openraft just needs
+/// to know how far it may purge the log.
 pub(super) struct SnapshotBuilder(Arc<dyn Disk>);
 
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {

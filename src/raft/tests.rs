@@ -77,8 +77,8 @@ impl SingleMember {
         })
     }
 
-    /// Stops the member and waits until the database is closed. openraft may hold the database briefly after the tasks
-    /// end.
+    /// Stops the member and waits until the database is closed. openraft may hold the database
+    /// briefly after the tasks end.
     async fn stop(self) {
         let Self {
             raft,
@@ -152,8 +152,8 @@ async fn data_directory_reopens_only_for_its_owner() {
     member.stop().await;
 }
 
-/// Creates an `IncarnationGate`, which admits or refuses peers, on a new data directory. `cluster_and_index` gives the
-/// byte that fills the cluster id, and the membership's log index.
+/// Creates an `IncarnationGate`, which admits or refuses peers, on a new data directory.
+/// `cluster_and_index` gives the byte that fills the cluster id, and the membership's log index.
 async fn gate(
     peer: PeerId,
     tasks: &Tasks,
@@ -187,8 +187,8 @@ async fn new_incarnation_is_admitted_only_with_a_later_membership() {
     let (_b, old) = gate(rejoined, &tasks, Some((1, 5)), &both).await;
     let admits = |other: &IncarnationGate| here.admit(&rejoined, &other.handshake(true).unwrap());
     admits(&old).unwrap();
-    // A peer that presents a new data directory id but no later membership has lost its state and has not been added
-    // again yet.
+    // A peer that presents a new data directory id but no later membership has lost its state and
+    // has not been added again yet.
     for cluster_and_index in [None, Some((1, 0)), Some((1, 4))] {
         let (_c, lost) = gate(rejoined, &tasks, cluster_and_index, &both).await;
         let refusal = admits(&lost).unwrap_err();

@@ -37,8 +37,8 @@ impl RaftTypeConfig for Types {
 pub(super) enum Applied {
     /// The entry has taken effect, either now or as an earlier copy of the same batch.
     Done,
-    /// The batch was skipped as a possible duplicate, because the ids of batches that old are no longer remembered. An
-    /// earlier copy may have been applied.
+    /// The batch was skipped as a possible duplicate, because the ids of batches that old are no
+    /// longer remembered. An earlier copy may have been applied.
     TooOld,
 }
 

@@ -1,14 +1,16 @@
-//! The unstable log: the newest log entries, which are kept in memory while they are being written to disk.
+//! The unstable log: the newest log entries, which are kept in memory while they are being written
+//! to disk.
 //!
-//! openraft is told that an entry is flushed as soon as its write is queued. Replication thus overlaps with the local
-//! write, and several appends can share one fsync. This breaks openraft's storage contract, so durability is enforced
-//! here:
+//! openraft is told that an entry is flushed as soon as its write is queued. Replication thus
+//! overlaps with the local write, and several appends can share one fsync. This breaks openraft's
+//! storage contract, so durability is enforced here:
 //! - A follower acknowledges an entry only once the entry is on its disk.
-//! - A leader announces a commit index only once that entry is on its own disk, because openraft has already counted
-//!   the leader towards the quorum.
-//! - A leader whose disk stalls stops sending heartbeats, so that the followers elect another leader.
-//! - An entry is applied in the same transaction as its log write or in a later one, and the client is answered after
-//!   that.
+//! - A leader announces a commit index only once that entry is on its own disk, because openraft
+//!   has already counted the leader towards the quorum.
+//! - A leader whose disk stalls stops sending heartbeats, so that the followers elect another
+//!   leader.
+//! - An entry is applied in the same transaction as its log write or in a later one, and the client
+//!   is answered after that.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,8 +21,8 @@ use tokio::time::Instant;
 
 use crate::protocol::{Entry, LogId, Payload};
 
-/// Maximum number of entries that stay cached after they are durable, because they are replicated and applied shortly
-/// after.
+/// Maximum number of entries that stay cached after they are durable, because they are replicated
+/// and applied shortly after.
 const MAX_CACHED: usize = 512;
 const MAX_CACHED_BYTES: usize = 2 << 20;
 
@@ -28,7 +30,8 @@ const MAX_CACHED_BYTES: usize = 2 << 20;
 const ENTRY_BYTES: usize = 64;
 
 pub(super) struct UnstableLog {
-    /// The cached entries and pending writes. The lock is never held across an await or a disk write.
+    /// The cached entries and pending writes. The lock is never held across an await or a disk
+    /// write.
     state: Mutex<State>,
     /// Notified whenever a log write completes or fails.
     writes: watch::Sender<()>,
@@ -41,7 +44,8 @@ struct State {
     n_bytes: usize,
     /// The first log index and the start time of each pending write, oldest first.
     writing: VecDeque<(u64, Instant)>,
-    /// The error of the first failed log write. Later writes are rejected, because they would leave a gap in the log.
+    /// The error of the first failed log write. Later writes are rejected, because they would leave
+    /// a gap in the log.
     failure: Option<String>,
 }
 
@@ -54,7 +58,8 @@ fn len(entry: &Entry) -> usize {
 }
 
 impl State {
-    /// Returns the lowest log index that may not be durable yet, or `u64::MAX` if no write is pending.
+    /// Returns the lowest log index that may not be durable yet, or `u64::MAX` if no write is
+    /// pending.
     fn first_unstable(&self) -> u64 {
         self.writing
             .iter()
@@ -105,8 +110,8 @@ impl UnstableLog {
             .back()
             .is_some_and(|last| last.log_id.index + 1 != first)
         {
-            // The new entries do not follow the cached ones, because a snapshot was installed in between. The cached
-            // entries are obsolete.
+            // The new entries do not follow the cached ones, because a snapshot was installed in
+            // between. The cached entries are obsolete.
             state.entries.clear();
             state.n_bytes = 0;
         }
@@ -145,8 +150,8 @@ impl UnstableLog {
         self.state.lock().entries.back().map(|entry| entry.log_id)
     }
 
-    /// Returns the cached entries in `start..end` (as many as fit into `max_bytes`, but at least one), and the index of
-    /// the first cached entry. All entries before that index are on disk.
+    /// Returns the cached entries in `start..end` (as many as fit into `max_bytes`, but at least
+    /// one), and the index of the first cached entry. All entries before that index are on disk.
     pub(super) fn read(&self, start: u64, end: u64, max_bytes: usize) -> (Vec<Entry>, u64) {
         let state = self.state.lock();
         let Some(first) = state.entries.front().map(|entry| entry.log_id.index) else {
@@ -176,7 +181,8 @@ impl UnstableLog {
             .is_some_and(|(_, since)| since.elapsed() >= limit)
     }
 
-    /// Waits until all log entries up to `index` are durable. Returns the disk's error if their write fails.
+    /// Waits until all log entries up to `index` are durable. Returns the disk's error if their
+    /// write fails.
     pub(super) async fn wait_durable(&self, index: u64) -> Result<(), String> {
         let mut writes = self.writes.subscribe();
         loop {

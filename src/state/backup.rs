@@ -1,4 +1,5 @@
-//! Reads a backup file for an import: forwards its pin lines, and fails if the backup is incomplete or corrupt.
+//! Reads a backup file for an import: forwards its pin lines, and fails if the backup is incomplete
+//! or corrupt.
 
 use std::io::{self, BufRead as _, BufReader, Cursor, Read};
 
@@ -7,7 +8,8 @@ use cluster_compat::backup::{MAGIC, Verifier};
 /// Maximum length of a line in a backup file.
 const MAX_LINE_BYTES: u64 = 64 << 20;
 
-/// A reader that yields the pin lines of a backup. Input that is not a backup passes through unchanged.
+/// A reader that yields the pin lines of a backup. Input that is not a backup passes through
+/// unchanged.
 pub(super) struct BackupReader<R> {
     reader: BufReader<R>,
     input: Input,
@@ -31,8 +33,9 @@ impl<R: Read> BackupReader<R> {
         }
     }
 
-    /// Reads the rest of the backup's current line into the output buffer and verifies it. The backup's header and
-    /// trailer are replaced by empty lines, so that line numbers in error messages stay correct.
+    /// Reads the rest of the backup's current line into the output buffer and verifies it. The
+    /// backup's header and trailer are replaced by empty lines, so that line numbers in error
+    /// messages stay correct.
     fn read_line(&mut self) -> io::Result<()> {
         let Input::Backup(verifier) = &mut self.input else {
             return Ok(());

@@ -13,8 +13,8 @@ const PAGE_PINS: usize = 1024;
 /// Number of pages of pins that the reader thread may be ahead of the writer.
 const PAGES_AHEAD: usize = 2;
 
-/// Writes all pins in key order, as the Go implementation does, and returns their number. A second thread reads the
-/// pins while this one writes. Performs blocking I/O.
+/// Writes all pins in key order, as the Go implementation does, and returns their number. A second
+/// thread reads the pins while this one writes. Performs blocking I/O.
 pub fn export(pinset: &Pinset, out: impl Write) -> Result<u64, Error> {
     let failed = |cause: std::io::Error| Error::Export(cause.to_string());
     let (pages, read) = mpsc::sync_channel(PAGES_AHEAD);
@@ -23,7 +23,8 @@ pub fn export(pinset: &Pinset, out: impl Write) -> Result<u64, Error> {
         let reader = reader
             .spawn_scoped(scope, move || read_pages(pinset, &pages))
             .map_err(failed)?;
-        // The pins end when the reader thread does. After an error, the reader finds the channel closed and exits.
+        // The pins end when the reader thread does. After an error, the reader finds the channel
+        // closed and exits.
         let pins = read.into_iter().flat_map(|page: Result<Vec<Pin>, Error>| {
             let (pins, failure) =
                 page.map_or_else(|cause| (Vec::new(), Some(cause)), |pins| (pins, None));

@@ -1,10 +1,11 @@
 //! The sizes, kinds and file names of pinned content, and their index rows.
 //!
-//! A record is stored under the pinset key of its CID. For each name, for the size and for the kind it has an index row
-//! whose key is the value followed by the CID. One transaction writes a record and its rows.
+//! A record is stored under the pinset key of its CID. For each name, for the size and for the kind
+//! it has an index row whose key is the value followed by the CID. One transaction writes a record
+//! and its rows.
 //!
-//! Records are independent of the pinset, because they can arrive before their pin and are kept while it can be
-//! restored. A query therefore looks up the pin of each row.
+//! Records are independent of the pinset, because they can arrive before their pin and are kept
+//! while it can be restored. A query therefore looks up the pin of each row.
 
 use std::ops::ControlFlow;
 
@@ -21,8 +22,8 @@ fn record_key(cid: &Cid) -> Vec<u8> {
     [FILE_RECORD_PREFIX, key::of_cid(cid).as_bytes()].concat()
 }
 
-/// Returns the record of a CID, which is empty if nothing is known. A damaged record is logged and counts as empty, so
-/// that it is learned again.
+/// Returns the record of a CID, which is empty if nothing is known. A damaged record is logged and
+/// counts as empty, so that it is learned again.
 pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<FileRecord, Error> {
     let Some(value) = view.get(Table::Meta, &record_key(cid))? else {
         return Ok(FileRecord::default());
@@ -72,8 +73,8 @@ pub fn remove_unneeded(t: &mut dyn KvWrite, cid: &Cid) -> Result<(), Error> {
     }
 }
 
-/// Checks up to `limit` records after that of a CID. Returns those that [`remove_unneeded`] would delete and that were
-/// last named before `named_before`, and the CID to continue after.
+/// Checks up to `limit` records after that of a CID. Returns those that [`remove_unneeded`] would
+/// delete and that were last named before `named_before`, and the CID to continue after.
 pub fn unneeded(
     view: &dyn KvRead,
     after: Option<Cid>,

@@ -1,4 +1,5 @@
-//! Parses the input of `state import`: an export, a backup, or a file of JSON pins that a user or a tool has edited.
+//! Parses the input of `state import`: an export, a backup, or a file of JSON pins that a user or a
+//! tool has edited.
 
 use std::io::Read;
 
@@ -15,8 +16,9 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// Maximum length of one pin's JSON document. Longer documents are rejected.
 const MAX_PIN_BYTES: usize = 64 * 1024 * 1024;
 
-/// Parses pins from whitespace-separated JSON objects or from one JSON array, in UTF-8 or UTF-16. A backup is also
-/// checked for completeness. The iterator ends after the first error. Performs blocking I/O.
+/// Parses pins from whitespace-separated JSON objects or from one JSON array, in UTF-8 or UTF-16. A
+/// backup is also checked for completeness. The iterator ends after the first error. Performs
+/// blocking I/O.
 pub fn import<R: Read>(reader: R) -> Import<R> {
     Import {
         reader: BackupReader::new(Utf8Reader::new(reader)),
@@ -66,7 +68,8 @@ impl<R: Read> Import<R> {
                 (ParseState::Start, b'[') => ParseState::List { is_new: true },
                 (ParseState::Item, b',') => ParseState::List { is_new: false },
                 (ParseState::Item, b']') => ParseState::End,
-                // An empty array is more likely the result of a faulty filter than a request to delete all pins.
+                // An empty array is more likely the result of a faulty filter than a request to
+                // delete all pins.
                 (ParseState::List { is_new: true }, b']') => {
                     return Err(
                         self.syntax_error("the list has no pins; `state cleanup` is for that")
@@ -118,8 +121,8 @@ impl<R: Read> Import<R> {
                 serde_json::Deserializer::from_slice(rest).into_iter::<ImportedPin>();
             match documents.next() {
                 Some(Ok(pin)) => {
-                    // Only a long JSON document can produce a pin above the size limit, so skip the size check for
-                    // short ones.
+                    // Only a long JSON document can produce a pin above the size limit, so skip the
+                    // size check for short ones.
                     if documents.byte_offset() > pin_pb::MAX_NEW_PIN_BYTES / 8 {
                         pin_pb::check_size(&pin.0)
                             .map_err(|cause| self.failed(format!("{}: {cause}", pin.0.cid)))?;
@@ -156,8 +159,8 @@ impl<R: Read> Import<R> {
         Ok(())
     }
 
-    /// Formats a parse error. An invalid CID, peer id or time gets the message of the Go implementation. A JSON syntax
-    /// or type error gets the decoder's message and a line number.
+    /// Formats a parse error. An invalid CID, peer id or time gets the message of the Go
+    /// implementation. A JSON syntax or type error gets the decoder's message and a line number.
     fn message(&self, cause: &serde_json::Error) -> String {
         let text = cause.to_string();
         let reason = text
@@ -186,8 +189,8 @@ impl<R: Read> Import<R> {
         self.failed(self.at_line(what, 0))
     }
 
-    /// Formats a JSON error with the pin number and the line number. `line_offset` counts lines from the start of the
-    /// current pin's JSON.
+    /// Formats a JSON error with the pin number and the line number. `line_offset` counts lines
+    /// from the start of the current pin's JSON.
     fn at_line(&self, what: &str, line_offset: usize) -> String {
         let line = 1 + self.lines + line_ends(&self.buffer[..self.start]) + line_offset;
         format!("json: pin {}: {what} (line {line})", self.n_pins + 1)

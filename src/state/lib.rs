@@ -1,14 +1,18 @@
-//! The local pinset: reads, queries, the secondary index, export and import, and the [`consensus::Consensus`] trait.
+//! The local pinset: reads, queries, the secondary index, export and import, and the
+//! [`consensus::Consensus`] trait.
 //!
-//! Each row of [`Table::Values`](store::Table) is a pin. [`wire::key`] encodes the key and [`wire::pin_pb`] the value.
-//! Only the consensus implementations write pins; this crate writes only the index (see `docs/design/index.md`),
-//! the log of removed pins, and the sizes and file names of pins.
+//! Each row of [`Table::Values`](store::Table) is a pin. [`wire::key`] encodes the key and
+//! [`wire::pin_pb`] the value. Only the consensus implementations write pins; this crate writes
+//! only the index (see `docs/design/index.md`), the log of removed pins, and the sizes and file
+//! names of pins.
 //!
 //! Invariants:
 //! - A pin's CID is taken from its key.
 //! - Rows that cannot be decoded are logged and omitted from listings.
-//! - A listing holds a read transaction for one page at a time. Each pin that exists throughout is listed exactly once.
-//! - Backups and index builds read all pins in one transaction, and never wait for a client while it is open.
+//! - A listing holds a read transaction for one page at a time. Each pin that exists throughout is
+//!   listed exactly once.
+//! - Backups and index builds read all pins in one transaction, and never wait for a client while
+//!   it is open.
 
 mod backup;
 pub mod consensus;
@@ -27,8 +31,8 @@ pub use self::import::{Import, import};
 pub use self::pinset::{Cursor, Pinset, Stored};
 pub use self::sort::{Entry, Sorted, Sorter};
 
-/// Updates the index and the log of removed pins. Call this in the transaction that writes a pin, with the encoded pin
-/// before and after the change.
+/// Updates the index and the log of removed pins. Call this in the transaction that writes a pin,
+/// with the encoded pin before and after the change.
 pub fn changed(
     t: &mut dyn store::KvWrite,
     key: &[u8],
@@ -70,8 +74,8 @@ pub enum Error {
         /// The I/O error.
         cause: std::io::Error,
     },
-    /// The import could not be parsed. As in the Go implementation, the message may omit the pin's number; the log has
-    /// it.
+    /// The import could not be parsed. As in the Go implementation, the message may omit the pin's
+    /// number; the log has it.
     #[error("{cause}")]
     Import {
         /// The position of the pin in the input, starting at 1.

@@ -15,14 +15,15 @@ use wire::{key, pin_pb};
 
 use super::{Error, Sorted, Sorter, index};
 
-/// Number of pins per page of a stream. A page takes a few hundred microseconds to read, and a stream buffers two.
+/// Number of pins per page of a stream. A page takes a few hundred microseconds to read, and a
+/// stream buffers two.
 const PAGE_PINS: usize = 512;
 
 /// A page of a stream ends early once its pins have this many [excess bytes](Pin::excess_bytes).
 const PAGE_EXCESS_BYTES: usize = 512 << 10;
 
-/// Maximum number of scans, each of limited work, that are run to fill one result page. This is enough for a substring
-/// search over ten million names.
+/// Maximum number of scans, each of limited work, that are run to fill one result page. This is
+/// enough for a substring search over ten million names.
 const MAX_SCANS: usize = 24;
 
 /// A cheap handle that always reads the current state of the local pinset.
@@ -89,7 +90,8 @@ impl Pinset {
         self.read(cid, |pin, _| pin)
     }
 
-    /// Like [`Pinset::get`], but also returns the stored bytes that [`crate::consensus::Consensus::replace`] compares.
+    /// Like [`Pinset::get`], but also returns the stored bytes that
+    /// [`crate::consensus::Consensus::replace`] compares.
     pub fn stored(&self, cid: &Cid) -> Result<Option<Stored>, Error> {
         self.read(cid, |pin, bytes| Stored {
             pin,
@@ -136,8 +138,8 @@ impl Pinset {
         Ok(self.len()? == 0)
     }
 
-    /// Returns up to `limit` pins after a cursor, and the next cursor, which is `None` at the end. A page of large
-    /// pins is shorter. Performs blocking I/O.
+    /// Returns up to `limit` pins after a cursor, and the next cursor, which is `None` at the end.
+    /// A page of large pins is shorter. Performs blocking I/O.
     pub fn page(
         &self,
         after: Option<Cursor>,
@@ -163,8 +165,8 @@ impl Pinset {
         Ok((pins, last))
     }
 
-    /// Copies all pins in one read transaction, spilling to an unlinked file in the directory `scratch` if necessary.
-    /// Performs blocking I/O.
+    /// Copies all pins in one read transaction, spilling to an unlinked file in the directory
+    /// `scratch` if necessary. Performs blocking I/O.
     pub fn snapshot(
         &self,
         scratch: &Path,
@@ -196,8 +198,8 @@ impl Pinset {
         })
     }
 
-    /// Returns one page of a query, or `None` if the query needs the index and the index is not ready. Performs
-    /// blocking I/O.
+    /// Returns one page of a query, or `None` if the query needs the index and the index is not
+    /// ready. Performs blocking I/O.
     pub fn find(&self, query: &PinQuery) -> Result<Option<Page<Pin>>, Error> {
         self.find_files(query.clone().into())
     }
@@ -213,7 +215,8 @@ impl Pinset {
                     view,
                     query: &query,
                 };
-                // If the first scan did not fill the page, matches are probably rare enough to sort in memory.
+                // If the first scan did not fill the page, matches are probably rare enough to sort
+                // in memory.
                 let rare = if n_scans == 2 {
                     index::by_name_substring(view, &query)?
                 } else {
@@ -237,8 +240,8 @@ impl Pinset {
         Ok(None)
     }
 
-    /// Returns all pins with a metadata key that starts with `prefix`, from one snapshot. Returns `None` if the index is
-    /// not ready. Performs blocking I/O.
+    /// Returns all pins with a metadata key that starts with `prefix`, from one snapshot. Returns
+    /// `None` if the index is not ready. Performs blocking I/O.
     pub fn with_key_prefix(&self, prefix: &str) -> Result<Option<Vec<Pin>>, Error> {
         read(&*self.source, |view| index::by_key_prefix(view, prefix))
     }
@@ -257,7 +260,8 @@ impl Pinset {
         self.of_types(PinTypes::ALL)
     }
 
-    /// Streams the pins of the given types in key order. Uses the index if ordinary data pins are not requested.
+    /// Streams the pins of the given types in key order. Uses the index if ordinary data pins are
+    /// not requested.
     pub fn of_types(&self, types: PinTypes) -> BoxStream<'static, Result<Pin, Error>> {
         let query = PinQuery {
             types,
@@ -296,8 +300,8 @@ impl Pinset {
         pages.boxed()
     }
 
-    /// Streams the pins that match a query, in pages, tolerating concurrent writes. Falls back to a full scan of the
-    /// pinset if the index is not ready.
+    /// Streams the pins that match a query, in pages, tolerating concurrent writes. Falls back to a
+    /// full scan of the pinset if the index is not ready.
     pub fn pages_of(&self, query: PinQuery) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
         let pinset = self.clone();
         let first = PinQuery {

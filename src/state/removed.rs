@@ -1,8 +1,9 @@
-//! The log of removed pins, from which they can be restored. The transaction that changes a pin also writes the log.
+//! The log of removed pins, from which they can be restored. The transaction that changes a pin
+//! also writes the log.
 //!
-//! A pin is recorded if it loses a claim of the users, a token or a secret, or the version of a published name.
-//! The claim of a token or a secret is not recorded if another client's claim stays, because its party has then
-//! given it up or let it expire.
+//! A pin is recorded if it loses a claim of the users, a token or a secret, or the version of a
+//! published name. The claim of a token or a secret is not recorded if another client's claim
+//! stays, because its party has then given it up or let it expire.
 //! The pin of an upper cluster is recorded if it is removed and has no record yet.
 //! The removal of a token's or a secret's claim never displaces what other parties can restore.
 //! Pins that only the cluster itself needs are not recorded.
@@ -65,7 +66,8 @@ pub(super) fn on_change(
     lost.retain(|claim: &Claim| {
         !claim.party.is_internal() && left.iter().all(|other| other.party != claim.party)
     });
-    // An unpin by the users ends the claims of all clients. So if one stays, the others were given up or have expired.
+    // An unpin by the users ends the claims of all clients. So if one stays, the others were given
+    // up or have expired.
     let stays = |claim: &Claim| {
         claim.party.is_client() && left.iter().any(|other| other.party == claim.party)
     };
@@ -112,7 +114,8 @@ pub(super) fn on_change(
     Ok(())
 }
 
-/// Removes the parties of the `ended` claims from the record of a CID that is still pinned. The record keeps its time.
+/// Removes the parties of the `ended` claims from the record of a CID that is still pinned. The
+/// record keeps its time.
 fn forget_claims(t: &mut dyn KvWrite, key: &[u8], ended: &[Claim]) -> Result<(), Error> {
     let Some(cid) = key::to_cid(key) else {
         return Ok(());
@@ -149,7 +152,8 @@ enum Merged {
     KeepsEarlier,
 }
 
-/// Keeps the claims of other parties in the earlier record, if only tokens or secrets have `lost` theirs.
+/// Keeps the claims of other parties in the earlier record, if only tokens or secrets have `lost`
+/// theirs.
 fn with_earlier_claims(
     t: &dyn KvWrite,
     key: &[u8],

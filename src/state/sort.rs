@@ -1,12 +1,13 @@
-//! An external merge sort of key-value rows in bounded memory, used by imports, backups and index builds.
+//! An external merge sort of key-value rows in bounded memory, used by imports, backups and index
+//! builds.
 //!
 //! ```text
 //!   push ─► in-memory run ─► when full: sorted and appended to a temporary file ─┐
 //!   next ◄─ k-way merge of all runs ◄────────────────────────────────────────────┘
 //! ```
 //!
-//! Inserting rows in key order writes each database page once, whereas random order rewrites pages many times. If
-//! several rows have the same key, the last one pushed wins.
+//! Inserting rows in key order writes each database page once, whereas random order rewrites pages
+//! many times. If several rows have the same key, the last one pushed wins.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -133,7 +134,8 @@ impl Sorter {
     }
 }
 
-/// Creates an unlinked temporary file, which the operating system removes even if the process crashes.
+/// Creates an unlinked temporary file, which the operating system removes even if the process
+/// crashes.
 fn create_unlinked_file(dir: &Path) -> io::Result<File> {
     let path = dir.join(format!("sort-{:016x}", rand::random::<u64>()));
     let file = File::options()
@@ -147,7 +149,8 @@ fn create_unlinked_file(dir: &Path) -> io::Result<File> {
 
 impl Run {
     fn push(&mut self, key: &[u8], value: &[u8]) {
-        // The offset fits in a `u32`: a run exceeds its size limit only if it has a single row, which starts at 0.
+        // The offset fits in a `u32`: a run exceeds its size limit only if it has a single row,
+        // which starts at 0.
         self.starts
             .push(u32::try_from(self.rows.len()).unwrap_or(u32::MAX));
         self.rows
@@ -229,7 +232,8 @@ impl Sorted {
     }
 }
 
-/// A k-way merge of the runs in the temporary file. The heap yields the smallest key, and on a tie the earliest run.
+/// A k-way merge of the runs in the temporary file. The heap yields the smallest key, and on a tie
+/// the earliest run.
 struct Merge {
     file: File,
     runs: Vec<RunReader>,
@@ -296,7 +300,8 @@ struct RunReader {
 }
 
 impl RunReader {
-    /// Buffers the run's next row and copies its key into `key`. Returns false at the end of the run.
+    /// Buffers the run's next row and copies its key into `key`. Returns false at the end of the
+    /// run.
     fn peek_key(&mut self, file: &File, key: &mut Vec<u8>) -> io::Result<bool> {
         if !self.fill(file, HEADER_BYTES)? {
             return Ok(false);

@@ -28,7 +28,8 @@ pub fn state_created_at(view: &dyn KvRead) -> Result<Option<Time>, Error> {
     ))
 }
 
-/// Deletes the record. A peer that has lost its pinset must not continue the runs that were made from it.
+/// Deletes the record. A peer that has lost its pinset must not continue the runs that were made
+/// from it.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     transaction.delete(Table::Meta, meta::ARCHIVE_RUNS)?;
     transaction.put(

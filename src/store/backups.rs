@@ -1,9 +1,9 @@
-//! Replaces or removes the state in a data directory, and keeps the old state as `raft.old.0`, `raft.old.1` and so on.
-//! The backups of a CRDT peer are `lmdb.old.0` and so on.
+//! Replaces or removes the state in a data directory, and keeps the old state as `raft.old.0`,
+//! `raft.old.1` and so on. The backups of a CRDT peer are `lmdb.old.0` and so on.
 //!
-//! The backup is complete and durable before the state changes, and the state changes with one rename or one unlink. A
-//! crash therefore leaves either the whole old state or the whole new one. Files that are not part of a state, such as
-//! `lost+found`, are never touched.
+//! The backup is complete and durable before the state changes, and the state changes with one
+//! rename or one unlink. A crash therefore leaves either the whole old state or the whole new one.
+//! Files that are not part of a state, such as `lost+found`, are never touched.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -22,11 +22,13 @@ const GO_RAFT_LOG: &str = "raft.db";
 /// The files that make up a CRDT peer's database.
 const CRDT_FILES: &[&str] = &[DATA_FILE, wal::FILE];
 
-/// The files of a Raft state, in the order of their removal. A Go peer's log file is removed after `data.mdb` and
-/// before the Go snapshots, so that an interrupted removal leaves a consistent state.
+/// The files of a Raft state, in the order of their removal. A Go peer's log file is removed after
+/// `data.mdb` and before the Go snapshots, so that an interrupted removal leaves a consistent
+/// state.
 const RAFT_FILES: &[&str] = &[DATA_FILE, GO_RAFT_LOG, wal::FILE, "installing", "snapshots"];
 
-/// Whether a Raft directory holds the state of a Go peer. After Go's `state import`, that is only a snapshot.
+/// Whether a Raft directory holds the state of a Go peer. After Go's `state import`, that is only a
+/// snapshot.
 pub fn is_go_state(dir: &Path) -> bool {
     let mut snapshots = fs::read_dir(dir.join("snapshots"))
         .into_iter()
@@ -37,8 +39,8 @@ pub fn is_go_state(dir: &Path) -> bool {
             && snapshots.any(|snapshot| snapshot.path().join("meta.json").exists()))
 }
 
-/// Moves the state in a Raft directory to a new backup, and keeps at most `keep` backups. Returns the backup's path, or
-/// `None` if the directory does not exist.
+/// Moves the state in a Raft directory to a new backup, and keeps at most `keep` backups. Returns
+/// the backup's path, or `None` if the directory does not exist.
 pub fn set_aside(dir: &Path, keep: usize) -> io::Result<Option<PathBuf>> {
     if !dir.exists() {
         return Ok(None);
@@ -71,8 +73,9 @@ impl DataDirectory {
         })
     }
 
-    /// Backs up the state without changing it, and keeps at most `keep` backups. The backup is created next to the data
-    /// directory, or inside it if the parent is not writable. Returns the backup's path.
+    /// Backs up the state without changing it, and keeps at most `keep` backups. The backup is
+    /// created next to the data directory, or inside it if the parent is not writable. Returns the
+    /// backup's path.
     pub fn back_up(&self, keep: usize) -> io::Result<PathBuf> {
         let name = self.path.file_name().unwrap_or("state".as_ref());
         let sibling = self.path.parent().unwrap_or(&self.path).join(name);
@@ -96,7 +99,8 @@ impl DataDirectory {
     /// Removes the state files from the data directory, and the directory too if that is possible.
     pub fn clear(&self) -> io::Result<()> {
         self.remove(self.files)?;
-        // Removal fails harmlessly for a mount point, a symbolic link or a directory that has other files.
+        // Removal fails harmlessly for a mount point, a symbolic link or a directory that has other
+        // files.
         let _ = fs::remove_dir(&self.path);
         Ok(())
     }
@@ -118,8 +122,9 @@ impl DataDirectory {
         let newest = backup(base, 0);
         remove_path(&partial)?;
         let result = link_or_copy_all(&self.path, &partial, self.files).and_then(|()| {
-            // If an interrupted attempt already backed up this state, replace that backup instead of rotating out an
-            // older one. The write-ahead log does not identify a state, because a crash can leave it to the next one.
+            // If an interrupted attempt already backed up this state, replace that backup instead
+            // of rotating out an older one. The write-ahead log does not identify a state, because
+            // a crash can leave it to the next one.
             let mut identifying = self
                 .files
                 .iter()
@@ -169,8 +174,9 @@ fn is_same_file(a: &Path, b: &Path) -> bool {
     id(a).is_some_and(|a| id(b) == Some(a))
 }
 
-/// Durably creates the directory `to` and fills it with the named entries of `from`, skipping missing ones. Uses hard
-/// links, which need no free space, and copies only the files that cannot be linked.
+/// Durably creates the directory `to` and fills it with the named entries of `from`, skipping
+/// missing ones. Uses hard links, which need no free space, and copies only the files that cannot
+/// be linked.
 fn link_or_copy_all(from: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(to)?;
     for name in names {
@@ -211,7 +217,8 @@ mod tests {
         for round in 0..5 {
             fs::create_dir(&dir).unwrap();
             fs::write(dir.join(DATA_FILE), round.to_string()).unwrap();
-            // Simulate an attempt that was interrupted after the backup and before the state was removed.
+            // Simulate an attempt that was interrupted after the backup and before the state was
+            // removed.
             DataDirectory::raft(&dir).unwrap().back_up(3).unwrap();
             assert_eq!(
                 set_aside(&dir, 3).unwrap(),
@@ -255,7 +262,8 @@ mod tests {
         fs::create_dir(&dir).unwrap();
         fs::write(dir.join(wal::FILE), "").unwrap();
         for state in ["first", "second"] {
-            // Simulate an import that was interrupted after the rename and before the log was removed.
+            // Simulate an import that was interrupted after the rename and before the log was
+            // removed.
             fs::write(dir.join("new"), state).unwrap();
             fs::rename(dir.join("new"), dir.join(DATA_FILE)).unwrap();
             DataDirectory::crdt(&dir).unwrap().back_up(3).unwrap();

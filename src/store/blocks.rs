@@ -1,4 +1,5 @@
-//! The block table, keyed by multihash. Each value is one byte of flags followed by the block's data.
+//! The block table, keyed by multihash. Each value is one byte of flags followed by the block's
+//! data.
 
 use cluster_compat::types::Cid;
 

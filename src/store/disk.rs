@@ -32,8 +32,9 @@ use super::{Error, Table, fatal, kv, meta, outbox};
 /// Version of the layout of all tables, checked when a database is opened.
 pub const FORMAT: &str = "1";
 
-/// The format version that is stored while the write-ahead log may hold writes that LMDB lacks. Older releases print
-/// this text when they refuse to open the database, so it is worded as an instruction to the user.
+/// The format version that is stored while the write-ahead log may hold writes that LMDB lacks.
+/// Older releases print this text when they refuse to open the database, so it is worded as an
+/// instruction to the user.
 const FORMAT_LOGGING: &str = "1 with a write-ahead log: start and stop the newer program once";
 
 /// Maximum number of named LMDB tables, with headroom for future ones.
@@ -56,7 +57,8 @@ pub(super) const DATA_FILE: &str = "data.mdb";
 
 type RawTable = Database<'static, Bytes, Bytes>;
 
-/// A handle to a peer's database. Clones share the database, which closes when the last handle is dropped.
+/// A handle to a peer's database. Clones share the database, which closes when the last handle is
+/// dropped.
 #[derive(Clone)]
 pub struct Db {
     inner: Arc<Inner>,
@@ -74,7 +76,8 @@ enum Mode {
     Filling,
 }
 
-/// Owns the thread that checkpoints when a write burst ends. Dropping it runs a final checkpoint and joins the thread.
+/// Owns the thread that checkpoints when a write burst ends. Dropping it runs a final checkpoint
+/// and joins the thread.
 struct Checkpointer {
     inner: Arc<Inner>,
     thread: Option<JoinHandle<()>>,
@@ -102,13 +105,13 @@ impl Drop for Checkpointer {
 }
 
 struct Inner {
-    /// The write lock, held for the whole of a write transaction. It is declared before `env` so that the write-ahead
-    /// log is closed first when the database is dropped.
+    /// The write lock, held for the whole of a write transaction. It is declared before `env` so
+    /// that the write-ahead log is closed first when the database is dropped.
     writer: Mutex<Writer>,
     /// Wakes the checkpoint thread when a write burst begins or the database closes.
     writer_changed: Condvar,
-    /// The latest in-memory overlay of the writes that are only in the write-ahead log. Readers lock it only to clone
-    /// it, and the writer only to swap it.
+    /// The latest in-memory overlay of the writes that are only in the write-ahead log. Readers
+    /// lock it only to clone it, and the writer only to swap it.
     published: Mutex<Published>,
     env: Env<WithoutTls>,
     tables: [RawTable; Table::ALL.len()],
@@ -123,12 +126,14 @@ struct Inner {
 impl Db {
     /// Opens or creates the database in a directory. A process can have a directory open only once.
     ///
-    /// `map_size_bytes` is address space, not disk space. If the system refuses that size, it is halved until accepted.
+    /// `map_size_bytes` is address space, not disk space. If the system refuses that size, it is
+    /// halved until accepted.
     pub fn open(dir: &Path, map_size_bytes: u64) -> Result<Self, Error> {
         Self::open_for(dir, map_size_bytes, Mode::Logged)
     }
 
-    /// Like [`Db::open`], but without a write-ahead log, for a writer that batches its writes into large transactions.
+    /// Like [`Db::open`], but without a write-ahead log, for a writer that batches its writes into
+    /// large transactions.
     pub fn open_direct(dir: &Path, map_size_bytes: u64) -> Result<Self, Error> {
         Self::open_for(dir, map_size_bytes, Mode::Direct)
     }
@@ -141,8 +146,8 @@ impl Db {
         if mode == Mode::Filling {
             create_private_dir(dir).map_err(|e| failed(e.to_string()))?;
         } else if !super::exists(dir) {
-            // Build the new database in a subdirectory and rename it into place. A crash then leaves no partial file,
-            // so an empty `data.mdb` always means damage.
+            // Build the new database in a subdirectory and rename it into place. A crash then
+            // leaves no partial file, so an empty `data.mdb` always means damage.
             Staged::build(dir, map_size_bytes, |_, _| Ok::<_, Error>(()))?
                 .0
                 .commit()?;
@@ -198,12 +203,12 @@ impl Db {
         Ok(db)
     }
 
-    /// Atomically replaces the database with a new one that `job` fills. Unpins that the IPFS daemon has yet to perform
-    /// are copied to the new database.
+    /// Atomically replaces the database with a new one that `job` fills. Unpins that the IPFS
+    /// daemon has yet to perform are copied to the new database.
     ///
-    /// `job` receives the old database, the empty new one and a directory for temporary files, and may use any number of
-    /// transactions. The old database is untouched until the new one is durable. This call closes the database, so it
-    /// fails if another handle exists.
+    /// `job` receives the old database, the empty new one and a directory for temporary files, and
+    /// may use any number of transactions. The old database is untouched until the new one is
+    /// durable. This call closes the database, so it fails if another handle exists.
     pub fn rebuild<R, E: From<Error>>(
         self,
         job: impl FnOnce(&Self, &Self, &Path) -> Result<R, E>,
@@ -213,7 +218,8 @@ impl Db {
         Ok(result)
     }
 
-    /// Like [`Db::rebuild`], but leaves the installation to the caller, who can first back up the closed database.
+    /// Like [`Db::rebuild`], but leaves the installation to the caller, who can first back up the
+    /// closed database.
     pub fn stage_replacement<R, E: From<Error>>(
         self,
         job: impl FnOnce(&Self, &Self, &Path) -> Result<R, E>,
@@ -240,8 +246,8 @@ impl Db {
         }
     }
 
-    /// Drops this handle and blocks until the database is closed, so that its directory can be reopened or moved.
-    /// Returns false if another handle still exists after `limit`.
+    /// Drops this handle and blocks until the database is closed, so that its directory can be
+    /// reopened or moved. Returns false if another handle still exists after `limit`.
     pub fn close(self, limit: Duration) -> bool {
         let closing = heed::env_closing_event(self.folder());
         drop(self);
@@ -283,7 +289,8 @@ impl Db {
         let inner = &self.inner;
         let refused = |found: &[u8]| {
             let found = String::from_utf8_lossy(found).into_owned();
-            // Every release writes a version number before any other row, so anything else is damage.
+            // Every release writes a version number before any other row, so anything else is
+            // damage.
             if found.starts_with(|c| matches!(c, '1'..='9')) {
                 Error::Format {
                     folder: inner.dir.clone(),
@@ -339,10 +346,12 @@ fn open_env(
         options.max_dbs(MAX_TABLES).max_readers(MAX_READERS);
         options.map_size(usize::try_from(size).unwrap_or(usize::MAX / 2));
         if is_filling {
-            // SAFETY: `NO_SYNC` weakens only durability, and a staged database is not used until it has been synced.
+            // SAFETY: `NO_SYNC` weakens only durability, and a staged database is not used until it
+            // has been synced.
             unsafe { options.flags(EnvFlags::NO_SYNC) };
         }
-        // SAFETY: `cluster.lock` reserves the directory for this peer, and no flag that weakens LMDB's locking is set.
+        // SAFETY: `cluster.lock` reserves the directory for this peer, and no flag that weakens
+        // LMDB's locking is set.
         let opened = unsafe { options.open(dir) };
         match opened {
             Ok(env) => {
@@ -351,7 +360,8 @@ fn open_env(
                 if size < requested_bytes / MAP_UNIT_BYTES * MAP_UNIT_BYTES {
                     warn!(
                         target: "service",
-                        "the system does not grant a map of {requested_bytes} bytes; using {size} bytes"
+                        "the system does not grant a map of {requested_bytes} bytes; using \
+                         {size} bytes"
                     );
                 }
                 return Ok((env, size));
@@ -366,7 +376,8 @@ fn open_env(
     }
 }
 
-/// Whether an error means that the memory map exceeds the address space, a resource limit or the offset range.
+/// Whether an error means that the memory map exceeds the address space, a resource limit or the
+/// offset range.
 fn is_too_large(cause: &std::io::Error) -> bool {
     use rustix::io::Errno;
     Errno::from_io_error(cause).is_some_and(|errno| {
@@ -443,7 +454,8 @@ impl Inner {
         }
     }
 
-    /// Like [`Inner::error`], for a failed commit. Only the next transaction reveals whether LMDB's failure was fatal.
+    /// Like [`Inner::error`], for a failed commit. Only the next transaction reveals whether LMDB's
+    /// failure was fatal.
     fn commit_error(&self, cause: heed::Error) -> Error {
         if let Err(heed::Error::Mdb(heed::MdbError::Panic)) = self.env.read_txn() {
             fatal::report(&self.dir, &cause);

@@ -1,7 +1,7 @@
 //! The persistent event log, which keeps the most recent events in order.
 //!
-//! Each row holds a chunk of consecutive events. The key is the id of the chunk's last event. The value is the id of
-//! the event that precedes the chunk, followed by one line per event.
+//! Each row holds a chunk of consecutive events. The key is the id of the chunk's last event. The
+//! value is the id of the event that precedes the chunk, followed by one line per event.
 
 use std::ops::ControlFlow;
 
@@ -56,8 +56,8 @@ pub fn next(view: &dyn KvRead, after: u64) -> Result<Option<Chunk>, Error> {
     found.transpose()
 }
 
-/// Appends a chunk of new events, then deletes the oldest chunks while the log exceeds `max_bytes`. Takes the log's
-/// size before the call as `n_bytes`, and returns its new size.
+/// Appends a chunk of new events, then deletes the oldest chunks while the log exceeds `max_bytes`.
+/// Takes the log's size before the call as `n_bytes`, and returns its new size.
 pub fn append(
     t: &mut dyn KvWrite,
     chunk: &Chunk,

@@ -1,7 +1,9 @@
-//! Reports a database that can never write again, so that the process stops and a supervisor restarts it.
+//! Reports a database that can never write again, so that the process stops and a supervisor
+//! restarts it.
 //!
-//! After a failed write of a meta page, LMDB refuses every transaction with `MDB_PANIC` until the database is reopened.
-//! The signal is process-wide, because the process must exit no matter which of its databases failed.
+//! After a failed write of a meta page, LMDB refuses every transaction with `MDB_PANIC` until the
+//! database is reopened. The signal is process-wide, because the process must exit no matter which
+//! of its databases failed.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -16,7 +18,8 @@ pub(super) fn report(dir: &Path, cause: &dyn std::fmt::Display) {
     FAILURE.send_modify(|failure| {
         failure.get_or_insert_with(|| {
             format!(
-                "the database in {} cannot write any more (MDB_PANIC): {cause}; check the disk, then start the program again",
+                "the database in {} cannot write any more (MDB_PANIC): {cause}; check the disk, \
+                 then start the program again",
                 dir.display()
             )
         });

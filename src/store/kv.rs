@@ -22,7 +22,8 @@ pub enum Table {
     Values,
     /// CRDT: batched operations that are acknowledged but not yet part of a DAG node.
     Journal,
-    /// CRDT: DAG nodes that are known but not yet merged, and the new heads that wait for those nodes to be merged.
+    /// CRDT: DAG nodes that are known but not yet merged, and the new heads that wait for those
+    /// nodes to be merged.
     Unfinished,
     /// The table of the embedded IPFS node's block sizes, keyed by multihash.
     Sizes,
@@ -34,23 +35,26 @@ pub enum Table {
     RaftState,
     /// Raft: the recently applied batches, for deduplicating retries.
     RaftRecent,
-    /// Tracker: the outbox of pinset changes not yet applied to the IPFS daemon ([`super::outbox`]).
+    /// Tracker: the outbox of pinset changes not yet applied to the IPFS daemon
+    /// ([`super::outbox`]).
     Pending,
-    /// Tracker: pins of a replaced database that the IPFS daemon may still hold ([`super::orphan_candidates`]).
+    /// Tracker: pins of a replaced database that the IPFS daemon may still hold
+    /// ([`super::orphan_candidates`]).
     Former,
     /// The log of recent events ([`super::events`]).
     Events,
     /// The secondary index of the pinset (`state::index`).
     Index,
-    /// The secondary index's bookkeeping: lifecycle state, build progress, pins changed during a build, and the id of
-    /// the last transaction that maintained the index.
+    /// The secondary index's bookkeeping: lifecycle state, build progress, pins changed during a
+    /// build, and the id of the last transaction that maintained the index.
     IndexState,
     /// CRDT: DAG nodes that are merged although their blocks are not stored locally.
     Merged,
 }
 
 impl Table {
-    /// All tables in discriminant order. The write-ahead log stores the discriminants, so new tables must be appended.
+    /// All tables in discriminant order. The write-ahead log stores the discriminants, so new
+    /// tables must be appended.
     pub const ALL: [Self; 19] = [
         Self::Meta,
         Self::Blocks,
@@ -102,13 +106,15 @@ impl Table {
 /// A scan callback that receives each row's key and value, and returns whether to continue.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// A consistent view of the tables: a snapshot of committed data, or the state within a write transaction.
+/// A consistent view of the tables: a snapshot of committed data, or the state within a write
+/// transaction.
 pub trait KvRead {
     /// Returns the value of a key, if it exists.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<&[u8]>, Error>;
 
-    /// Visits the rows whose keys start with `prefix` and sort after `after`, in byte order, until the visitor breaks.
-    /// Keys of 511 bytes or more that share their first 479 bytes are visited in a different but stable order.
+    /// Visits the rows whose keys start with `prefix` and sort after `after`, in byte order, until
+    /// the visitor breaks. Keys of 511 bytes or more that share their first 479 bytes are visited
+    /// in a different but stable order.
     fn scan(
         &self,
         table: Table,
@@ -145,7 +151,8 @@ pub trait KvWrite: KvRead {
     fn clear(&mut self, table: Table) -> Result<(), Error>;
     /// Upcasts this transaction to its read interface.
     fn as_read(&self) -> &dyn KvRead;
-    /// Returns the transaction's sequence number, which is positive and greater than that of any earlier commit.
+    /// Returns the transaction's sequence number, which is positive and greater than that of any
+    /// earlier commit.
     fn number(&self) -> u64;
 }
 
@@ -166,8 +173,8 @@ pub trait Reads: Send + Sync {
 
 /// A key-value store with snapshots and serializable write transactions.
 pub trait Kv: Reads {
-    /// Runs `job` once in a write transaction. After [`Outcome::Commit`], the writes are durable when this returns.
-    /// Prefer [`write()`], which returns the job's result.
+    /// Runs `job` once in a write transaction. After [`Outcome::Commit`], the writes are durable
+    /// when this returns. Prefer [`write()`], which returns the job's result.
     fn with_transaction(
         &self,
         job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome,

@@ -1,15 +1,17 @@
 //! The peer's database: LMDB with a write-ahead log. See `docs/design/store.md` for the design.
 //!
-//! One LMDB environment per peer, opened as a [`Db`], holds all tables ([`Table`]). Other crates use it through traits:
-//! [`Reads`] provides snapshots ([`KvRead`]), and [`Kv`] adds atomic, durable write transactions ([`KvWrite`]). [`Mem`]
-//! is an in-memory implementation for tests and simulations. During a burst of small transactions, each one is synced
-//! to the write-ahead log ([`wal`]), and a checkpoint later commits them to LMDB together.
+//! One LMDB environment per peer, opened as a [`Db`], holds all tables ([`Table`]). Other crates
+//! use it through traits: [`Reads`] provides snapshots ([`KvRead`]), and [`Kv`] adds atomic,
+//! durable write transactions ([`KvWrite`]). [`Mem`] is an in-memory implementation for tests and
+//! simulations. During a burst of small transactions, each one is synced to the write-ahead log
+//! ([`wal`]), and a checkpoint later commits them to LMDB together.
 //!
 //! Invariants:
 //! - A write transaction is atomic, and is durable when [`kv::write`] returns `Ok`.
-//! - All calls block. An actor that writes needs its own thread; point reads take a few microseconds.
-//! - No snapshot outlives its closure. An open reader prevents freed pages from being reused, so long scans are
-//!   paginated.
+//! - All calls block. An actor that writes needs its own thread; point reads take a few
+//!   microseconds.
+//! - No snapshot outlives its closure. An open reader prevents freed pages from being reused, so
+//!   long scans are paginated.
 //! - Keys can have any length, although LMDB limits them to 511 bytes.
 
 pub mod archive_runs;
@@ -42,12 +44,12 @@ pub use self::kv::{Kv, KvRead, KvWrite, Outcome, Reads, Storage, Table, Visit};
 pub use self::mem::Mem;
 
 /// The recovery instructions that are appended to errors about a damaged database.
-const AFTER_DAMAGE: &str = "run `ipfs-cluster-service state cleanup`, which keeps the damaged files, and \
-    start the peer while the others run (in Raft mode, a majority of the members) to get the pins from them; \
-    or restore a backup with `ipfs-cluster-service state import`";
+const AFTER_DAMAGE: &str = "run `ipfs-cluster-service state cleanup`, which keeps the damaged \
+    files, and start the peer while the others run (in Raft mode, a majority of the members) to \
+    get the pins from them; or restore a backup with `ipfs-cluster-service state import`";
 
-/// Whether a directory has a database. An unreadable directory counts as having one, so that opening it reports the
-/// error.
+/// Whether a directory has a database. An unreadable directory counts as having one, so that
+/// opening it reports the error.
 pub fn exists(dir: &Path) -> bool {
     dir.join(disk::DATA_FILE).try_exists().unwrap_or(true)
 }
@@ -81,7 +83,8 @@ pub enum Error {
     },
     /// The file system does not support memory maps or file locks.
     #[error(
-        "opening the database in {}: {message}: the file system{file_system} cannot hold an LMDB database{setting}",
+        "opening the database in {}: {message}: the file system{file_system} cannot hold an LMDB \
+         database{setting}",
         folder.display()
     )]
     Unsuitable {
@@ -104,7 +107,8 @@ pub enum Error {
     },
     /// The directory holds the Raft log of a Go peer.
     #[error(
-        "{} holds the raft log of a Go peer: start the peer to take it over, or read it with `state export`",
+        "{} holds the raft log of a Go peer: start the peer to take it over, or read it with \
+         `state export`",
         folder.display()
     )]
     Original {
@@ -131,7 +135,8 @@ pub enum Error {
     },
     /// The database has reached the configured size of its memory map.
     #[error(
-        "the database is full: its map of {map_size_bytes} bytes is used up; raise datastore.lmdb.map_size_bytes"
+        "the database is full: its map of {map_size_bytes} bytes is used up; raise \
+         datastore.lmdb.map_size_bytes"
     )]
     Full {
         /// The size of the memory map.
@@ -154,8 +159,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the stored data is corrupt, so that only replacing the database helps. Only such an error justifies
-    /// moving the database to a backup and starting with an empty one.
+    /// Whether the stored data is corrupt, so that only replacing the database helps. Only such an
+    /// error justifies moving the database to a backup and starting with an empty one.
     pub const fn is_damage(&self) -> bool {
         match self {
             Self::Log { .. } | Self::Page { .. } | Self::Damaged { .. } => true,
@@ -169,7 +174,8 @@ impl Error {
         }
     }
 
-    /// Creates the error for a damaged row, including the data file's path and recovery instructions.
+    /// Creates the error for a damaged row, including the data file's path and recovery
+    /// instructions.
     pub fn damaged_row(dir: &Path, table: &'static str, cause: impl std::fmt::Display) -> Self {
         let path = dir.join(disk::DATA_FILE);
         Self::Damaged {
@@ -178,7 +184,8 @@ impl Error {
         }
     }
 
-    /// Extends an [`Error::Unsuitable`] with the configuration key and the environment variable that set the directory.
+    /// Extends an [`Error::Unsuitable`] with the configuration key and the environment variable
+    /// that set the directory.
     #[must_use]
     pub fn set_by(mut self, key: &str, variable: &str) -> Self {
         if let Self::Unsuitable { setting, .. } = &mut self {

@@ -34,7 +34,8 @@ struct Tables {
     rows: [BTreeMap<Vec<u8>, Vec<u8>>; Table::ALL.len()],
     /// Number of write transactions started so far.
     n_begun: u64,
-    /// The undo log of the current transaction: the previous value of each changed row, oldest change first.
+    /// The undo log of the current transaction: the previous value of each changed row, oldest
+    /// change first.
     undo: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>,
 }
 

@@ -1,17 +1,18 @@
-//! The registry of all keys in [`Table::Meta`](crate::Table::Meta), each with its owner and value format.
+//! The registry of all keys in [`Table::Meta`](crate::Table::Meta), each with its owner and value
+//! format.
 //!
-//! Many components share this table, so a new key must be declared here, where a test checks it for collisions. The
-//! bytes are part of the database format and must never change. Integers are big-endian, and times are Unix
-//! nanoseconds. Peer ids and CIDs are in binary form.
+//! Many components share this table, so a new key must be declared here, where a test checks it for
+//! collisions. The bytes are part of the database format and must never change. Integers are
+//! big-endian, and times are Unix nanoseconds. Peer ids and CIDs are in binary form.
 
 // The following keys belong to the store itself.
 
-/// Store: the format version as text; see [`crate::FORMAT`]. A different text is stored while the write-ahead log is in
-/// use.
+/// Store: the format version as text; see [`crate::FORMAT`]. A different text is stored while the
+/// write-ahead log is in use.
 pub const FORMAT: &[u8] = b"format";
 
-/// Store: 8 random bytes (the epoch) that mark the valid records of the write-ahead log. Present only while the log is
-/// in use.
+/// Store: 8 random bytes (the epoch) that mark the valid records of the write-ahead log. Present
+/// only while the log is in use.
 pub const WAL_EPOCH: &[u8] = b"wal epoch";
 
 // The following keys hold data for membership, placement and access control.
@@ -20,25 +21,26 @@ pub const WAL_EPOCH: &[u8] = b"wal epoch";
 pub const MEMBER_PREFIX: &[u8] = b"member/";
 
 /// [`crate::move_requests`]: key prefix, followed by a CID. Value: the pin's number of allocations (`u32`), the length
-/// of the source peer's id (`u8`), the source id, the target id, and `replication_factor_max` (`i64`), which older
-/// releases omit.
+/// of the source peer's id (`u8`), the source id, the target id, and `replication_factor_max`
+/// (`i64`), which older releases omit.
 pub const MOVE_PREFIX: &[u8] = b"move/";
 
 /// [`crate::move_requests`]: key prefix, followed by the kind of an operator's instruction (drain or maintenance) and a
 /// peer id. Value: the instruction in its wire format.
 pub const DIRECTIVE_PREFIX: &[u8] = b"directive/";
 
-/// [`crate::move_requests`], older releases only: key prefix, followed by the id of a drained peer. Value: when the
-/// drain started (`i64`), then the id of the peer that receives the pins, if one was chosen.
+/// [`crate::move_requests`], older releases only: key prefix, followed by the id of a drained peer.
+/// Value: when the drain started (`i64`), then the id of the peer that receives the pins, if one
+/// was chosen.
 pub const DRAIN_PREFIX: &[u8] = b"drain/";
 
-/// [`crate::move_requests`], older releases only: key prefix, followed by the id of a peer whose cancelled drain may
-/// have left surplus replicas. Value: empty.
+/// [`crate::move_requests`], older releases only: key prefix, followed by the id of a peer whose
+/// cancelled drain may have left surplus replicas. Value: empty.
 pub const DRAIN_SURPLUS_PREFIX: &[u8] = b"undrained/";
 
-/// [`crate::move_requests`], older releases only: key prefix, followed by the id of a peer that is no longer drained.
-/// Value: when the drain ended (`i64`), then the ids of the members still to be notified, each preceded by its length
-/// (`u8`).
+/// [`crate::move_requests`], older releases only: key prefix, followed by the id of a peer that is
+/// no longer drained. Value: when the drain ended (`i64`), then the ids of the members still to be
+/// notified, each preceded by its length (`u8`).
 pub const DRAIN_END_PREFIX: &[u8] = b"drain end/";
 
 /// [`crate::tokens`]: key prefix, followed by the id of an API token. Value: the token's record, in the JSON that peers
@@ -57,30 +59,33 @@ pub const ARCHIVE_CLEANED_AT: &[u8] = b"archive/cleaned";
 /// Tracker: the pinset key after which the background comparison with the IPFS daemon resumes.
 pub const TRACKER_RECONCILE_CURSOR: &[u8] = b"tracker audit";
 
-/// Tracker: progress of the background check that pinned content is readable. Value: when the current pass over the
-/// pinset started (`i64`), then the pinset key to resume after, if any.
+/// Tracker: progress of the background check that pinned content is readable. Value: when the
+/// current pass over the pinset started (`i64`), then the pinset key to resume after, if any.
 pub const TRACKER_SCRUB_ROUND: &[u8] = b"tracker round";
 
 /// Tracker: the peer id of the IPFS daemon that has confirmed this peer's replicas.
 pub const TRACKER_DAEMON: &[u8] = b"tracker daemon";
-/// Tracker: key prefix, followed by the bytes of a CID that this peer has pinned in a lower Go cluster. Value: empty.
+/// Tracker: key prefix, followed by the bytes of a CID that this peer has pinned in a lower Go
+/// cluster. Value: empty.
 pub const LOWER_PIN_PREFIX: &[u8] = b"lower/pin/";
 
-/// Tracker: present once the pins that predate [`LOWER_PIN_PREFIX`] have been recorded there. Value: empty.
+/// Tracker: present once the pins that predate [`LOWER_PIN_PREFIX`] have been recorded there.
+/// Value: empty.
 pub const LOWER_PINS_ADOPTED: &[u8] = b"lower/adopted";
 
-/// Tracker: where this database's own history begins. Value: the time of its first start in Unix seconds (`i64`). It
-/// is written when the first synchronisation ends.
+/// Tracker: where this database's own history begins. Value: the time of its first start in Unix
+/// seconds (`i64`). It is written when the first synchronisation ends.
 pub const TRACKER_HISTORY_START: &[u8] = b"tracker history";
-/// Tracker: key prefix, followed by the pinset key of a pin that the IPFS daemon has lost and has not pinned again.
-/// Value: empty.
+/// Tracker: key prefix, followed by the pinset key of a pin that the IPFS daemon has lost and has
+/// not pinned again. Value: empty.
 pub const TRACKER_LOST_PREFIX: &[u8] = b"lost/";
-/// Tracker: key prefix, followed by the pinset key of a pin that is older than this database, was allocated to this peer
-/// after its first synchronisation, and has not been pinned yet. Value: empty.
+/// Tracker: key prefix, followed by the pinset key of a pin that is older than this database, was
+/// allocated to this peer after its first synchronisation, and has not been pinned yet. Value:
+/// empty.
 pub const TRACKER_FIRST_DOWNLOAD_PREFIX: &[u8] = b"first/";
-/// Kubo client: key prefix, followed by the CID of a temporary pin, which protects uploaded blocks from garbage
-/// collection. Value: the concatenated CIDs of the pins that must exist before it is removed. If the list starts with
-/// the temporary pin's own CID, another peer submits those pins.
+/// Kubo client: key prefix, followed by the CID of a temporary pin, which protects uploaded blocks
+/// from garbage collection. Value: the concatenated CIDs of the pins that must exist before it is
+/// removed. If the list starts with the temporary pin's own CID, another peer submits those pins.
 pub const TEMP_PIN_PREFIX: &[u8] = b"keeper/";
 
 // The following keys belong to the CRDT.
@@ -104,61 +109,68 @@ pub const CRDT_SNAPSHOT_IN_PROGRESS: &[u8] = b"crdt/taking";
 /// CRDT: key prefix, followed by the id of a member that is known to be a Rust peer. Value: empty.
 pub const CRDT_RUST_PEER_PREFIX: &[u8] = b"crdt/ours/";
 
-/// CRDT: key prefix, followed by a pinset key that may have to be written or deleted again to resolve a conflict.
-/// Value: empty.
+/// CRDT: key prefix, followed by a pinset key that may have to be written or deleted again to
+/// resolve a conflict. Value: empty.
 pub const CRDT_CONFLICT_PREFIX: &[u8] = b"crdt/unsettled";
 
-/// CRDT: key prefix, followed by a pinset key whose current value was written by a repair, move or edit (a conditional
-/// add). Value: empty.
+/// CRDT: key prefix, followed by a pinset key whose current value was written by a repair, move or
+/// edit (a conditional add). Value: empty.
 pub const CRDT_CONDITIONAL_WINNER_PREFIX: &[u8] = b"crdt/stand-in";
 
-/// CRDT: the height (`u64`) of the latest checkpoint (DAG nodes that contain the whole pinset), then the number (`u32`)
-/// of the last snapshot merged before it. This row is not sent to other peers.
+/// CRDT: the height (`u64`) of the latest checkpoint (DAG nodes that contain the whole pinset),
+/// then the number (`u32`) of the last snapshot merged before it. This row is not sent to other
+/// peers.
 pub const CRDT_LATEST_CHECKPOINT: &[u8] = b"crdt/checkpoint";
 
-/// CRDT: the common key prefix of the rows about checkpoints (DAG nodes that contain the whole pinset). Snapshots
-/// transfer these rows to other peers.
+/// CRDT: the common key prefix of the rows about checkpoints (DAG nodes that contain the whole
+/// pinset). Snapshots transfer these rows to other peers.
 pub const CRDT_CHECKPOINT_NAMESPACE: &[u8] = b"crdt/root/";
 
-/// CRDT: present while DAG blocks are missing and no checkpoint (a copy of the whole pinset in DAG nodes) replaces
-/// them. Value: empty.
+/// CRDT: present while DAG blocks are missing and no checkpoint (a copy of the whole pinset in DAG
+/// nodes) replaces them. Value: empty.
 pub const CRDT_CHECKPOINT_NEEDED: &[u8] = b"crdt/root/needed";
 
-/// CRDT: key prefix, followed by the multihash of a chunk of a checkpoint (a copy of the whole pinset in DAG nodes).
-/// Value: the chunk's full key under [`CRDT_CHECKPOINT_POSITION_PREFIX`].
+/// CRDT: key prefix, followed by the multihash of a chunk of a checkpoint (a copy of the whole
+/// pinset in DAG nodes). Value: the chunk's full key under [`CRDT_CHECKPOINT_POSITION_PREFIX`].
 pub const CRDT_CHECKPOINT_CHUNK_PREFIX: &[u8] = b"crdt/root/chunk/";
 
-/// CRDT: key prefix that orders the chunks of a checkpoint (a copy of the whole pinset in DAG nodes). It is followed by
-/// the checkpoint's name, a height (`u64`) and the last pinset key of a chunk. Value: the chunk's multihash.
+/// CRDT: key prefix that orders the chunks of a checkpoint (a copy of the whole pinset in DAG
+/// nodes). It is followed by the checkpoint's name, a height (`u64`) and the last pinset key of a
+/// chunk. Value: the chunk's multihash.
 pub const CRDT_CHECKPOINT_POSITION_PREFIX: &[u8] = b"crdt/root/place/";
 
-/// CRDT: key prefix, followed by the name of a checkpoint (a copy of the whole pinset in DAG nodes) and the height
-/// (`u64`) of its chunks. Value: empty.
+/// CRDT: key prefix, followed by the name of a checkpoint (a copy of the whole pinset in DAG nodes)
+/// and the height (`u64`) of its chunks. Value: empty.
 pub const CRDT_CHECKPOINT_NAME_PREFIX: &[u8] = b"crdt/root/name/";
 
-/// CRDT: key prefix for the state of the DAG traversal that finds stale adds, which only Go peers still have. Value:
-/// empty. The prefix is followed by a checkpoint's height and one of:
+/// CRDT: key prefix for the state of the DAG traversal that finds stale adds, which only Go peers
+/// still have. Value: empty. The prefix is followed by a checkpoint's height and one of:
 /// - `q` and the multihash of a queued DAG node;
 /// - `v` and the multihash of a visited DAG node;
 /// - `s`, the pinset key of a stale add, a zero byte and the add's id.
 pub const CRDT_RECONCILE_PREFIX: &[u8] = b"crdt/reconcile/";
 
-/// MFS replication: the random incarnation number (`u32`) in the metadata of this peer's pins of MFS roots.
+/// MFS replication: the random incarnation number (`u32`) in the metadata of this peer's pins of
+/// MFS roots.
 pub const MFS_INCARNATION: &[u8] = b"mfs/incarnation";
 
-/// MFS replication: JSON with the roots that this peer has pinned and seen; see `peer::cluster::ipfs::mfs::history`.
+/// MFS replication: JSON with the roots that this peer has pinned and seen; see
+/// `peer::cluster::ipfs::mfs::history`.
 pub const MFS_HISTORY: &[u8] = b"mfs/history";
 
-/// Undo: key prefix, followed by the pinset key of a removed pin. Value: when it was removed (`i64`), then the pin.
+/// Undo: key prefix, followed by the pinset key of a removed pin. Value: when it was removed
+/// (`i64`), then the pin.
 pub const REMOVED_PIN_PREFIX: &[u8] = b"removed/pin";
 
 /// Undo: key prefix, followed by the time of a removal (`i64`) and the pinset key. Value: empty.
 pub const REMOVED_TIME_PREFIX: &[u8] = b"removed/at/";
 
-/// `state::files`: key prefix, followed by a pinset key. Value: the size, kind and file names in their wire format.
+/// `state::files`: key prefix, followed by a pinset key. Value: the size, kind and file names in
+/// their wire format.
 pub const FILE_RECORD_PREFIX: &[u8] = b"file/record";
 
-/// `state::files`: key prefix, followed by a case-folded file name, a zero byte and a CID. Value: empty.
+/// `state::files`: key prefix, followed by a case-folded file name, a zero byte and a CID. Value:
+/// empty.
 pub const FILE_NAME_PREFIX: &[u8] = b"file/name/";
 
 /// `state::files`: key prefix, followed by a size (`u64`) and a CID. Value: empty.
@@ -181,16 +193,18 @@ pub const NODE_SEQUENCE: &[u8] = b"node/sequence";
 /// Embedded node: the CID of the root of the mutable file system (MFS).
 pub const NODE_MFS_ROOT: &[u8] = b"node/files";
 
-/// Embedded node: key prefix, followed by the multihash of an IPNS name. Value: the name's IPNS record.
+/// Embedded node: key prefix, followed by the multihash of an IPNS name. Value: the name's IPNS
+/// record.
 pub const NODE_IPNS_RECORD_PREFIX: &[u8] = b"node/ipns/";
 
-/// Embedded node: key prefix, followed by the multihash of an IPNS name. Value: the lifetime of its records in
-/// nanoseconds (`u64`).
+/// Embedded node: key prefix, followed by the multihash of an IPNS name. Value: the lifetime of its
+/// records in nanoseconds (`u64`).
 pub const NODE_IPNS_LIFETIME_PREFIX: &[u8] = b"node/lifetime/";
 
 #[cfg(test)]
 mod tests {
-    /// Returns the name and the bytes of each constant. They are read from the source so that none can be forgotten.
+    /// Returns the name and the bytes of each constant. They are read from the source so that none
+    /// can be forgotten.
     fn declared_keys() -> Vec<(&'static str, &'static str)> {
         let declarations = include_str!("meta.rs")
             .lines()

@@ -1,6 +1,7 @@
 //! An operator's requests to move pins or drain peers, stored in [`Table::Meta`].
 //!
-//! The requests survive restarts until they are completed or cancelled. [`crate::meta`] documents the row formats.
+//! The requests survive restarts until they are completed or cancelled. [`crate::meta`] documents
+//! the row formats.
 
 use std::ops::ControlFlow;
 
@@ -8,7 +9,8 @@ use cluster_compat::types::{Cid, PeerId};
 
 use super::{Error, KvRead, KvWrite, Table, meta};
 
-/// A drained peer, in the format of older releases. Such rows are converted to the current format at startup.
+/// A drained peer, in the format of older releases. Such rows are converted to the current format
+/// at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drain {
     /// The peer that is being drained.
@@ -30,11 +32,13 @@ pub struct Move {
     pub to: PeerId,
     /// The number of peers that the pin was allocated to when the move was requested.
     pub n_peers: u32,
-    /// The pin's `replication_factor_max` when the move was requested; `None` in rows of older releases.
+    /// The pin's `replication_factor_max` when the move was requested; `None` in rows of older
+    /// releases.
     pub max: Option<i64>,
 }
 
-/// The end of a drain that offline members have not been told about, in the format of older releases.
+/// The end of a drain that offline members have not been told about, in the format of older
+/// releases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainEnd {
     /// The peer that is no longer drained.
@@ -67,7 +71,8 @@ pub fn remove_drain(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), 
     transaction.delete(Table::Meta, &drain_key(peer)).map(drop)
 }
 
-/// Returns the peers whose drain was cancelled, and whose pins may therefore have more replicas than they need.
+/// Returns the peers whose drain was cancelled, and whose pins may therefore have more replicas
+/// than they need.
 pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     let mut peers = Vec::new();
     view.scan(
@@ -181,7 +186,8 @@ pub fn put_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, Err
     Ok(is_new)
 }
 
-/// Deletes a move unless a different move of the same CID has replaced it. Returns whether it was deleted.
+/// Deletes a move unless a different move of the same CID has replaced it. Returns whether it was
+/// deleted.
 pub fn remove_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, Error> {
     let is_current = move_of(transaction.as_read(), &order.cid)?.as_ref() == Some(order);
     if is_current {
@@ -190,7 +196,8 @@ pub fn remove_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, 
     Ok(is_current)
 }
 
-/// Returns all placement directives (instructions that a peer is drained or in maintenance) in their wire encoding.
+/// Returns all placement directives (instructions that a peer is drained or in maintenance) in
+/// their wire encoding.
 pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut rows = Vec::new();
     view.scan(Table::Meta, meta::DIRECTIVE_PREFIX, None, &mut |_, row| {
@@ -200,8 +207,8 @@ pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     Ok(rows)
 }
 
-/// Replaces all placement directives (instructions that a peer is drained or in maintenance) with the given key-value
-/// pairs, and deletes drain records of the older format.
+/// Replaces all placement directives (instructions that a peer is drained or in maintenance) with
+/// the given key-value pairs, and deletes drain records of the older format.
 pub fn replace_directives(
     transaction: &mut dyn KvWrite,
     rows: &[(Vec<u8>, Vec<u8>)],
@@ -220,8 +227,8 @@ pub fn replace_directives(
     })
 }
 
-/// Deletes all move, drain and maintenance requests. The peer may join another cluster next, which must not inherit
-/// them.
+/// Deletes all move, drain and maintenance requests. The peer may join another cluster next, which
+/// must not inherit them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     remove_prefixes(
         transaction,
@@ -282,8 +289,8 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
     let (from, to) = ids.split_at_checked(usize::from(*length))?;
     let (to, max) = match PeerId::from_bytes(to) {
         Ok(to) => (to, None),
-        // The target peer id may be followed by a replication factor. Parsing both as one peer id fails, which shows
-        // that the factor is present.
+        // The target peer id may be followed by a replication factor. Parsing both as one peer id
+        // fails, which shows that the factor is present.
         Err(_) => {
             let (to, max) = to.split_last_chunk::<8>()?;
             (PeerId::from_bytes(to).ok()?, Some(i64::from_be_bytes(*max)))

@@ -1,7 +1,8 @@
-//! Orphan candidates: pins that an import or a cleanup removed from the pinset, and that the IPFS daemon may still
-//! hold.
+//! Orphan candidates: pins that an import or a cleanup removed from the pinset, and that the IPFS
+//! daemon may still hold.
 //!
-//! These rows distinguish pins that the cluster left behind from pins that other programs created on the same daemon.
+//! These rows distinguish pins that the cluster left behind from pins that other programs created
+//! on the same daemon.
 
 use std::ops::ControlFlow;
 
@@ -10,8 +11,9 @@ use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv};
 /// Number of rows per transaction when possible leftover pins are copied to a new database.
 const ROWS_PER_PAGE: usize = 8192;
 
-/// Records the pins that the IPFS daemon may still hold after the database is replaced by `next`. Copies all pins of
-/// `pinset` and all earlier records of `old`, except for pins that `next` also contains.
+/// Records the pins that the IPFS daemon may still hold after the database is replaced by `next`.
+/// Copies all pins of `pinset` and all earlier records of `old`, except for pins that `next` also
+/// contains.
 pub fn carry_over(
     old: &dyn Reads,
     pinset: &dyn Reads,
@@ -55,12 +57,14 @@ pub fn carry_over(
     Ok(())
 }
 
-/// Returns an encoded pin that was dropped when the database was replaced, and that the IPFS daemon may still hold.
+/// Returns an encoded pin that was dropped when the database was replaced, and that the IPFS daemon
+/// may still hold.
 pub fn get<'a>(view: &'a dyn KvRead, key: &[u8]) -> Result<Option<&'a [u8]>, Error> {
     view.get(Table::Former, key)
 }
 
-/// Deletes the record of a pin that was dropped from the pinset, once the IPFS daemon no longer holds it.
+/// Deletes the record of a pin that was dropped from the pinset, once the IPFS daemon no longer
+/// holds it.
 pub fn remove(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
     t.delete(Table::Former, key).map(drop)
 }

@@ -1,10 +1,12 @@
-//! The tracker's transactional outbox: pinset changes that are not yet applied to the local IPFS daemon.
+//! The tracker's transactional outbox: pinset changes that are not yet applied to the local IPFS
+//! daemon.
 //!
-//! The consensus adds a row in the transaction that changes a pin, so the tracker finds the change even after a crash.
-//! The current pinset determines whether to pin or to unpin. The row is deleted once the daemon has confirmed.
+//! The consensus adds a row in the transaction that changes a pin, so the tracker finds the change
+//! even after a crash. The current pinset determines whether to pin or to unpin. The row is deleted
+//! once the daemon has confirmed.
 //!
-//! The key is the pinset key. The value is the number of the transaction that added the row, optionally followed by a
-//! [`Failure`].
+//! The key is the pinset key. The value is the number of the transaction that added the row,
+//! optionally followed by a [`Failure`].
 
 use std::ops::ControlFlow;
 
@@ -19,8 +21,8 @@ const KEYS_PER_WRITE: usize = 10_000;
 /// A pinset change that has yet to be applied to the local IPFS daemon.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
-    /// The number of the transaction that changed the pin, or 0 if this entry exists only because the IPFS daemon lost
-    /// the pin.
+    /// The number of the transaction that changed the pin, or 0 if this entry exists only because
+    /// the IPFS daemon lost the pin.
     pub noted_by: u64,
     /// The retry state, if an attempt has failed.
     pub failure: Option<Failure>,
@@ -59,8 +61,8 @@ pub fn get(view: &dyn KvRead, key: &[u8]) -> Result<Option<Row>, Error> {
     view.get(Table::Pending, key)?.map(decode).transpose()
 }
 
-/// Deletes a pin's outbox entry once the IPFS daemon has applied the change of transaction `noted_by`. The entry stays
-/// if a later transaction has changed the pin again.
+/// Deletes a pin's outbox entry once the IPFS daemon has applied the change of transaction
+/// `noted_by`. The entry stays if a later transaction has changed the pin again.
 pub fn ack(t: &mut dyn KvWrite, key: &[u8], noted_by: u64) -> Result<(), Error> {
     if get(t.as_read(), key)?.is_some_and(|row| row.noted_by == noted_by) {
         t.delete(Table::Pending, key)?;
@@ -68,7 +70,8 @@ pub fn ack(t: &mut dyn KvWrite, key: &[u8], noted_by: u64) -> Result<(), Error> 
     Ok(())
 }
 
-/// Stores an outbox entry with its retry state, unless a newer change of the pin has replaced the entry.
+/// Stores an outbox entry with its retry state, unless a newer change of the pin has replaced the
+/// entry.
 pub fn update(t: &mut dyn KvWrite, key: &[u8], row: &Row) -> Result<(), Error> {
     if get(t.as_read(), key)?.is_none_or(|found| found.noted_by == row.noted_by) {
         t.put(Table::Pending, key, &encode(row))?;
@@ -76,7 +79,8 @@ pub fn update(t: &mut dyn KvWrite, key: &[u8], row: &Row) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the outbox keys that are no longer in the pinset, which the IPFS daemon still has to unpin.
+/// Returns the outbox keys that are no longer in the pinset, which the IPFS daemon still has to
+/// unpin.
 pub fn unpins(kv: &(impl Reads + ?Sized)) -> Result<Vec<Vec<u8>>, Error> {
     let mut keys = Vec::new();
     let mut failure = None;

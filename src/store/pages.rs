@@ -1,7 +1,8 @@
 //! Checks the page structure of LMDB's data file before it is memory-mapped.
 //!
-//! LMDB trusts its pages, so a damaged page makes the process crash or miss rows. Row contents are not checked. The
-//! layouts are those of `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` in LMDB's `mdb.c`.
+//! LMDB trusts its pages, so a damaged page makes the process crash or miss rows. Row contents are
+//! not checked. The layouts are those of `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` in LMDB's
+//! `mdb.c`.
 
 mod reader;
 
@@ -15,7 +16,8 @@ pub use self::reader::{Leaf, Reader, RowExtent};
 use super::disk::DATA_FILE;
 use super::{Error, Table};
 
-/// Maximum number of pages and maximum duration of the integrity check at startup. Both suffice for about 200,000 pins.
+/// Maximum number of pages and maximum duration of the integrity check at startup. Both suffice for
+/// about 200,000 pins.
 const START_PAGES: u64 = 32_768;
 const START_LIMIT: Duration = Duration::from_secs(2);
 
@@ -29,8 +31,8 @@ const MAX_VERSION: u64 = 999;
 /// Number of bytes in use at the start of a meta page.
 const META_BYTES: usize = 152;
 
-/// Maximum number of pages that may be missing at the end of an intact file. LMDB does not write pages that a
-/// transaction allocated and freed again.
+/// Maximum number of pages that may be missing at the end of an intact file. LMDB does not write
+/// pages that a transaction allocated and freed again.
 const MAX_UNWRITTEN_PAGES: u64 = 1 << 20;
 
 const PAGE_HEADER_BYTES: usize = 16;
@@ -52,17 +54,19 @@ const MAX_DEPTH: u64 = 32;
 /// How much of the database the page check covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// Checks the Raft log, then the other tables from smallest to largest. Stops at the page or time limit for
-    /// startup.
+    /// Checks the Raft log, then the other tables from smallest to largest. Stops at the page or
+    /// time limit for startup.
     Start,
-    /// The tables that an export needs, whatever their size, so that pins can be rescued if another table is damaged.
+    /// The tables that an export needs, whatever their size, so that pins can be rescued if another
+    /// table is damaged.
     Pins,
     /// Check the pages of every table.
     All,
 }
 
-/// Checks the pages of a database that no process is writing to. Skips a file that is missing, or that another LMDB
-/// version or architecture has written. An I/O error is not reported as damage. Performs blocking I/O.
+/// Checks the pages of a database that no process is writing to. Skips a file that is missing, or
+/// that another LMDB version or architecture has written. An I/O error is not reported as damage.
+/// Performs blocking I/O.
 pub fn check(dir: &Path, scope: Scope) -> Result<(), Error> {
     let path = dir.join(DATA_FILE);
     let failed = |table: &str, fault| match fault {
@@ -131,7 +135,8 @@ fn read_page(file: &File, at: u64, page_bytes: u64, n_bytes: usize) -> Result<Ve
     }
 }
 
-/// One of LMDB's two meta pages, which are at the start of the file and point to the roots of the trees.
+/// One of LMDB's two meta pages, which are at the start of the file and point to the roots of the
+/// trees.
 struct Meta {
     version: u64,
     page_bytes: u64,
@@ -161,10 +166,12 @@ impl Meta {
         })
     }
 
-    /// Reads both meta pages and returns the newer one, or `None` if the file has an unsupported layout.
+    /// Reads both meta pages and returns the newer one, or `None` if the file has an unsupported
+    /// layout.
     fn read(file: &File) -> Result<Option<Self>, Fault> {
         let page = read_page(file, 0, 0, META_BYTES)?;
-        // Recognize the layouts of 32-bit machines, LMDB 1.0 and big-endian machines, which this check skips.
+        // Recognize the layouts of 32-bit machines, LMDB 1.0 and big-endian machines, which this
+        // check skips.
         let has = |at: usize, magic: u32| number::<4>(&page, at) == Some(magic.into());
         if has(12, MAGIC)
             || has(24, MAGIC)
@@ -233,7 +240,8 @@ struct Checker {
 }
 
 impl Checker {
-    /// Opens the file and returns a checker, the free list tree and the main tree, according to the newer meta page.
+    /// Opens the file and returns a checker, the free list tree and the main tree, according to the
+    /// newer meta page.
     fn open(path: &Path, scope: Scope) -> Result<Option<(Self, Tree, Tree)>, Fault> {
         let file = match File::open(path) {
             Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),
@@ -254,7 +262,8 @@ impl Checker {
         if last_page > n_stored + MAX_UNWRITTEN_PAGES {
             return Err(Fault::Page(transaction % 2));
         }
-        // The file may be truncated, and reading a page beyond its end through the map would kill the process.
+        // The file may be truncated, and reading a page beyond its end through the map would kill
+        // the process.
         let scope = if scope == Scope::Start && n_stored <= last_page {
             Scope::All
         } else {
@@ -325,7 +334,8 @@ impl Checker {
         if fits { Ok(()) } else { Err(at.into()) }
     }
 
-    /// Reads a page, and verifies that it lies within the file and that its header has the expected number and type.
+    /// Reads a page, and verifies that it lies within the file and that its header has the expected
+    /// number and type.
     fn page(&mut self, at: u64, kind: u64) -> Result<Vec<u8>, Fault> {
         self.n_read += 1;
         if at >= self.n_pages || self.n_read > self.n_pages {
@@ -337,8 +347,8 @@ impl Checker {
     }
 }
 
-/// An entry of a B-tree page: a row in a leaf, or a child pointer in a branch, where `flags` and `size` hold the
-/// child's page number.
+/// An entry of a B-tree page: a row in a leaf, or a child pointer in a branch, where `flags` and
+/// `size` hold the child's page number.
 struct Node<'p> {
     size: u64,
     flags: u64,
@@ -381,7 +391,8 @@ mod tests {
     const MAP: u64 = 1 << 30;
     const TABLES: [Table; 2] = [Table::Values, Table::RaftLog];
 
-    /// Creates a database by writing and deleting rows of many sizes, and checks its pages after each transaction.
+    /// Creates a database by writing and deleting rows of many sizes, and checks its pages after
+    /// each transaction.
     fn filled(n_rounds: usize, chance: &mut Chance) -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         let db = Db::open_direct(dir.path(), MAP).unwrap();

@@ -10,7 +10,8 @@ use super::{Error, KvRead, Table, Visit};
 /// The maximum key length that LMDB accepts.
 const MAX_KEY_BYTES: usize = 511;
 
-/// Number of leading bytes of a long key that are kept before its hash, so that prefix scans still find the key.
+/// Number of leading bytes of a long key that are kept before its hash, so that prefix scans still
+/// find the key.
 const LONG_KEY_PREFIX_BYTES: usize = MAX_KEY_BYTES - 32;
 
 /// A range of stored keys. The lower bound must be less than the upper bound.
@@ -23,7 +24,8 @@ pub(super) enum Order {
     Descending,
 }
 
-/// Raw access to rows, sorted by stored key. Every implementation gets [`KvRead`] through a blanket impl.
+/// Raw access to rows, sorted by stored key. Every implementation gets [`KvRead`] through a blanket
+/// impl.
 pub(super) trait Rows {
     fn row(&self, table: Table, stored: &[u8]) -> Result<Option<&[u8]>, Error>;
 
@@ -100,7 +102,8 @@ impl<T: Rows> KvRead for T {
     }
 }
 
-/// Visits the rows in a range whose keys start with `prefix`. Long keys, which are stored hashed, are passed in full.
+/// Visits the rows in a range whose keys start with `prefix`. Long keys, which are stored hashed,
+/// are passed in full.
 fn visit_prefixed(
     rows: &impl Rows,
     table: Table,
@@ -130,8 +133,8 @@ fn visit_prefixed(
     outcome
 }
 
-/// Returns the stored form of a key. A key of 511 bytes or more is truncated and ends with its SHA-256 hash, giving
-/// exactly 511 bytes. The full key is then kept in the value ([`stored_row`]).
+/// Returns the stored form of a key. A key of 511 bytes or more is truncated and ends with its
+/// SHA-256 hash, giving exactly 511 bytes. The full key is then kept in the value ([`stored_row`]).
 pub(super) fn stored_key(key: &[u8]) -> Cow<'_, [u8]> {
     if key.len() < MAX_KEY_BYTES {
         return Cow::Borrowed(key);
@@ -139,7 +142,8 @@ pub(super) fn stored_key(key: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned([&key[..LONG_KEY_PREFIX_BYTES], &Sha256::digest(key)].concat())
 }
 
-/// Returns the stored form of a value. For a long key, the key's length and the full key precede the value.
+/// Returns the stored form of a value. For a long key, the key's length and the full key precede
+/// the value.
 pub(super) fn stored_row<'v>(key: &[u8], value: &'v [u8]) -> Cow<'v, [u8]> {
     if key.len() < MAX_KEY_BYTES {
         return Cow::Borrowed(value);
@@ -175,7 +179,8 @@ fn split_long(table: Table, row: &[u8]) -> Result<(&[u8], &[u8]), Error> {
     rest.split_at_checked(length).ok_or_else(damaged)
 }
 
-/// Returns the smallest key that is greater than all keys with this prefix, or `None` if there is no such key.
+/// Returns the smallest key that is greater than all keys with this prefix, or `None` if there is
+/// no such key.
 fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
     let length = prefix.iter().rposition(|byte| *byte < u8::MAX)? + 1;
     let mut end = prefix[..length].to_vec();

@@ -6,7 +6,8 @@ use std::ops::ControlFlow;
 use super::kv::{read, write};
 use super::{Error, Kv, KvRead, Table};
 
-/// Runs each check on a new store. `make` returns the store and a guard that stays alive during the check.
+/// Runs each check on a new store. `make` returns the store and a guard that stays alive during the
+/// check.
 pub(crate) fn run(make: impl Fn() -> (Box<dyn Kv>, Box<dyn Any>)) {
     for check in [
         values_are_replaced_and_removed,

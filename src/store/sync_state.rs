@@ -4,8 +4,8 @@ use cluster_compat::go::time::Time;
 
 use super::{Error, Kv, KvRead, KvWrite, Table, kv, meta};
 
-/// Marks an empty replica as never synchronised, unless it has a mark. Call this before the replica can merge anything.
-/// Performs blocking I/O.
+/// Marks an empty replica as never synchronised, unless it has a mark. Call this before the replica
+/// can merge anything. Performs blocking I/O.
 pub fn init(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     let is_new = kv::read(kv, |view| {
         Ok::<_, Error>(!view.has(Table::Meta, meta::CRDT_SYNCED)? && view.len(Table::Heads)? == 0)
@@ -17,7 +17,8 @@ pub fn init(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     }
 }
 
-/// Returns whether the replica knows the pinset. One that an earlier release has filled has no mark, and does.
+/// Returns whether the replica knows the pinset. One that an earlier release has filled has no
+/// mark, and does.
 pub fn is_synced(view: &dyn KvRead) -> Result<bool, Error> {
     Ok(waiting_since(view)?.is_none())
 }

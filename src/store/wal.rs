@@ -1,5 +1,5 @@
-//! The write-ahead log: a fixed-size file in which a transaction costs one synchronous write, whereas an LMDB commit
-//! syncs about a dozen pages.
+//! The write-ahead log: a fixed-size file in which a transaction costs one synchronous write,
+//! whereas an LMDB commit syncs about a dozen pages.
 //!
 //! | record field | bytes |
 //! | --- | --- |
@@ -8,8 +8,9 @@
 //! | length of the changes | 4 |
 //! | each change: table, key length, value length (all ones for a delete), key, value | 1 + 2 + 4 + … |
 //!
-//! Numbers are big-endian. The epoch is random, and only records of the epoch stored in LMDB are valid. Each checkpoint
-//! chooses a new epoch, so the file is overwritten from its start and never needs to be cleared.
+//! Numbers are big-endian. The epoch is random, and only records of the epoch stored in LMDB are
+//! valid. Each checkpoint chooses a new epoch, so the file is overwritten from its start and never
+//! needs to be cleared.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -24,11 +25,12 @@ use super::Table;
 /// The name of the log file in the database directory.
 pub(super) const FILE: &str = "wal";
 
-/// Size of the log file, enough for about 3,000 pins. This also bounds the overlay's memory and the recovery time.
+/// Size of the log file, enough for about 3,000 pins. This also bounds the overlay's memory and the
+/// recovery time.
 const FILE_BYTES: usize = 2 << 20;
 
-/// The log file is created one page per write. The kernel caches a file in chunks of the write size and syncs whole
-/// chunks.
+/// The log file is created one page per write. The kernel caches a file in chunks of the write size
+/// and syncs whole chunks.
 const PAGE_BYTES: usize = 4096;
 
 /// Size of a record's header: epoch, checksum and length.
@@ -37,7 +39,8 @@ const HEADER_BYTES: usize = 16;
 /// The value length that marks a change as a delete.
 const REMOVED: u32 = u32::MAX;
 
-/// A random id that changes with each LMDB checkpoint. Only log records with the id stored in LMDB are valid.
+/// A random id that changes with each LMDB checkpoint. Only log records with the id stored in LMDB
+/// are valid.
 pub type Epoch = [u8; 8];
 
 /// A write or a delete of one row.
@@ -66,8 +69,8 @@ impl<'a> Change<'a> {
         out.extend_from_slice(self.row.unwrap_or_default());
     }
 
-    /// Decodes the first change of a payload and returns it with the remaining bytes. Returns `None` on malformed
-    /// input.
+    /// Decodes the first change of a payload and returns it with the remaining bytes. Returns
+    /// `None` on malformed input.
     pub fn decode(changes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (table, rest) = changes.split_first()?;
         let (key_length, rest) = rest.split_first_chunk()?;
@@ -102,8 +105,9 @@ pub fn encode_record(epoch: Epoch, changes: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-/// Returns all changes of an epoch in a log file, in order. A torn last record was never acknowledged and is ignored.
-/// If any earlier record is damaged, the error is that record's offset.
+/// Returns all changes of an epoch in a log file, in order. A torn last record was never
+/// acknowledged and is ignored. If any earlier record is damaged, the error is that record's
+/// offset.
 pub fn decode(epoch: Epoch, file: &[u8]) -> Result<Vec<Change<'_>>, usize> {
     let mut all = Vec::new();
     let mut at = 0;
@@ -144,7 +148,8 @@ fn checksum(epoch: Epoch, length: [u8; 4], changes: &[u8]) -> [u8; 4] {
 /// The open log file, locked against other processes until it is dropped.
 pub(super) struct Wal {
     file: File,
-    /// The current epoch id and the file offset of the next record; `None` while the log rejects appends.
+    /// The current epoch id and the file offset of the next record; `None` while the log rejects
+    /// appends.
     next: Option<(Epoch, usize)>,
 }
 
@@ -164,10 +169,11 @@ impl Wal {
         }
     }
 
-    /// Creates the log file at its full size and syncs it, so that appending a record never changes the file's
-    /// allocation.
+    /// Creates the log file at its full size and syncs it, so that appending a record never changes
+    /// the file's allocation.
     pub(super) fn create(dir: &Path) -> io::Result<()> {
-        // After an interrupted import or cleanup, the file may be hard-linked into the backup of the old state.
+        // After an interrupted import or cleanup, the file may be hard-linked into the backup of
+        // the old state.
         if dir.join(FILE).metadata().is_ok_and(|file| file.nlink() > 1) {
             std::fs::remove_file(dir.join(FILE))?;
         }
@@ -202,8 +208,8 @@ impl Wal {
         Ok(bytes)
     }
 
-    /// Restarts the log at the beginning of the file, with a new epoch id that invalidates the old records. The caller
-    /// must have committed those records and the new id to LMDB.
+    /// Restarts the log at the beginning of the file, with a new epoch id that invalidates the old
+    /// records. The caller must have committed those records and the new id to LMDB.
     pub(super) fn restart(&mut self, epoch: Epoch) {
         self.next = Some((epoch, 0));
     }
@@ -213,14 +219,15 @@ impl Wal {
         self.next = None;
     }
 
-    /// Returns the maximum payload size of the next record, which is 0 while the log rejects appends.
+    /// Returns the maximum payload size of the next record, which is 0 while the log rejects
+    /// appends.
     pub(super) fn capacity(&self) -> usize {
         self.next
             .map_or(0, |(_, at)| FILE_BYTES.saturating_sub(at + HEADER_BYTES))
     }
 
-    /// Appends a record, which must fit into the file and is durable when this returns. After a failure, the log
-    /// rejects appends until it is restarted.
+    /// Appends a record, which must fit into the file and is durable when this returns. After a
+    /// failure, the log rejects appends until it is restarted.
     pub(super) fn append(&mut self, changes: &[u8]) -> io::Result<()> {
         let (epoch, at) = self
             .next
@@ -228,7 +235,8 @@ impl Wal {
             .ok_or_else(|| io::Error::other("it is sealed"))?;
         let record = encode_record(epoch, changes);
         self.file.write_all_at(&record, at as u64)?;
-        // On macOS, `O_DSYNC` leaves the record in the drive's cache. `sync_data` flushes it with `F_FULLFSYNC`.
+        // On macOS, `O_DSYNC` leaves the record in the drive's cache. `sync_data` flushes it with
+        // `F_FULLFSYNC`.
         if cfg!(target_os = "macos") {
             self.file.sync_data()?;
         }

@@ -1,8 +1,9 @@
 //! Pins that were aborted while the daemon was working on them.
 //!
-//! The daemon notices a closed request only after a delay. If the last block arrives during that delay, the daemon
-//! creates the pin after the following unpin has found nothing to remove. The unpin of such a CID therefore keeps its
-//! outbox row, and is repeated a few seconds later or after a restart.
+//! The daemon notices a closed request only after a delay. If the last block arrives during that
+//! delay, the daemon creates the pin after the following unpin has found nothing to remove. The
+//! unpin of such a CID therefore keeps its outbox row, and is repeated a few seconds later or after
+//! a restart.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -20,8 +21,8 @@ use super::operation::{Kind, Operation, Phase};
 /// How long the daemon may keep working on a pin request after the client has aborted it.
 const ABORT_GRACE: Duration = Duration::from_secs(3);
 
-/// Maximum number of aborted pins that wait to be unpinned a second time. Further aborted pins may stay pinned in the
-/// IPFS daemon; `orphans ls --all` lists them.
+/// Maximum number of aborted pins that wait to be unpinned a second time. Further aborted pins may
+/// stay pinned in the IPFS daemon; `orphans ls --all` lists them.
 const MAX_WAITING: usize = 10_000;
 
 #[derive(Default)]
@@ -39,8 +40,8 @@ pub(super) struct AbortedPins {
 }
 
 impl AbortedPins {
-    /// Call this just before an unpin replaces `operation`. If `operation` is a pin that the IPFS daemon may still
-    /// complete despite being aborted, this schedules a second unpin.
+    /// Call this just before an unpin replaces `operation`. If `operation` is a pin that the IPFS
+    /// daemon may still complete despite being aborted, this schedules a second unpin.
     pub(super) fn on_replaced(&self, operation: &Operation) {
         let was_requested = operation.n_attempts > 0 || operation.n_yields > 0;
         let age = Time::now()
@@ -91,8 +92,8 @@ impl AbortedPins {
     }
 }
 
-/// Unpins each aborted pin a second time when its delay has passed, in case the daemon completed it late. Never
-/// returns.
+/// Unpins each aborted pin a second time when its delay has passed, in case the daemon completed it
+/// late. Never returns.
 pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let cid = shared.aborted_pins.next().await;

@@ -15,7 +15,8 @@ use super::{Shared, Tracker};
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Tracker {
-    /// Returns the current activity. If pins are running, this takes one second to measure their rates.
+    /// Returns the current activity. If pins are running, this takes one second to measure their
+    /// rates.
     pub async fn activity(&self) -> Activity {
         let shared = &self.shared;
         let began = Instant::now();

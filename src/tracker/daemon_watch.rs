@@ -1,8 +1,9 @@
 //! Withdraws all of this peer's confirmations if its IPFS daemon may have lost pins.
 //!
-//! The signs are another daemon ID, a lost pin in a small sample of the pinset, and a lost pin that a status query has
-//! come across. The confirmations stay withdrawn until the whole pinset has been compared with the daemon. The ID is
-//! stored only after that, so a restart in between changes nothing.
+//! The signs are another daemon ID, a lost pin in a small sample of the pinset, and a lost pin that
+//! a status query has come across. The confirmations stay withdrawn until the whole pinset has been
+//! compared with the daemon. The ID is stored only after that, so a restart in between changes
+//! nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +19,8 @@ use tracing::{error, warn};
 
 use super::{Error, Shared, Tracker, reconcile, scrub};
 
-/// Interval between two samples if nobody asks for this peer's replicas and the daemon seems to have stayed up.
+/// Interval between two samples if nobody asks for this peer's replicas and the daemon seems to
+/// have stayed up.
 const SAMPLE_EVERY: Duration = Duration::from_secs(60);
 /// Number of pins that a sample should have.
 const SAMPLE_PINS: usize = 8;
@@ -104,14 +106,16 @@ impl Tracker {
             Some(before) if before == id && was_down => watch.check_due.notify_one(),
             Some(before) if before == id => {}
             Some(before) => {
-                warn!(target: "pintracker", "the ID of the IPFS daemon has changed from {before} to {id}: checking all pins");
+                warn!(target: "pintracker", "the ID of the IPFS daemon has changed from {before} \
+                    to {id}: checking all pins");
                 watch.withdraw();
             }
             None => watch.withdraw(),
         }
     }
 
-    /// Looks for signs that the daemon has lost pins. If there are any, waits briefly for the comparison.
+    /// Looks for signs that the daemon has lost pins. If there are any, waits briefly for the
+    /// comparison.
     pub(super) async fn check_daemon(&self) -> Result<(), Error> {
         let shared = &self.shared;
         let watch = &self.shared.daemon_watch;
@@ -154,7 +158,8 @@ impl Tracker {
     }
 }
 
-/// Samples the pinset from time to time, and compares all of it with the daemon after a withdrawal. Never returns.
+/// Samples the pinset from time to time, and compares all of it with the daemon after a withdrawal.
+/// Never returns.
 pub(super) async fn run(shared: Arc<Shared>) {
     let tracker = Tracker {
         shared: Arc::clone(&shared),

@@ -1,8 +1,10 @@
-//! Follows the embedded IPFS node's list of pins that lack blocks, or a lower cluster's list of lost pins.
+//! Follows the embedded IPFS node's list of pins that lack blocks, or a lower cluster's list of
+//! lost pins.
 //!
-//! The node finds damage and fetches the missing blocks itself, so the tracker reads no DAG. While a pin is listed, its
-//! operation is marked as damaged and cannot succeed. The replica therefore does not count as confirmed, although the node
-//! still reports the pin. Once the pin has left the list, the operation is retried at once.
+//! The node finds damage and fetches the missing blocks itself, so the tracker reads no DAG. While
+//! a pin is listed, its operation is marked as damaged and cannot succeed. The replica therefore
+//! does not count as confirmed, although the node still reports the pin. Once the pin has left the
+//! list, the operation is retried at once.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,7 +21,8 @@ use super::operation::Resumed;
 use super::retry::{Cause, Failure};
 use super::{Shared, Tracker};
 
-/// Minimum time between two updates. Each compares the whole list, which is long after the loss of a disk.
+/// Minimum time between two updates. Each compares the whole list, which is long after the loss of
+/// a disk.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 
 const BEING_FETCHED: &str = "the node is fetching them again";
@@ -39,7 +42,8 @@ pub(super) fn failure(ipfs: &kubo::Client) -> Failure {
     }
 }
 
-/// Returns whether a pin was on the list before a restart. It is retried at once, because its disk may be back.
+/// Returns whether a pin was on the list before a restart. It is retried at once, because its disk
+/// may be back.
 pub(super) fn was_listed(row: &Resumed) -> bool {
     [BEING_FETCHED, LOST_BELOW]
         .iter()
@@ -47,7 +51,8 @@ pub(super) fn was_listed(row: &Resumed) -> bool {
 }
 
 impl Tracker {
-    /// Follows the IPFS node's list of the pins that lack blocks, starting with its current value. Call this only once.
+    /// Follows the IPFS node's list of the pins that lack blocks, starting with its current value.
+    /// Call this only once.
     pub fn follow_damaged_pins(&self, mut list: watch::Receiver<Arc<[Cid]>>) {
         self.shared
             .checks
@@ -78,8 +83,8 @@ impl Shared {
         let _ = base::task::spawn_blocking(move || shared.update_damaged(&roots, &stop)).await;
     }
 
-    /// Replaces the list of damaged pins, and updates the operations of those that entered or left it. Performs blocking
-    /// I/O.
+    /// Replaces the list of damaged pins, and updates the operations of those that entered or left
+    /// it. Performs blocking I/O.
     fn update_damaged(&self, roots: &[Cid], stop: &CancellationToken) {
         let listed: Arc<HashSet<Cid>> = Arc::new(roots.iter().copied().collect());
         let before = std::mem::replace(&mut self.lock().damaged, Arc::clone(&listed));
@@ -95,7 +100,8 @@ impl Shared {
         self.next_retry_changed.notify_one();
     }
 
-    /// Gives a listed pin an operation that is marked as damaged, if the pin is allocated to this peer.
+    /// Gives a listed pin an operation that is marked as damaged, if the pin is allocated to this
+    /// peer.
     fn on_listed(&self, cid: &Cid) {
         match self.pinset.get(cid) {
             Ok(Some(pin)) if self.status_by_pin(&pin).is_none() => {}
@@ -105,7 +111,8 @@ impl Shared {
         if self.lock().ops.mark_damaged(cid) {
             return;
         }
-        // If the pin has an outbox row, its operation must carry that row's version in order to delete it later.
+        // If the pin has an outbox row, its operation must carry that row's version in order to
+        // delete it later.
         self.sync_within(cid, None, usize::MAX);
         if !self.lock().ops.mark_damaged(cid) {
             self.on_damaged(*cid, failure(&self.ipfs).text);

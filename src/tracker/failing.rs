@@ -12,19 +12,21 @@ use super::retry::Cause;
 /// Number of failures that are copied from the operation table at a time.
 const N_PER_PAGE: usize = 256;
 
-/// A pin or unpin that has failed on this peer and has not succeeded since. It remains listed while it is retried.
+/// A pin or unpin that has failed on this peer and has not succeeded since. It remains listed while
+/// it is retried.
 ///
-/// Replica repair works from these records. [`Tracker::failing_after`] pages through them in the order of their last
-/// failure, and [`Tracker::failures_after`] streams them. Both read an index, so the cost does not depend on the size
-/// of the pinset. A record can become stale: check [`Tracker::failure_of`] before acting on an old one.
+/// Replica repair works from these records. [`Tracker::failing_after`] pages through them in the
+/// order of their last failure, and [`Tracker::failures_after`] streams them. Both read an index,
+/// so the cost does not depend on the size of the pinset. A record can become stale: check
+/// [`Tracker::failure_of`] before acting on an old one.
 ///
-/// `since` and `n_failures` distinguish transient from persistent faults. `could_move` and `cause` show whether
-/// reallocation can help: after [`Cause::Stalled`], only peers that already hold the content are likely to succeed.
-/// Failures survive a restart, but cursors do not.
+/// `since` and `n_failures` distinguish transient from persistent faults. `could_move` and `cause`
+/// show whether reallocation can help: after [`Cause::Stalled`], only peers that already hold the
+/// content are likely to succeed. Failures survive a restart, but cursors do not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failing {
-    /// The position of this failure in the sequence of all failures. Pass it to [`Tracker::failing_after`] to continue
-    /// after this record.
+    /// The position of this failure in the sequence of all failures. Pass it to
+    /// [`Tracker::failing_after`] to continue after this record.
     pub mark: FailureCursor,
     /// The CID that failed to be pinned or unpinned.
     pub cid: Cid,
@@ -32,7 +34,8 @@ pub struct Failing {
     pub status: TrackerStatus,
     /// Number of attempts so far to pin or unpin the CID.
     pub n_attempts: u64,
-    /// Number of consecutive failures, not counting those caused by an unreachable daemon or a full queue.
+    /// Number of consecutive failures, not counting those caused by an unreachable daemon or a full
+    /// queue.
     pub n_failures: u64,
     /// Time of the first of the consecutive failures.
     pub since: Time,
@@ -44,11 +47,13 @@ pub struct Failing {
     pub cause: Cause,
     /// The error message of the last failure, as `status` shows it.
     pub reason: String,
-    /// Whether the pin could be allocated to another peer instead. False for unpins and for pins that every peer holds.
+    /// Whether the pin could be allocated to another peer instead. False for unpins and for pins
+    /// that every peer holds.
     pub could_move: bool,
 }
 
-/// A position in the sequence of failures since the process started. The default is before the first failure.
+/// A position in the sequence of failures since the process started. The default is before the
+/// first failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct FailureCursor(u64);
 
@@ -71,7 +76,8 @@ impl Failing {
 }
 
 impl Tracker {
-    /// Returns up to `limit` failing operations whose last failure is after `mark`, in the order of those failures.
+    /// Returns up to `limit` failing operations whose last failure is after `mark`, in the order of
+    /// those failures.
     pub fn failing_after(&self, mark: FailureCursor, limit: usize) -> Vec<Failing> {
         let state = self.shared.lock();
         let found = state.ops.failing(mark.0, limit);
@@ -80,8 +86,9 @@ impl Tracker {
             .collect()
     }
 
-    /// Returns an endless stream of failing operations: the current ones after the cursor `mark`, then new ones. If an
-    /// operation fails again before the stream has yielded it, it is yielded only once.
+    /// Returns an endless stream of failing operations: the current ones after the cursor `mark`,
+    /// then new ones. If an operation fails again before the stream has yielded it, it is yielded
+    /// only once.
     pub fn failures_after(&self, mark: FailureCursor) -> BoxStream<'static, Failing> {
         let changes = self.shared.n_failures.subscribe();
         let pages = stream::unfold(

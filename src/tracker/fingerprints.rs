@@ -1,8 +1,9 @@
 //! A compact set of the daemon's pins, with one 8-byte fingerprint per CID.
 //!
-//! A status listing must buffer the daemon's pins until the pinset reaches them. Fingerprints are SipHash values with a
-//! new random key for each listing, so a client cannot craft a collision. Among a million pins, the probability that a
-//! given lost pin is hidden by a collision is about 1 in 10¹³, and the next listing finds it.
+//! A status listing must buffer the daemon's pins until the pinset reaches them. Fingerprints are
+//! SipHash values with a new random key for each listing, so a client cannot craft a collision.
+//! Among a million pins, the probability that a given lost pin is hidden by a collision is about 1
+//! in 10¹³, and the next listing finds it.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
@@ -14,8 +15,8 @@ use cluster_compat::types::{Cid, TrackerStatus};
 pub(super) struct Fingerprints {
     key: RandomState,
     pinned: HashSet<u64, BuildHasherDefault<Identity>>,
-    /// Pins that the daemon listed with a status other than `pinned`: the daemon is the IPFS proxy of another cluster,
-    /// or the pin type is unknown.
+    /// Pins that the daemon listed with a status other than `pinned`: the daemon is the IPFS proxy
+    /// of another cluster, or the pin type is unknown.
     other: HashMap<u64, TrackerStatus>,
 }
 
@@ -61,8 +62,8 @@ impl Fingerprints {
         self.other.remove(&fingerprint)
     }
 
-    /// Hashes the version, codec and multihash, because the daemon treats the CIDv0 and CIDv1 of a block as separate
-    /// pins.
+    /// Hashes the version, codec and multihash, because the daemon treats the CIDv0 and CIDv1 of a
+    /// block as separate pins.
     fn fingerprint(&self, cid: &Cid) -> u64 {
         let mut hasher = self.key.build_hasher();
         hasher.write_u64(u64::from(cid.version()) ^ (cid.codec() << 1));

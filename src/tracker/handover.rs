@@ -1,8 +1,10 @@
-//! The handover rule: a peer keeps its replica of a pin until enough allocated peers report `pinned`.
+//! The handover rule: a peer keeps its replica of a pin until enough allocated peers report
+//! `pinned`.
 //!
-//! Every removal of a daemon pin that is still in the pinset goes through [`Shared::retention_of`]. A retained replica
-//! keeps its row in the outbox ([`store::outbox`]), so it is checked again after a restart. `docs/design/placement.md`
-//! explains why two peers cannot release their replicas because of each other.
+//! Every removal of a daemon pin that is still in the pinset goes through [`Shared::retention_of`].
+//! A retained replica keeps its row in the outbox ([`store::outbox`]), so it is checked again after
+//! a restart. `docs/design/placement.md` explains why two peers cannot release their replicas
+//! because of each other.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -14,31 +16,34 @@ use tokio::time::Instant;
 
 use super::{Shared, Tracker};
 
-/// Initial delay between checks of whether a replica that is allocated to other peers can be removed. The delay backs
-/// off up to [`MAX_BACKOFF`].
+/// Initial delay between checks of whether a replica that is allocated to other peers can be
+/// removed. The delay backs off up to [`MAX_BACKOFF`].
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// A replica that is allocated elsewhere is kept until other peers confirm that they have it. At most this many
-/// replicas are checked per [`INITIAL_BACKOFF`], which limits the calls to other peers.
+/// A replica that is allocated elsewhere is kept until other peers confirm that they have it. At
+/// most this many replicas are checked per [`INITIAL_BACKOFF`], which limits the calls to other
+/// peers.
 const CHECKS_PER_ROUND: usize = 64;
 
-/// Maximum number of replicas awaiting removal that are tracked in memory, at about 400 bytes each. Any others are
-/// recorded only on disk.
+/// Maximum number of replicas awaiting removal that are tracked in memory, at about 400 bytes each.
+/// Any others are recorded only on disk.
 const MAX_TRACKED: usize = 100_000;
 
-/// Pause between two scans of the outbox for replicas that await removal but did not fit into memory.
+/// Pause between two scans of the outbox for replicas that await removal but did not fit into
+/// memory.
 const RESCAN_EVERY: Duration = Duration::from_secs(600);
 
 /// Tells the tracker which other peers have a pin's content.
 #[async_trait]
 pub trait ReplicaCheck: Send + Sync + 'static {
-    /// Returns those of `peers` that currently report the CID as `pinned` and count as a replacement for the local
-    /// replica.
+    /// Returns those of `peers` that currently report the CID as `pinned` and count as a
+    /// replacement for the local replica.
     async fn confirm(&self, cid: &Cid, peers: &[PeerId]) -> Vec<PeerId>;
 }
 
-/// The replicas that this peer keeps until their allocated peers have the content, and when each is checked again.
+/// The replicas that this peer keeps until their allocated peers have the content, and when each is
+/// checked again.
 #[derive(Default)]
 pub(super) struct RetainedReplicas {
     by_cid: HashMap<Cid, RetainedReplica>,
@@ -63,8 +68,8 @@ impl RetainedReplicas {
             .map(|replica| Box::new(replica.retention.clone()))
     }
 
-    /// Records that a replica cannot be removed yet because too few other peers have it, and schedules the next check
-    /// with backoff. Returns whether the replica was newly recorded.
+    /// Records that a replica cannot be removed yet because too few other peers have it, and
+    /// schedules the next check with backoff. Returns whether the replica was newly recorded.
     pub(super) fn insert(&mut self, cid: Cid, retention: Retention, now: Instant) -> bool {
         let before = self.remove(&cid);
         if self.by_cid.len() >= MAX_TRACKED {
@@ -84,7 +89,8 @@ impl RetainedReplicas {
         before.is_none()
     }
 
-    /// Stops checking periodically whether a replica can be removed. Returns the last delay between its checks.
+    /// Stops checking periodically whether a replica can be removed. Returns the last delay between
+    /// its checks.
     pub(super) fn remove(&mut self, cid: &Cid) -> Option<Duration> {
         if self.by_cid.is_empty() {
             return None;
@@ -94,8 +100,8 @@ impl RetainedReplicas {
         Some(replica.pause)
     }
 
-    /// Returns the replicas for which it is time to check again whether they can be removed. They stay scheduled, in
-    /// case the check never completes.
+    /// Returns the replicas for which it is time to check again whether they can be removed. They
+    /// stay scheduled, in case the check never completes.
     fn take_due(&mut self, now: Instant) -> Vec<Cid> {
         let due = self
             .schedule
@@ -115,26 +121,27 @@ impl RetainedReplicas {
 }
 
 impl Tracker {
-    /// Installs the callback that asks other peers whether they have a pin. Until then, no replica of a pin in the
-    /// pinset is removed. Later calls have no effect.
+    /// Installs the callback that asks other peers whether they have a pin. Until then, no replica
+    /// of a pin in the pinset is removed. Later calls have no effect.
     pub fn confirm_replicas_with(&self, check: Arc<dyn ReplicaCheck>) {
         let _ = self.shared.replica_check.set(check);
     }
 
-    /// For a pin that is allocated to other peers, checks whether enough of them have the content. Returns the missing
-    /// confirmations, or `None` if the local replica may be removed.
+    /// For a pin that is allocated to other peers, checks whether enough of them have the content.
+    /// Returns the missing confirmations, or `None` if the local replica may be removed.
     pub async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
         self.shared.retention_of(pin).await
     }
 
-    /// Returns the confirmations that other peers still have to give before the local replica of `cid` can be removed,
-    /// or `None` if no replica is waiting for any.
+    /// Returns the confirmations that other peers still have to give before the local replica of
+    /// `cid` can be removed, or `None` if no replica is waiting for any.
     pub fn retained(&self, cid: &Cid) -> Option<Box<Retention>> {
         self.shared.lock().retained.get(cid)
     }
 
-    /// Returns how many local replicas await removal until other peers confirm that they have the content. This
-    /// includes uploaded content that only a temporary pin holds, such as a shard. Of the others, at most 100,000 count.
+    /// Returns how many local replicas await removal until other peers confirm that they have the
+    /// content. This includes uploaded content that only a temporary pin holds, such as a shard. Of
+    /// the others, at most 100,000 count.
     pub fn n_retained(&self) -> u64 {
         let mut uploaded = self.retained_uploads();
         let state = self.shared.lock();
@@ -148,7 +155,8 @@ impl Tracker {
         pinned.or_else(|| self.retained_uploads().into_iter().min())
     }
 
-    /// Returns the pins that are allocated to other peers and whose local blocks a temporary pin protects.
+    /// Returns the pins that are allocated to other peers and whose local blocks a temporary pin
+    /// protects.
     fn retained_uploads(&self) -> HashSet<Cid> {
         let shared = &self.shared;
         let mut uploaded = shared.ipfs.awaited_pins();
@@ -161,7 +169,8 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Returns the missing confirmations if too few allocated peers report `pinned`, and otherwise `None`.
+    /// Returns the missing confirmations if too few allocated peers report `pinned`, and otherwise
+    /// `None`.
     pub(super) async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
         let allocated = pin.allocations.as_deref().unwrap_or_default();
         let min = usize::try_from(pin.options.replication_factor_min).unwrap_or(1);
@@ -181,9 +190,9 @@ impl Shared {
         })
     }
 
-    /// Unpins a local replica that is no longer needed, if `is_current` returns true. Callers never abort this request,
-    /// and a new pin of the CID waits for it. Otherwise this peer could report `pinned` just before the unpin takes
-    /// effect.
+    /// Unpins a local replica that is no longer needed, if `is_current` returns true. Callers never
+    /// abort this request, and a new pin of the CID waits for it. Otherwise this peer could report
+    /// `pinned` just before the unpin takes effect.
     pub(super) async fn release(
         &self,
         cid: &Cid,
@@ -210,8 +219,8 @@ impl Shared {
         }
     }
 
-    /// Periodically checks again whether local replicas of pins that are allocated to other peers can be removed. Never
-    /// returns.
+    /// Periodically checks again whether local replicas of pins that are allocated to other peers
+    /// can be removed. Never returns.
     pub(super) async fn recheck_retained(&self) {
         loop {
             let is_idle = {

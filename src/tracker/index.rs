@@ -1,5 +1,5 @@
-//! Secondary indexes of the operation table, which answer frequent queries without a scan: counts, retry times and
-//! failing operations.
+//! Secondary indexes of the operation table, which answer frequent queries without a scan: counts,
+//! retry times and failing operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -68,7 +68,8 @@ impl Index {
         self.due.first().copied()
     }
 
-    /// Returns the failing operations whose last failure has a sequence number greater than `after`.
+    /// Returns the failing operations whose last failure has a sequence number greater than
+    /// `after`.
     pub(super) fn failing(&self, after: u64) -> impl Iterator<Item = OpId> {
         self.failing
             .range((Bound::Excluded(after), Bound::Unbounded))

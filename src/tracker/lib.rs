@@ -1,4 +1,5 @@
-//! The pin tracker: makes the local IPFS daemon match the pinset, and reports the status of each pin.
+//! The pin tracker: makes the local IPFS daemon match the pinset, and reports the status of each
+//! pin.
 //!
 //! ```text
 //!   consensus ─► outbox rows (store) ◄───────────── outcomes ◄──┐
@@ -8,20 +9,26 @@
 //!   status / status_all / recover ◄── pinset ── pin/ls of the daemon
 //! ```
 //!
-//! The consensus layer adds an outbox row in the same transaction as each change to the pinset, and then sends an
-//! event. The tracker reads the current pin to decide what to do. The row is deleted after the daemon has confirmed the
-//! operation, so unfinished work and retry state survive a restart.
+//! The consensus layer adds an outbox row in the same transaction as each change to the pinset, and
+//! then sends an event. The tracker reads the current pin to decide what to do. The row is deleted
+//! after the daemon has confirmed the operation, so unfinished work and retry state survive a
+//! restart.
 //!
-//! The operation table (`ops`) is a pure state machine that holds only queued, running and failed operations. All other
-//! statuses are computed on demand from the pinset and the daemon (`merge_join`), so there is no cache that could
-//! become stale. The table's lock is never held across an await, so tracking never waits for the daemon. An unpin
-//! cancels a running pin of the same CID by dropping its request.
+//! The operation table (`ops`) is a pure state machine that holds only queued, running and failed
+//! operations. All other statuses are computed on demand from the pinset and the daemon
+//! (`merge_join`), so there is no cache that could become stale. The table's lock is never held
+//! across an await, so tracking never waits for the daemon. An unpin cancels a running pin of the
+//! same CID by dropping its request.
 //!
-//! - `queue` and `retry`: priority scheduling, preemption of pins without a provider, and exponential backoff.
-//! - `spill` and `remotes`: backpressure. Work that does not fit into the table waits in the outbox.
+//! - `queue` and `retry`: priority scheduling, preemption of pins without a provider, and
+//!   exponential backoff.
+//! - `spill` and `remotes`: backpressure. Work that does not fit into the table waits in the
+//!   outbox.
 //! - `handover`: the rule for removing a replica of a pin that is allocated to other peers.
-//! - `replicas` and `daemon_watch`: which replicas this peer confirms, and when it withdraws its confirmations.
-//! - `reconcile` and `scrub`: background searches for pins that the daemon has lost, and for damaged blocks.
+//! - `replicas` and `daemon_watch`: which replicas this peer confirms, and when it withdraws its
+//!   confirmations.
+//! - `reconcile` and `scrub`: background searches for pins that the daemon has lost, and for
+//!   damaged blocks.
 //! - `damage`: the pins that the embedded IPFS node reports as damaged.
 //!
 //! The design is described in `docs/design/tracker.md`.
@@ -90,7 +97,8 @@ use self::retry::{NOT_TRIED_BACKOFF, RetryPolicy};
 use self::scrub::Pace;
 use self::spill::SpillState;
 
-/// The error message for a full operation queue. Go: `pintracker/stateless/stateless.go`, ErrFullQueue.
+/// The error message for a full operation queue. Go: `pintracker/stateless/stateless.go`,
+/// ErrFullQueue.
 const QUEUE_FULL: &str = "pin/unpin operation queue is full. Try increasing max_pin_queue_size";
 
 /// The error message for a pin that the daemon has lost. Go: `pintracker/stateless/stateless.go`,
@@ -117,15 +125,16 @@ pub enum Error {
 /// A callback that returns the last known peer ID and addresses of the local IPFS daemon.
 pub type IpfsIdOf = Arc<dyn Fn() -> (Option<PeerId>, Vec<Multiaddr>) + Send + Sync>;
 
-/// A callback that receives each new status of a pin, with its error message. It runs under the tracker's lock, so it
-/// must not block or call the tracker.
+/// A callback that receives each new status of a pin, with its error message. It runs under the
+/// tracker's lock, so it must not block or call the tracker.
 pub type Reports = Arc<dyn Fn(&Pin, TrackerStatus, &str) + Send + Sync>;
 
 /// The configuration and dependencies of a [`Tracker`].
 pub struct TrackerArgs {
     /// The configuration section `pin_tracker.stateless`.
     pub config: Stateless,
-    /// The configuration section `pin_tracker.verify`, which paces the background check for missing or corrupt blocks.
+    /// The configuration section `pin_tracker.verify`, which paces the background check for missing
+    /// or corrupt blocks.
     pub verify: Verify,
     /// Maximum backoff between two attempts, from `cluster.pin_recover_interval`.
     pub max_retry_pause: Duration,
@@ -161,20 +170,21 @@ struct Shared {
     kv: Arc<dyn Kv>,
     outbox: Arc<Outbox>,
     ipfs_id: IpfsIdOf,
-    /// Held from reading a pin until the operation table is updated, so that an older read cannot overwrite a newer
-    /// one. Acquired before `state`, and never held across an await.
+    /// Held from reading a pin until the operation table is updated, so that an older read cannot
+    /// overwrite a newer one. Acquired before `state`, and never held across an await.
     sync_lock: Mutex<()>,
     /// The mutable state. The lock is held briefly, and never across an await.
     state: Mutex<State>,
-    /// Peak number of daemon pins that were buffered during the last comparison with the pinset. Used to size the
-    /// buffer of the next one.
+    /// Peak number of daemon pins that were buffered during the last comparison with the pinset.
+    /// Used to size the buffer of the next one.
     n_held: AtomicUsize,
-    /// Wakes a pin worker. One permit is enough, because a worker that leaves jobs in the queue wakes the next worker.
+    /// Wakes a pin worker. One permit is enough, because a worker that leaves jobs in the queue
+    /// wakes the next worker.
     pins_wait: Notify,
     unpins_wait: Notify,
     remotes_wait: Notify,
-    /// Notified when the operation table is too full for a pin that is allocated to other peers. That pin then waits on
-    /// disk.
+    /// Notified when the operation table is too full for a pin that is allocated to other peers.
+    /// That pin then waits on disk.
     remotes_spilled: Notify,
     /// Notified when an operation finishes for a pin that is allocated to other peers.
     remote_finished: Notify,
@@ -183,17 +193,20 @@ struct Shared {
     /// Maximum number of operations in each queue, from the `max_pin_queue_size` setting.
     n_queued_max: usize,
     pins_spilled: Notify,
-    /// Notified when the pin queues have enough free capacity to load more pins from the on-disk outbox.
+    /// Notified when the pin queues have enough free capacity to load more pins from the on-disk
+    /// outbox.
     pins_drained: Notify,
     /// Notified to start a background search of the pinset for pins that the daemon has lost.
     reconcile_requested: Notify,
-    /// Whether a confirmed pin was found missing from the IPFS daemon since the whole pinset was compared with it.
+    /// Whether a confirmed pin was found missing from the IPFS daemon since the whole pinset was
+    /// compared with it.
     has_seen_loss: AtomicBool,
     /// Wakes the retry task after a failure, whose retry may be due before all others.
     next_retry_changed: Notify,
     /// Number of failures since the start, for subscribers that wait for the next failure.
     n_failures: watch::Sender<u64>,
-    /// Whether the last job could not reach the daemon. Retries are suspended until the daemon responds again.
+    /// Whether the last job could not reach the daemon. Retries are suspended until the daemon
+    /// responds again.
     is_daemon_unreachable: AtomicBool,
     /// Interval between probes of an unreachable daemon.
     probe_interval: Duration,
@@ -207,7 +220,8 @@ struct Shared {
     aborted_pins: aborted::AbortedPins,
     daemon_watch: DaemonWatch,
     history_start: Mutex<HistoryStart>,
-    /// Notified when the IPFS daemon is no longer unpinning a replica that other peers have taken over.
+    /// Notified when the IPFS daemon is no longer unpinning a replica that other peers have taken
+    /// over.
     released: Notify,
     tasks: Tasks,
 }
@@ -218,7 +232,8 @@ struct State {
     /// The daemon requests of the running operations.
     running: HashMap<OpId, Running>,
     retained: RetainedReplicas,
-    /// The CIDs that the IPFS daemon is currently unpinning because other peers have taken over their replicas.
+    /// The CIDs that the IPFS daemon is currently unpinning because other peers have taken over
+    /// their replicas.
     releasing: HashSet<Cid>,
     lookups: Lookups,
     /// The CID of the last pin that was queued, unless it already had unfinished work.
@@ -353,7 +368,8 @@ impl Tracker {
             .spawn_until_stopped("tracker handover", async move {
                 rechecking.recheck_retained().await
             });
-        // A scan that starts late would queue new pins a second time, so it runs only if there is something to find.
+        // A scan that starts late would queue new pins a second time, so it runs only if there is
+        // something to find.
         if !matches!(shared.outbox.len(), Ok(0)) {
             let resuming = Arc::clone(&shared);
             let stop = args.tasks.token();
@@ -365,16 +381,17 @@ impl Tracker {
         Self { shared }
     }
 
-    /// Handles a change of the pinset for one CID. Queues a pin if the CID is allocated to this peer. Otherwise queues
-    /// an unpin, which waits for the allocated peers if there are any. A full queue is logged and appears in the pin's
-    /// status.
+    /// Handles a change of the pinset for one CID. Queues a pin if the CID is allocated to this
+    /// peer. Otherwise queues an unpin, which waits for the allocated peers if there are any. A
+    /// full queue is logged and appears in the pin's status.
     pub fn sync(&self, cid: &Cid) {
         debug!(target: "pintracker", %cid, "tracking");
         self.shared.sync(cid, None);
     }
 
-    /// Like [`Tracker::sync`], for a pin that has just been written. Until the operation finishes, its status shows the
-    /// pin as submitted, including the sub-second timestamp and empty fields that the pinset does not store.
+    /// Like [`Tracker::sync`], for a pin that has just been written. Until the operation finishes,
+    /// its status shows the pin as submitted, including the sub-second timestamp and empty fields
+    /// that the pinset does not store.
     pub fn sync_written(&self, written: Pin) {
         debug!(target: "pintracker", cid = %written.cid, "tracking");
         let cid = written.cid;
@@ -391,7 +408,8 @@ impl Tracker {
         self.shared.lock().ops.counts()
     }
 
-    /// Returns how many blocks the daemon has fetched for a running pin, or `None` if the CID is not being pinned.
+    /// Returns how many blocks the daemon has fetched for a running pin, or `None` if the CID is
+    /// not being pinned.
     pub fn n_blocks(&self, cid: &Cid) -> Option<u64> {
         let state = self.shared.lock();
         let operation = state
@@ -402,15 +420,15 @@ impl Tracker {
         Some(running.progress.n_blocks.load(Ordering::Relaxed))
     }
 
-    /// Returns the number of pins that wait for a worker. The number is approximate while some of them are queued only
-    /// on disk.
+    /// Returns the number of pins that wait for a worker. The number is approximate while some of
+    /// them are queued only on disk.
     pub fn pin_queue_size(&self) -> u64 {
         let state = self.shared.lock();
         let n_queued = state.ops.n_queued_pins() as u64;
         let are_all = !state.spill.has_spilled;
         drop(state);
-        // While some pins are queued only on disk, estimate their number from the size of the outbox, since most of its
-        // rows are then pins.
+        // While some pins are queued only on disk, estimate their number from the size of the
+        // outbox, since most of its rows are then pins.
         if are_all {
             n_queued
         } else {
@@ -470,14 +488,15 @@ impl Shared {
         }
     }
 
-    /// Creates the pin or unpin operation for a CID that has a pending change in the outbox. `written` is the pin as
-    /// submitted; it is used instead of the stored pin if both have the same encoding.
+    /// Creates the pin or unpin operation for a CID that has a pending change in the outbox.
+    /// `written` is the pin as submitted; it is used instead of the stored pin if both have the
+    /// same encoding.
     fn sync(&self, cid: &Cid, written: Option<Pin>) {
         self.sync_within(cid, written, self.n_waiting_max);
     }
 
-    /// Like [`Shared::sync`], but leaves the pin in the on-disk outbox if `n_waiting_max` pins are already queued in
-    /// memory.
+    /// Like [`Shared::sync`], but leaves the pin in the on-disk outbox if `n_waiting_max` pins are
+    /// already queued in memory.
     fn sync_within(&self, cid: &Cid, written: Option<Pin>, n_waiting_max: usize) {
         let _guard = self.sync_lock();
         let row = match self.outbox.get(cid) {
@@ -523,8 +542,8 @@ impl Shared {
         }
     }
 
-    /// Adds an operation to the table, aborts the daemon request of any operation that it replaces, and wakes a worker.
-    /// `inspect` sees the operation before any worker can take it.
+    /// Adds an operation to the table, aborts the daemon request of any operation that it replaces,
+    /// and wakes a worker. `inspect` sees the operation before any worker can take it.
     fn submit<T>(
         &self,
         kind: Kind,
@@ -575,7 +594,8 @@ impl Shared {
         Ok(seen)
     }
 
-    /// Passes an operation's status to the status callback. Operations for other peers' pins are not reported.
+    /// Passes an operation's status to the status callback. Operations for other peers' pins are
+    /// not reported.
     fn report(&self, operation: &Operation) {
         if let Some(reports) = self
             .reports

@@ -1,7 +1,8 @@
 //! Watches a lower cluster whose IPFS proxy is this peer's daemon.
 //!
-//! A Rust cluster says which pins it has lost, and those are treated like the damaged pins of the embedded node. A Go
-//! cluster says nothing about content, so its pins are read through its proxy before they count.
+//! A Rust cluster says which pins it has lost, and those are treated like the damaged pins of the
+//! embedded node. A Go cluster says nothing about content, so its pins are read through its proxy
+//! before they count.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,15 +18,16 @@ use super::{Error, Shared};
 
 /// Interval between two checks of all pins.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
-/// First pause while a Go cluster has not got the content of a pin. It doubles up to [`CHECK_EVERY`].
+/// First pause while a Go cluster has not got the content of a pin. It doubles up to
+/// [`CHECK_EVERY`].
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 /// A check is followed by a pause of at least this multiple of the time that the listing took.
 const IDLE_FACTOR: u32 = 10;
 /// Maximum number of pins that one check reads through a Go cluster's proxy, or marks as lost.
 const MAX_PER_CHECK: usize = 100_000;
 
-/// Runs for as long as the peer does. It has no timer unless the daemon is a cluster. `had_pins` says whether the
-/// database had pins at the start.
+/// Runs for as long as the peer does. It has no timer unless the daemon is a cluster. `had_pins`
+/// says whether the database had pins at the start.
 pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
     let started_at = Time::now();
     shared.ipfs.kind_changed().await;
@@ -81,7 +83,8 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
     }
 }
 
-/// Returns the allocated pins that a Rust cluster has lost, or that have not been read through a Go cluster.
+/// Returns the allocated pins that a Rust cluster has lost, or that have not been read through a Go
+/// cluster.
 async fn list_unconfirmed(shared: &Shared, checks_roots: bool) -> Result<Vec<Pin>, Error> {
     let mut listed = shared.ipfs.pin_ls(&["recursive"]);
     let mut pins = Vec::new();
@@ -111,8 +114,8 @@ async fn list_unconfirmed(shared: &Shared, checks_roots: bool) -> Result<Vec<Pin
     Ok(pins)
 }
 
-/// Once for each database, records the pins that were allocated to this peer before `started_at` as its own in a lower
-/// Go cluster. A Go peer or an older release has made them, and kept no record.
+/// Once for each database, records the pins that were allocated to this peer before `started_at` as
+/// its own in a lower Go cluster. A Go peer or an older release has made them, and kept no record.
 async fn adopt_earlier_pins(shared: &Arc<Shared>, started_at: Option<Time>) -> Result<(), Error> {
     let is_done = kv::read(&*shared.kv, |view| {
         Ok::<_, store::Error>(view.get(Table::Meta, meta::LOWER_PINS_ADOPTED)?.is_some())

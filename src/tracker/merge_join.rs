@@ -6,14 +6,15 @@
 //!   pinset, page by page ─► waiting  reached in the pinset, not yet listed by the daemon
 //! ```
 //!
-//! Daemons list pins sorted by the bytes of their CIDs or by a base encoding of those bytes, and so does the pinset.
-//! The orders differ somewhat, so unmatched entries of both sides are buffered, typically about a tenth of the pins. If
-//! the daemon's listing is unordered, or the daemon has lost more than [`MAX_WAITING`] pins, the whole listing is
-//! buffered.
+//! Daemons list pins sorted by the bytes of their CIDs or by a base encoding of those bytes, and so
+//! does the pinset. The orders differ somewhat, so unmatched entries of both sides are buffered,
+//! typically about a tenth of the pins. If the daemon's listing is unordered, or the daemon has
+//! lost more than [`MAX_WAITING`] pins, the whole listing is buffered.
 //!
-//! A short listing is read completely before the pinset. The output is then in pinset order, and is empty if the daemon
-//! fails. For a long listing, the daemon's first pins are emitted immediately, because the two inputs may take a while
-//! to meet. Those pins are skipped when the pinset reaches them.
+//! A short listing is read completely before the pinset. The output is then in pinset order, and is
+//! empty if the daemon fails. For a long listing, the daemon's first pins are emitted immediately,
+//! because the two inputs may take a while to meet. Those pins are skipped when the pinset reaches
+//! them.
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -27,8 +28,8 @@ use super::Shared;
 use super::fingerprints::Fingerprints;
 use super::status::LISTED_TYPES;
 
-/// How long the daemon's pin listing is read on its own before the pinset is read too. If the listing fails within this
-/// time, no pins are emitted.
+/// How long the daemon's pin listing is read on its own before the pinset is read too. If the
+/// listing fails within this time, no pins are emitted.
 const JOIN_DELAY: Duration = Duration::from_millis(20);
 
 /// Number of pins that are processed in one step.
@@ -40,11 +41,12 @@ const MAX_EXCESS_BYTES: usize = 512 << 10;
 /// Number of pages of a long daemon listing that a separate task parses ahead.
 const PAGES_AHEAD: usize = 16;
 
-/// The IPFS daemon's pin listing is read this many pins ahead of the pinset, so that most pinset entries find their
-/// match immediately.
+/// The IPFS daemon's pin listing is read this many pins ahead of the pinset, so that most pinset
+/// entries find their match immediately.
 const READ_AHEAD_PINS: usize = if cfg!(test) { 64 } else { 32_768 };
 
-/// Maximum number of pinset entries that are set aside because the IPFS daemon's listing has not included them yet.
+/// Maximum number of pinset entries that are set aside because the IPFS daemon's listing has not
+/// included them yet.
 const MAX_WAITING: usize = if cfg!(test) { 32 } else { 16_384 };
 
 /// One pin of the daemon's listing, or the error that ends the listing.
@@ -60,14 +62,16 @@ pub(super) struct MergeJoin {
     /// Peak number of pins that the daemon had listed and the pinset scan had not reached yet.
     n_held_max: usize,
     waiting: BTreeSet<Cid>,
-    /// CIDs from the pinset that were waiting for the daemon to list them, and that it has now listed.
+    /// CIDs from the pinset that were waiting for the daemon to list them, and that it has now
+    /// listed.
     found: Vec<Cid>,
     /// When to start reading the pinset even if the daemon's listing has not ended.
     join_at: Instant,
     is_joining: bool,
     /// The first pins of the daemon's listing, collected until the pinset scan starts.
     first: Vec<Cid>,
-    /// Pins that were emitted as soon as the daemon listed them, and must be skipped when the pinset scan reaches them.
+    /// Pins that were emitted as soon as the daemon listed them, and must be skipped when the
+    /// pinset scan reaches them.
     emitted_early: HashSet<Cid>,
 }
 
@@ -86,7 +90,8 @@ pub(super) enum Next {
 }
 
 impl MergeJoin {
-    /// Starts a join. `n_held` is the initial buffer capacity, taken from the peak of the previous join.
+    /// Starts a join. `n_held` is the initial buffer capacity, taken from the peak of the previous
+    /// join.
     pub(super) fn new(shared: &Shared, n_held: usize) -> Self {
         Self {
             listed: Some(
@@ -118,8 +123,8 @@ impl MergeJoin {
         self.held.take(cid)
     }
 
-    /// Sets aside a pin that the daemon has not listed yet, to be emitted again later. Returns false, and does nothing,
-    /// if the daemon's listing has ended.
+    /// Sets aside a pin that the daemon has not listed yet, to be emitted again later. Returns
+    /// false, and does nothing, if the daemon's listing has ended.
     pub(super) fn defer(&mut self, cid: &Cid) -> bool {
         self.listed.is_some() && {
             self.waiting.insert(*cid);
@@ -142,7 +147,8 @@ impl MergeJoin {
             return self.next_after_listing(shared).await;
         };
         let may_begin = !self.is_joining && !self.first.is_empty();
-        // The clock is checked directly, because the timer below may not fire while the daemon sends without a pause.
+        // The clock is checked directly, because the timer below may not fire while the daemon
+        // sends without a pause.
         if may_begin && Instant::now() >= self.join_at {
             return self.begin_join(shared);
         }
@@ -152,8 +158,8 @@ impl MergeJoin {
         let pages = &mut self.pages;
         let page = async {
             if !is_ahead {
-                // Delay reading the pinset until the daemon's listing is ahead; otherwise most pins would find no match
-                // and have to be read again.
+                // Delay reading the pinset until the daemon's listing is ahead; otherwise most pins
+                // would find no match and have to be read again.
                 tokio::time::sleep(JOIN_DELAY).await;
             }
             match pages {
@@ -224,8 +230,8 @@ impl MergeJoin {
         Next::Progress
     }
 
-    /// After the daemon's listing has ended, emits the pins that were waiting for a match, and then the rest of the
-    /// pinset.
+    /// After the daemon's listing has ended, emits the pins that were waiting for a match, and then
+    /// the rest of the pinset.
     async fn next_after_listing(&mut self, shared: &Shared) -> Next {
         if !self.waiting.is_empty() {
             self.found
@@ -242,8 +248,8 @@ impl MergeJoin {
     }
 }
 
-/// Removes as many of the first `cids` as fit into one step, and reads their current pins. Skips CIDs that have left the
-/// pinset.
+/// Removes as many of the first `cids` as fit into one step, and reads their current pins. Skips
+/// CIDs that have left the pinset.
 fn read(shared: &Shared, cids: &mut Vec<Cid>) -> Next {
     let mut pins = Vec::new();
     let mut n_read = 0;

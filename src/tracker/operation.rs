@@ -35,7 +35,8 @@ impl Kind {
     }
 }
 
-/// The phase of an operation. There is no phase for success, because a finished operation leaves the table.
+/// The phase of an operation. There is no phase for success, because a finished operation leaves
+/// the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
     /// The operation waits for a worker.
@@ -53,7 +54,8 @@ pub(super) struct RetryState {
     pub(super) number: u64,
     /// The cause of the last failure.
     pub(super) cause: Cause,
-    /// Number of consecutive failures, not counting those caused by an unreachable daemon or a full queue.
+    /// Number of consecutive failures, not counting those caused by an unreachable daemon or a full
+    /// queue.
     pub(super) n_failures: u64,
     /// Time of the first of the consecutive failures.
     pub(super) since: Time,
@@ -84,8 +86,8 @@ pub(super) struct Operation {
     pub(super) phase: Phase,
     /// The pin to apply. For an unpin, only the CID is set.
     pub(super) pin: Arc<Pin>,
-    /// Number of attempts, including those of earlier operations of the same kind on this CID. An attempt that was
-    /// interrupted to free its worker does not count.
+    /// Number of attempts, including those of earlier operations of the same kind on this CID. An
+    /// attempt that was interrupted to free its worker does not count.
     pub(super) n_attempts: u64,
     /// The `priority_pin` flag of the status: whether the pin is recent and has had few attempts.
     pub(super) is_priority: bool,
@@ -97,12 +99,14 @@ pub(super) struct Operation {
     pub(super) retry_state: Option<Box<RetryState>>,
     /// The operation's current or most recent position in a queue.
     pub(super) slot: Slot,
-    /// How often the operation was interrupted to free its worker for another pin, since its last failure.
+    /// How often the operation was interrupted to free its worker for another pin, since its last
+    /// failure.
     pub(super) n_yields: u32,
-    /// Whether the daemon has the pin but lacks some of its blocks. `pin/add` alone would not fetch them.
+    /// Whether the daemon has the pin but lacks some of its blocks. `pin/add` alone would not fetch
+    /// them.
     pub(super) is_damaged: bool,
-    /// Set if the replica was confirmed before the pin was rewritten. The value is the number of times that all
-    /// confirmations had been withdrawn by then.
+    /// Set if the replica was confirmed before the pin was rewritten. The value is the number of
+    /// times that all confirmations had been withdrawn by then.
     pub(super) confirmed_in: Option<u64>,
 }
 

@@ -1,7 +1,8 @@
 //! The operation table: queued, running and failed operations, with at most one per CID.
 //!
-//! The table is a pure state machine. Time and randomness are arguments, and it does no I/O. Methods return what the
-//! caller must do: abort a request ([`Change::aborted`]) or run a job ([`Ops::take`]).
+//! The table is a pure state machine. Time and randomness are arguments, and it does no I/O.
+//! Methods return what the caller must do: abort a request ([`Change::aborted`]) or run a job
+//! ([`Ops::take`]).
 //!
 //! ```text
 //!   pin ───► new │ old │ retries │ exceeded ─► pin workers ─┐            ┌─► success: removed from the table
@@ -9,8 +10,8 @@
 //!   remote ► remotes ────────────────────────► ten workers ─┘            └─► preempted: queued again
 //! ```
 //!
-//! A queued operation is in exactly one queue, and a running or failed operation is in none. A finished operation
-//! leaves the table, so its status comes from the pinset and the daemon.
+//! A queued operation is in exactly one queue, and a running or failed operation is in none. A
+//! finished operation leaves the table, so its status comes from the pinset and the daemon.
 
 mod counts;
 mod damage;
@@ -30,19 +31,20 @@ use super::operation::{Kind, OpId, Operation, Phase, Resumed, RetryState};
 use super::queue::{PIN_PRIORITIES, Priority, Queue};
 use super::retry::{Cause, Failure, RetryPolicy};
 
-/// Maximum number of pins that are remembered as having finished during a status listing. If more finish, the listing
-/// may show a stale status for them.
+/// Maximum number of pins that are remembered as having finished during a status listing. If more
+/// finish, the listing may show a stale status for them.
 const MAX_FINISHED: usize = 100_000;
 
-/// Lower and upper bound of the time slice: how long a pin may wait for its first block before it must give its worker
-/// to another pin. A pin's slice quadruples each time that happens, until it exceeds `pin_timeout`.
+/// Lower and upper bound of the time slice: how long a pin may wait for its first block before it
+/// must give its worker to another pin. A pin's slice quadruples each time that happens, until it
+/// exceeds `pin_timeout`.
 const TIME_SLICE_BOUNDS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
 /// A pin can be preempted once it has waited this multiple of the average time for its first block.
 const TIME_SLICE_FACTOR: i64 = 5;
 
-/// Smoothing of the moving average of the time until a pin's first block: each new sample has a weight of 1 divided by
-/// this number.
+/// Smoothing of the moving average of the time until a pin's first block: each new sample has a
+/// weight of 1 divided by this number.
 const SMOOTHING_DIVISOR: i64 = 4;
 
 /// A pool of workers, which serves one kind of operation.
@@ -137,8 +139,8 @@ pub(super) struct Ops {
     queue: Queue,
     index: Index,
     limits: Limits,
-    /// Number of status listings in progress. While there are any, `finished` collects the pins that complete, because
-    /// the daemon's `pin/ls` output may not include them.
+    /// Number of status listings in progress. While there are any, `finished` collects the pins
+    /// that complete, because the daemon's `pin/ls` output may not include them.
     n_lists: usize,
     finished: HashSet<Cid>,
 }
@@ -159,8 +161,8 @@ impl Ops {
         }
     }
 
-    /// Adds an operation, which replaces an existing one for the CID or is merged into it. `noted_by` is the version of
-    /// its outbox row, if it has one.
+    /// Adds an operation, which replaces an existing one for the CID or is merged into it.
+    /// `noted_by` is the version of its outbox row, if it has one.
     pub(super) fn add(
         &mut self,
         kind: Kind,
@@ -190,7 +192,8 @@ impl Ops {
         let n_attempts = before.as_ref().map_or(0, |before| before.n_attempts);
         let is_damaged = before.as_ref().is_some_and(|before| before.is_damaged);
         let confirmed_in = before.as_ref().and_then(|before| before.confirmed_in);
-        // A new change to the pinset resets the retry backoff, but a manual retry (`noted_by` is `None`) does not.
+        // A new change to the pinset resets the retry backoff, but a manual retry (`noted_by` is
+        // `None`) does not.
         let retry_state = before
             .and_then(|before| before.retry_state)
             .filter(|_| noted_by.is_none());
@@ -250,8 +253,8 @@ impl Ops {
         self.insert(id, operation);
     }
 
-    /// Records a pin with missing blocks as failed, which schedules its repair. Returns false if the CID already has an
-    /// operation.
+    /// Records a pin with missing blocks as failed, which schedules its repair. Returns false if
+    /// the CID already has an operation.
     pub(super) fn damaged(
         &mut self,
         pin: Arc<Pin>,
@@ -305,8 +308,8 @@ impl Ops {
         }
     }
 
-    /// Requeues up to `limit` failed operations whose backoff has expired. Returns the worker pools to wake, and the
-    /// time of the next retry.
+    /// Requeues up to `limit` failed operations whose backoff has expired. Returns the worker pools
+    /// to wake, and the time of the next retry.
     pub(super) fn retry_due(&mut self, limit: usize, now: Time) -> (Vec<Lane>, Option<Time>) {
         let mut lanes = Vec::new();
         for _ in 0..limit {
@@ -430,7 +433,8 @@ impl Ops {
         n_waiting > 0
     }
 
-    /// Returns the base time slice: how long a pin may wait for its first block while other pins are queued.
+    /// Returns the base time slice: how long a pin may wait for its first block while other pins
+    /// are queued.
     pub(super) fn time_slice(&self) -> Duration {
         let [shortest, longest] = TIME_SLICE_BOUNDS;
         Duration(
@@ -441,7 +445,8 @@ impl Ops {
         )
     }
 
-    /// Adds a sample to the moving average of the time until a pin receives its first block or finishes.
+    /// Adds a sample to the moving average of the time until a pin receives its first block or
+    /// finishes.
     pub(super) fn record_first_block_time(&mut self, span: Duration) {
         let span = span.0.min(TIME_SLICE_BOUNDS[1].0);
         self.mean_first_block_time = Duration(
@@ -450,12 +455,12 @@ impl Ops {
         );
     }
 
-    /// Returns whether a pin that has waited `ran_for` for its first block must be preempted, so that another pin can
-    /// run. There are two cases:
-    /// - The base time slice has passed, pins of higher priority are queued, and this pin's priority class uses more
-    ///   than its share of the workers.
-    /// - The pin's own time slice, which grows with each preemption, has passed, and other pins are queued. A queued
-    ///   pin that has exceeded its retry limit can only preempt another such pin.
+    /// Returns whether a pin that has waited `ran_for` for its first block must be preempted, so
+    /// that another pin can run. There are two cases:
+    /// - The base time slice has passed, pins of higher priority are queued, and this pin's
+    ///   priority class uses more than its share of the workers.
+    /// - The pin's own time slice, which grows with each preemption, has passed, and other pins are
+    ///   queued. A queued pin that has exceeded its retry limit can only preempt another such pin.
     pub(super) fn has_to_yield(&self, id: OpId, ran_for: Duration) -> bool {
         let Some(operation) = self.by_id.get(&id) else {
             return false;
@@ -527,8 +532,8 @@ impl Ops {
             let number = self.n_failures;
             self.change(id, |operation| {
                 retry.fail(operation, failure, number, now, jitter);
-                // Failures are persisted in the operation's outbox row. An operation that restores a lost pin has no
-                // row yet, so give it one with version 0.
+                // Failures are persisted in the operation's outbox row. An operation that restores
+                // a lost pin has no row yet, so give it one with version 0.
                 operation.noted_by.get_or_insert(0);
             });
             return Finished::Failed;
@@ -571,8 +576,9 @@ impl Ops {
         self.by_id.get(&id)
     }
 
-    /// Returns up to `limit` operations after the id `after` that match `filter`, oldest first, and the id to continue
-    /// after. At most `16 * limit` operations are examined, which bounds the time under the lock.
+    /// Returns up to `limit` operations after the id `after` that match `filter`, oldest first, and
+    /// the id to continue after. At most `16 * limit` operations are examined, which bounds the
+    /// time under the lock.
     pub(super) fn page<T>(
         &self,
         after: Option<OpId>,
@@ -593,8 +599,8 @@ impl Ops {
         (items, None)
     }
 
-    /// Returns up to `limit` failing operations whose last failure has a sequence number greater than `after`, in that
-    /// order.
+    /// Returns up to `limit` failing operations whose last failure has a sequence number greater
+    /// than `after`, in that order.
     pub(super) fn failing(
         &self,
         after: u64,
@@ -608,8 +614,8 @@ impl Ops {
         found.filter_map(|operation| Some((operation, operation.retry_state.as_deref()?)))
     }
 
-    /// Records the start of a status listing. Pins that finish from now on are remembered until all listings have
-    /// ended.
+    /// Records the start of a status listing. Pins that finish from now on are remembered until all
+    /// listings have ended.
     pub(super) fn list_begins(&mut self) {
         self.n_lists += 1;
     }
@@ -622,12 +628,14 @@ impl Ops {
         }
     }
 
-    /// Returns whether a pin is known to have finished while the current status listings were in progress.
+    /// Returns whether a pin is known to have finished while the current status listings were in
+    /// progress.
     pub(super) fn has_finished(&self, cid: &Cid) -> bool {
         self.finished.contains(cid)
     }
 
-    /// Like [`Ops::has_finished`], but also returns true if too many pins have finished to remember them all.
+    /// Like [`Ops::has_finished`], but also returns true if too many pins have finished to remember
+    /// them all.
     pub(super) fn may_have_finished(&self, cid: &Cid) -> bool {
         self.finished.len() >= MAX_FINISHED || self.has_finished(cid)
     }
@@ -673,8 +681,9 @@ impl Ops {
 }
 
 impl Operation {
-    /// Returns whether this operation makes a new one of the same kind redundant. It does if it handles the same pinset
-    /// change or will complete soon. A running direct pin never makes a recursive pin redundant.
+    /// Returns whether this operation makes a new one of the same kind redundant. It does if it
+    /// handles the same pinset change or will complete soon. A running direct pin never makes a
+    /// recursive pin redundant.
     fn covers(&self, noted_by: Option<u64>, pin: &Pin) -> bool {
         let is_known = noted_by.is_some() && self.noted_by == noted_by;
         let is_demoted = matches!(
@@ -682,8 +691,8 @@ impl Operation {
             Priority::Retries | Priority::RetriesExceeded
         ) && noted_by.is_some();
         match self.phase {
-            // A running replica removal does not cover later pinset changes, because the IPFS daemon may have pinned
-            // the CID after the removal looked it up.
+            // A running replica removal does not cover later pinset changes, because the IPFS
+            // daemon may have pinned the CID after the removal looked it up.
             Phase::InProgress if self.kind == Kind::Remote => is_known,
             Phase::InProgress => self.pin.max_depth == pin.max_depth,
             Phase::Queued => is_known || !is_demoted,

@@ -1,7 +1,8 @@
 //! Lists and removes orphans: daemon pins that the pinset does not allocate to this peer.
 //!
-//! An orphan is attributed to the cluster if it has an outbox row, or if it was recorded as an orphan candidate when
-//! the pinset was replaced. Any other pin may belong to another user of the daemon, and is never removed.
+//! An orphan is attributed to the cluster if it has an outbox row, or if it was recorded as an
+//! orphan candidate when the pinset was replaced. Any other pin may belong to another user of the
+//! daemon, and is never removed.
 
 use std::sync::Arc;
 
@@ -19,12 +20,13 @@ use super::{Error, Shared, Tracker};
 
 /// The error for a request to remove a daemon pin that the cluster did not create.
 const NOT_FROM_CLUSTER: &str = "the cluster did not pin it, so it stays: `ipfs pin rm` removes it";
-/// The error for a request to remove a pin of a lower Go cluster that is the replica of another peer.
+/// The error for a request to remove a pin of a lower Go cluster that is the replica of another
+/// peer.
 const SHARED: &str = "it is allocated to a peer that uses the same lower Go cluster, so it stays";
 
 impl Tracker {
-    /// Lists orphans (daemon pins that the pinset does not allocate to this peer). With `wanted.removes`, unpins those
-    /// that the cluster created and lists only them.
+    /// Lists orphans (daemon pins that the pinset does not allocate to this peer). With
+    /// `wanted.removes`, unpins those that the cluster created and lists only them.
     pub fn orphans(&self, wanted: Wanted) -> BoxStream<'static, Result<Orphan, Error>> {
         let shared = Arc::clone(&self.shared);
         let listed = match wanted.cid {
@@ -49,8 +51,8 @@ impl Tracker {
         let orphans = listed.map_err(Error::Listing).try_filter_map(move |cid| {
             let shared = Arc::clone(&shared);
             async move {
-                // A replica that is kept until its allocated peers have the content is not listed as an orphan. A
-                // request to remove it by CID gets an explanation.
+                // A replica that is kept until its allocated peers have the content is not listed
+                // as an orphan. A request to remove it by CID gets an explanation.
                 if wanted.cid.is_none() && shared.lock().retained.get(&cid).is_some() {
                     return Ok(None);
                 }
@@ -73,8 +75,8 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Describes a daemon pin that is not allocated to this peer. Returns `None` if the daemon is supposed to have the
-    /// pin.
+    /// Describes a daemon pin that is not allocated to this peer. Returns `None` if the daemon is
+    /// supposed to have the pin.
     fn orphan(&self, cid: &Cid) -> Result<Option<Orphan>, Error> {
         let is_wanted = |pin: &Pin| pin.pin_type == PinType::Meta || !pin.is_remote(&self.peer);
         if self.ipfs.is_temp_pin(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {

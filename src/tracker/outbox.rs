@@ -1,11 +1,13 @@
-//! The consumer side of the outbox: reads the rows that the consensus layer enqueues, and records their outcomes.
+//! The consumer side of the outbox: reads the rows that the consensus layer enqueues, and records
+//! their outcomes.
 //!
-//! Outcomes are batched into one transaction (group commit), so that a burst of pins does not cost one sync each. If
-//! the peer crashes before a batch is written, it repeats those operations, which are idempotent.
+//! Outcomes are batched into one transaction (group commit), so that a burst of pins does not cost
+//! one sync each. If the peer crashes before a batch is written, it repeats those operations, which
+//! are idempotent.
 //!
-//! A pin that the daemon has lost gets a row too, and a mark that outlives the row if the pin is rewritten. The mark
-//! tells its download from a first one. A pin that is older than this database has the opposite mark if it was allocated
-//! to this peer later.
+//! A pin that the daemon has lost gets a row too, and a mark that outlives the row if the pin is
+//! rewritten. The mark tells its download from a first one. A pin that is older than this database
+//! has the opposite mark if it was allocated to this peer later.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -21,7 +23,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 use wire::key;
 
-/// How long the results of operations are collected before they are written to the database in one transaction.
+/// How long the results of operations are collected before they are written to the database in one
+/// transaction.
 const BATCH_WINDOW: Duration = Duration::from_millis(500);
 
 /// Delay before a failed database write is retried.
@@ -30,19 +33,20 @@ const STORE_PAUSE: Duration = Duration::from_secs(5);
 /// Number of outbox rows that are read in one transaction.
 const PAGE_ROWS: usize = 512;
 
-/// A page of outbox rows with their keys and CIDs, and the key to continue after (`None` at the end).
+/// A page of outbox rows with their keys and CIDs, and the key to continue after (`None` at the
+/// end).
 type Rows = (Vec<(Vec<u8>, Cid, Row)>, Option<Vec<u8>>);
 
 /// A pending change to an outbox row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Outcome {
-    /// The IPFS daemon has applied a pinset change, so its outbox row can be deleted. The value is the id of the
-    /// transaction that made the change.
+    /// The IPFS daemon has applied a pinset change, so its outbox row can be deleted. The value is
+    /// the id of the transaction that made the change.
     Ack(u64),
     /// The row stays in the outbox with this content, which normally describes a failed attempt.
     Update(Row),
-    /// The IPFS daemon no longer pins the CID, so it can no longer be a leftover pin. If a transaction id is given, the
-    /// outbox row that this transaction added is deleted too.
+    /// The IPFS daemon no longer pins the CID, so it can no longer be a leftover pin. If a
+    /// transaction id is given, the outbox row that this transaction added is deleted too.
     Unpinned(Option<u64>),
 }
 
@@ -136,8 +140,9 @@ impl Outbox {
         Ok(self.get(cid)?.filter(|row| Some(row.noted_by) != acked))
     }
 
-    /// Schedules a row and a mark for a pin that the daemon lacks although no change of it is pending. Until a daemon has
-    /// confirmed this peer's replicas for the first time, nothing can have been lost, and the pin gets only the row.
+    /// Schedules a row and a mark for a pin that the daemon lacks although no change of it is
+    /// pending. Until a daemon has confirmed this peer's replicas for the first time, nothing can
+    /// have been lost, and the pin gets only the row.
     pub(super) fn mark_lost(&self, cid: &Cid) {
         self.lock().lost.insert(key::of_cid(cid));
         self.added.notify_one();
@@ -154,7 +159,8 @@ impl Outbox {
         kv::read(&*self.kv, |view| view.has(Table::Meta, &mark))
     }
 
-    /// Schedules the mark that this peer has never had a pin, although the pin is older than this database.
+    /// Schedules the mark that this peer has never had a pin, although the pin is older than this
+    /// database.
     pub(super) fn mark_first_download(&self, cid: &Cid) {
         self.lock().first_downloads.insert(key::of_cid(cid));
         self.added.notify_one();
@@ -183,15 +189,15 @@ impl Outbox {
         })
     }
 
-    /// Returns a page of CIDs from the outbox, and the key to continue after (`None` at the end). Performs blocking
-    /// I/O.
+    /// Returns a page of CIDs from the outbox, and the key to continue after (`None` at the end).
+    /// Performs blocking I/O.
     pub(super) fn page(&self, after: Option<&[u8]>) -> Result<(Vec<Cid>, Option<Vec<u8>>), Error> {
         let (rows, last) = self.rows(after, PAGE_ROWS)?;
         Ok((rows.into_iter().map(|(_, cid, _)| cid).collect(), last))
     }
 
-    /// Returns whether an update or deletion of a CID's outbox row, at version `noted_by`, is waiting to be written to
-    /// disk.
+    /// Returns whether an update or deletion of a CID's outbox row, at version `noted_by`, is
+    /// waiting to be written to disk.
     pub(super) fn has_pending_outcome(&self, cid: &Cid, noted_by: u64) -> bool {
         self.lock()
             .outcomes
@@ -234,8 +240,8 @@ impl Outbox {
         Ok((rows, last))
     }
 
-    /// Deletes the given outbox rows immediately, unless they have changed since they were read. The IPFS daemon must
-    /// not have their CIDs pinned. Performs blocking I/O.
+    /// Deletes the given outbox rows immediately, unless they have changed since they were read.
+    /// The IPFS daemon must not have their CIDs pinned. Performs blocking I/O.
     pub(super) fn ack_now(&self, rows: &[(Vec<u8>, u64)]) -> Result<(), Error> {
         if rows.is_empty() {
             return Ok(());
@@ -275,7 +281,8 @@ impl Outbox {
             unwritten.lost.remove(&key);
             unwritten.first_downloads.remove(&key);
         }
-        // A lost pin that was restored at once must not displace the acknowledgement of its first download.
+        // A lost pin that was restored at once must not displace the acknowledgement of its first
+        // download.
         if outcome != Outcome::Ack(0)
             || !matches!(unwritten.outcomes.get(&key), Some(Outcome::Ack(_)))
         {
@@ -288,7 +295,8 @@ impl Outbox {
         self.unwritten.lock()
     }
 
-    /// Writes operation results to the outbox in batches until `stop` is cancelled, and then flushes the remainder.
+    /// Writes operation results to the outbox in batches until `stop` is cancelled, and then
+    /// flushes the remainder.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
         while stop
             .run_until_cancelled(self.added.notified())
@@ -307,7 +315,8 @@ impl Outbox {
         let _ = self.flush().await;
     }
 
-    /// Writes the collected changes in one transaction. They stay in memory until that has succeeded.
+    /// Writes the collected changes in one transaction. They stay in memory until that has
+    /// succeeded.
     pub(super) async fn flush(&self) -> Result<(), Error> {
         let _writing = self.writing.acquire().await;
         let kv = Arc::clone(&self.kv);

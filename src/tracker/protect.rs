@@ -1,7 +1,8 @@
-//! Pins new content that this peer's daemon already has, whether or not the pin is allocated to this peer.
+//! Pins new content that this peer's daemon already has, whether or not the pin is allocated to
+//! this peer.
 //!
-//! If it is not, the content is unpinned once the allocated peers have it. Whether the daemon had the content is cached,
-//! so that the pin worker need not ask again.
+//! If it is not, the content is unpinned once the allocated peers have it. Whether the daemon had
+//! the content is cached, so that the pin worker need not ask again.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,22 +18,23 @@ use super::{Shared, Tracker};
 /// How long a pin worker may reuse the cached answer to whether the daemon has a pin's content.
 const LOOKUP_LIFETIME: Duration = Duration::from_secs(5);
 
-/// Maximum number of cached answers to whether the daemon has a pin's content, at about 130 bytes each.
+/// Maximum number of cached answers to whether the daemon has a pin's content, at about 130 bytes
+/// each.
 const MAX_LOOKUPS: usize = 16_384;
 
 /// Maximum time that a new pin waits for an earlier unpin of the same CID to finish.
 const UNPIN_TIMEOUT: Duration = Duration::from_secs(5);
 const UNPIN_POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// Caches whether the IPFS daemon already has the content of newly submitted pins, until the tracker processes those
-/// pins.
+/// Caches whether the IPFS daemon already has the content of newly submitted pins, until the
+/// tracker processes those pins.
 #[derive(Default)]
 pub(super) struct Lookups(HashMap<Cid, Lookup>);
 
 #[derive(Clone, Copy)]
 struct Lookup {
-    /// How much of the content the daemon has. `None` if the query is still running, has failed or was invalidated by
-    /// an unpin.
+    /// How much of the content the daemon has. `None` if the query is still running, has failed or
+    /// was invalidated by an unpin.
     content: Option<LocalContent>,
     is_direct: bool,
     /// Whether an unpin of the CID was queued after the query began.
@@ -43,8 +45,8 @@ struct Lookup {
 impl Lookups {
     fn begin(&mut self, cid: Cid, is_direct: bool) {
         if self.0.len() >= MAX_LOOKUPS {
-            // Cache entries with a result are evicted first, because losing one only costs an extra request to the
-            // daemon.
+            // Cache entries with a result are evicted first, because losing one only costs an extra
+            // request to the daemon.
             self.0.retain(|_, lookup| lookup.content.is_none());
             if self.0.len() > MAX_LOOKUPS / 2 {
                 self.0.clear();
@@ -61,7 +63,8 @@ impl Lookups {
         );
     }
 
-    /// Caches how much of a CID's content the daemon has, unless the CID was unpinned during the query.
+    /// Caches how much of a CID's content the daemon has, unless the CID was unpinned during the
+    /// query.
     fn finish(&mut self, cid: &Cid, content: LocalContent) {
         self.0
             .entry(*cid)
@@ -79,7 +82,8 @@ impl Lookups {
         self.0.remove(cid);
     }
 
-    /// Removes a pin's cache entry, and returns how much of its content the daemon had, if that result is still valid.
+    /// Removes a pin's cache entry, and returns how much of its content the daemon had, if that
+    /// result is still valid.
     pub(super) fn take(&mut self, pin: &Pin) -> Option<LocalContent> {
         if self.0.is_empty() {
             return None;
@@ -92,8 +96,9 @@ impl Lookups {
 }
 
 impl Tracker {
-    /// Pins a new pin's content in the IPFS daemon right away, if the daemon already has all of its blocks. Returns
-    /// `None` if the request failed; the tracker then tries again when it processes the pin.
+    /// Pins a new pin's content in the IPFS daemon right away, if the daemon already has all of its
+    /// blocks. Returns `None` if the request failed; the tracker then tries again when it processes
+    /// the pin.
     pub async fn protect(&self, pin: &Pin) -> Option<LocalContent> {
         let shared = &self.shared;
         let cid = &pin.cid;
@@ -106,7 +111,8 @@ impl Tracker {
         content.ok()
     }
 
-    /// Like [`Tracker::protect`], but the content is pinned only when the tracker processes the pin.
+    /// Like [`Tracker::protect`], but the content is pinned only when the tracker processes the
+    /// pin.
     pub fn protect_later(&self, pin: &Pin) {
         self.shared
             .lock()
@@ -123,8 +129,9 @@ impl Tracker {
         }
     }
 
-    /// Runs `pinning`, which protects the content of new pins and returns whether it has pinned `roots` recursively in
-    /// the daemon. If so, the pin workers need not ask the daemon about them.
+    /// Runs `pinning`, which protects the content of new pins and returns whether it has pinned
+    /// `roots` recursively in the daemon. If so, the pin workers need not ask the daemon about
+    /// them.
     pub async fn protect_with<E>(
         &self,
         roots: &[Cid],
@@ -150,8 +157,9 @@ impl Tracker {
         pinned.map(drop)
     }
 
-    /// Processes an unchanged pin again, after its content was added to the local IPFS daemon. If the pin is allocated
-    /// to other peers, the daemon keeps the content only until those peers have it.
+    /// Processes an unchanged pin again, after its content was added to the local IPFS daemon. If
+    /// the pin is allocated to other peers, the daemon keeps the content only until those peers
+    /// have it.
     pub async fn resync(&self, cid: Cid) {
         let tracker = self.clone();
         let enqueued = base::task::spawn_blocking(move || {
@@ -166,8 +174,8 @@ impl Tracker {
         }
     }
 
-    /// Undoes a daemon pin that protected new content, unless the pinset needs it. With `was_direct`, the daemon had a
-    /// direct pin before, and gets it back.
+    /// Undoes a daemon pin that protected new content, unless the pinset needs it. With
+    /// `was_direct`, the daemon had a direct pin before, and gets it back.
     pub async fn unprotect(&self, cid: &Cid, was_direct: bool) {
         let shared = &self.shared;
         let is_unneeded = || {
@@ -210,8 +218,8 @@ impl Shared {
         self.wait_for_release(cid).await;
     }
 
-    /// Tries again to pin content that the daemon already has, if an earlier [`Tracker::protect`] for this CID did not
-    /// succeed.
+    /// Tries again to pin content that the daemon already has, if an earlier [`Tracker::protect`]
+    /// for this CID did not succeed.
     pub(super) async fn protect_late(&self, pin: &Pin) -> Result<(), kubo::Error> {
         if self
             .lock()

@@ -1,10 +1,12 @@
 //! The priority queues of the operation table.
 //!
-//! Pins wait in four priority classes: new, old, retried, and retried too often. They are served by weighted
-//! round-robin ([`SCHEDULE`]), and an empty class passes its turn to the highest class that has pins.
+//! Pins wait in four priority classes: new, old, retried, and retried too often. They are served by
+//! weighted round-robin ([`SCHEDULE`]), and an empty class passes its turn to the highest class
+//! that has pins.
 //!
-//! Available pins may be queued behind thousands that have no provider. A queue is therefore served from its oldest end
-//! until a pin from that end is preempted, and then from its newest end until the same happens there.
+//! Available pins may be queued behind thousands that have no provider. A queue is therefore served
+//! from its oldest end until a pin from that end is preempted, and then from its newest end until
+//! the same happens there.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +23,8 @@ pub(super) enum Priority {
     New,
     /// Older pins that have neither failed nor been preempted.
     Old,
-    /// Pins that are queued again after they failed or were interrupted to make way for another pin.
+    /// Pins that are queued again after they failed or were interrupted to make way for another
+    /// pin.
     Retries,
     /// Pins that have failed more than `priority_pin_max_retries` times.
     RetriesExceeded,
@@ -49,7 +52,8 @@ const SCHEDULE: [Priority; 16] = {
 };
 
 impl Priority {
-    /// Returns how many of `n_workers` the pins of this priority may occupy while pins of higher priority are waiting.
+    /// Returns how many of `n_workers` the pins of this priority may occupy while pins of higher
+    /// priority are waiting.
     pub(super) fn share(self, n_workers: usize) -> usize {
         let n_turns = SCHEDULE
             .iter()
@@ -75,7 +79,8 @@ struct Waiting {
     serves_new_end: bool,
 }
 
-/// The queues of all priority classes. A cancelled operation is removed immediately, which frees its capacity.
+/// The queues of all priority classes. A cancelled operation is removed immediately, which frees
+/// its capacity.
 #[derive(Debug)]
 pub(super) struct Queue {
     classes: [Waiting; 6],
@@ -119,7 +124,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Enqueues an operation without checking the capacity, so that a preempted pin is never rejected.
+    /// Enqueues an operation without checking the capacity, so that a preempted pin is never
+    /// rejected.
     pub(super) fn push_unbounded(&mut self, slot: Slot, id: OpId) {
         self.at(slot.priority).by_number.insert(slot.number, id);
     }
@@ -159,8 +165,8 @@ impl Queue {
         Some(popped)
     }
 
-    /// Switches a queue between oldest-first and newest-first order. Called when a pin was preempted because it
-    /// received no block in time.
+    /// Switches a queue between oldest-first and newest-first order. Called when a pin was
+    /// preempted because it received no block in time.
     pub(super) fn switch_end(&mut self, slot: Slot) {
         let waiting = self.at(slot.priority);
         if waiting.serves_new_end == slot.is_from_new_end && !waiting.by_number.is_empty() {
@@ -223,8 +229,8 @@ mod tests {
         let (first, preempted) = queue.pop_pin().unwrap();
         let (second, also_preempted) = queue.pop_pin().unwrap();
         queue.switch_end(preempted);
-        // The second pin was also dequeued from the oldest end, so preempting it must not reverse the queue's direction
-        // again.
+        // The second pin was also dequeued from the oldest end, so preempting it must not reverse
+        // the queue's direction again.
         queue.switch_end(also_preempted);
         assert_eq!((first, second), (OpId(0), OpId(1)));
         let (newest, _) = queue.pop_pin().unwrap();

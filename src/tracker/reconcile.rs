@@ -1,8 +1,8 @@
 //! Background reconciliation: finds pins of a large pinset that the daemon has lost.
 //!
-//! One full listing of the daemon's pins is the cheapest comparison, but for millions of pins it would occupy a core
-//! for a minute. This module then queries a few pins at a time, in pinset order. The cursor is persisted, so that a peer
-//! that restarts often still reaches the last pin.
+//! One full listing of the daemon's pins is the cheapest comparison, but for millions of pins it
+//! would occupy a core for a minute. This module then queries a few pins at a time, in pinset
+//! order. The cursor is persisted, so that a peer that restarts often still reaches the last pin.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,8 @@ use super::{Error, Shared, Tracker, scrub};
 /// Largest pinset whose comparison with the daemon is fast enough for a caller to wait for it.
 pub(super) const MAX_FULL_LISTING_PINS: u64 = 20_000;
 
-/// Largest pinset that is compared with one full listing in the background, instead of many small queries.
+/// Largest pinset that is compared with one full listing in the background, instead of many small
+/// queries.
 const MAX_BACKGROUND_LISTING_PINS: u64 = if cfg!(test) {
     MAX_FULL_LISTING_PINS
 } else {
@@ -34,10 +35,12 @@ const LISTING_DELAY: Duration = Duration::from_secs(1);
 /// Number of pins in one batch that is checked against the daemon.
 const N_PER_PAGE: usize = 64;
 
-/// After checking each batch of pins, reconciliation sleeps for this multiple of the time that the batch took.
+/// After checking each batch of pins, reconciliation sleeps for this multiple of the time that the
+/// batch took.
 const IDLE_FACTOR: u32 = 20;
 
-/// Minimum delay between two batches of pins to check. At this rate, ten million pins take about two hours.
+/// Minimum delay between two batches of pins to check. At this rate, ten million pins take about
+/// two hours.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 
 /// Interval at which the reconciliation cursor is persisted.
@@ -46,7 +49,8 @@ const SAVE_EVERY: Duration = Duration::from_secs(60);
 /// Key of the reconciliation cursor in [`Table::Meta`].
 pub(super) const CURSOR_KEY: &[u8] = store::meta::TRACKER_RECONCILE_CURSOR;
 
-/// Checks the pinset for pins that the daemon has lost whenever that is requested, until `stop` is cancelled.
+/// Checks the pinset for pins that the daemon has lost whenever that is requested, until `stop` is
+/// cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     let rounds = async {
         loop {
@@ -71,8 +75,8 @@ pub(super) async fn compare_with_listing(shared: &Arc<Shared>) -> Result<(), Err
     Ok(())
 }
 
-/// Queues the pins that a listing of the daemon lacks, and returns their number. Those that do not fit into the queues
-/// wait in the outbox.
+/// Queues the pins that a listing of the daemon lacks, and returns their number. Those that do not
+/// fit into the queues wait in the outbox.
 pub(super) async fn requeue_all_lost(shared: &Arc<Shared>) -> Result<u64, Error> {
     let tracker = Tracker {
         shared: Arc::clone(shared),
@@ -138,8 +142,8 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
     }
 }
 
-/// Persists the position that reconciliation has reached in the pinset. `None` deletes it, which marks the pass as
-/// complete.
+/// Persists the position that reconciliation has reached in the pinset. `None` deletes it, which
+/// marks the pass as complete.
 async fn save(shared: &Arc<Shared>, cursor: Option<Cursor>) {
     let saved = shared.write(move |t| match &cursor {
         Some(cursor) => t.put(Table::Meta, CURSOR_KEY, cursor.as_bytes()),
@@ -151,8 +155,9 @@ async fn save(shared: &Arc<Shared>, cursor: Option<Cursor>) {
 }
 
 impl Tracker {
-    /// Returns whether the pinset is large enough to be checked in the background. If the daemon is the IPFS proxy of
-    /// another cluster, a full listing is always used, because it includes a status for each pin.
+    /// Returns whether the pinset is large enough to be checked in the background. If the daemon is
+    /// the IPFS proxy of another cluster, a full listing is always used, because it includes a
+    /// status for each pin.
     pub(super) fn reconciles_incrementally(&self) -> bool {
         !self.shared.ipfs.is_cluster()
             && self

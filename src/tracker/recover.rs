@@ -1,4 +1,5 @@
-//! The `recover` operations, which immediately retry failed operations and restore pins that the IPFS daemon has lost.
+//! The `recover` operations, which immediately retry failed operations and restore pins that the
+//! IPFS daemon has lost.
 
 use std::sync::atomic::Ordering;
 
@@ -28,7 +29,8 @@ enum Retried {
 }
 
 impl Tracker {
-    /// Retries a CID if its operation has failed or the daemon has lost it. Returns the resulting status.
+    /// Retries a CID if its operation has failed or the daemon has lost it. Returns the resulting
+    /// status.
     pub async fn recover(&self, cid: &Cid) -> Result<PinInfo, Error> {
         let before = self.status(cid).await;
         Ok(self
@@ -37,20 +39,20 @@ impl Tracker {
             .unwrap_or(before))
     }
 
-    /// Retries all failed operations and lost pins, and yields their new statuses. The stream ends after the first
-    /// error, such as a full queue. If the daemon cannot list its pins, the pins that need the listing are skipped
-    /// without an error.
+    /// Retries all failed operations and lost pins, and yields their new statuses. The stream ends
+    /// after the first error, such as a full queue. If the daemon cannot list its pins, the pins
+    /// that need the listing are skipped without an error.
     ///
-    /// If a large pinset has failed pins and there is no sign of lost ones, the search for lost pins is left to
-    /// background reconciliation.
+    /// If a large pinset has failed pins and there is no sign of lost ones, the search for lost
+    /// pins is left to background reconciliation.
     pub fn recover_all(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
         // Failed unpins come first, because they can be found without the daemon.
         let unpins = self.retry_failed(TrackerStatus::UNPIN_ERROR);
         if !self.reconciles_incrementally() {
             return Self::until_error(unpins.chain(self.retry_listed(RECOVERABLE)));
         }
-        // Failed pins are in the table, so their retry need not wait for the comparison of a large pinset with the
-        // daemon.
+        // Failed pins are in the table, so their retry need not wait for the comparison of a large
+        // pinset with the daemon.
         let tracker = self.clone();
         let has_failures = self.counts().errors > 0;
         let lost = stream::once(async move {
@@ -70,8 +72,8 @@ impl Tracker {
         )
     }
 
-    /// Requeues the pins that the daemon has lost, and leaves failed operations to their backoff. For a large pinset,
-    /// this starts background reconciliation and returns an empty stream.
+    /// Requeues the pins that the daemon has lost, and leaves failed operations to their backoff.
+    /// For a large pinset, this starts background reconciliation and returns an empty stream.
     pub fn recover_lost(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
         if self.reconciles_incrementally() {
             self.shared.reconcile_requested.notify_one();
@@ -80,7 +82,8 @@ impl Tracker {
         Self::until_error(self.retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED))
     }
 
-    /// Retries the operations that have the given status. Each is retried once, even if it fails again during the scan.
+    /// Retries the operations that have the given status. Each is retried once, even if it fails
+    /// again during the scan.
     fn retry_failed(
         &self,
         status: TrackerStatus,
@@ -166,7 +169,8 @@ impl Tracker {
                     }
                 }
             }
-            // The CID is back in the pinset, so the failed unpin is obsolete. That change creates its own operation.
+            // The CID is back in the pinset, so the failed unpin is obsolete. That change creates
+            // its own operation.
             TrackerStatus::UNPIN_ERROR if self.shared.pinset.contains(cid)? => {
                 return Ok(Retried::Outdated);
             }
@@ -184,7 +188,8 @@ impl Tracker {
         Ok(queued.map_or(Retried::Outdated, |info| Retried::Queued(Box::new(info))))
     }
 
-    /// Returns a page of CIDs whose operations have `status` and an id up to `until`, and the id to continue after.
+    /// Returns a page of CIDs whose operations have `status` and an id up to `until`, and the id to
+    /// continue after.
     fn failed(
         &self,
         status: TrackerStatus,

@@ -1,9 +1,10 @@
-//! Bulk processing of remote pins (pins allocated to other peers), for example after a new member's first snapshot.
+//! Bulk processing of remote pins (pins allocated to other peers), for example after a new member's
+//! first snapshot.
 //!
-//! If the daemon holds a remote pin, it is unpinned once enough allocated peers have the content. Up to
-//! [`MAX_IN_TABLE`] remote pins are in the operation table, and each costs its own requests. The rest wait in the
-//! on-disk outbox. One listing of the daemon's pins shows which of them it holds, and the outbox rows of all others are
-//! deleted without a request.
+//! If the daemon holds a remote pin, it is unpinned once enough allocated peers have the content.
+//! Up to [`MAX_IN_TABLE`] remote pins are in the operation table, and each costs its own requests.
+//! The rest wait in the on-disk outbox. One listing of the daemon's pins shows which of them it
+//! holds, and the outbox rows of all others are deleted without a request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +18,19 @@ use super::Shared;
 use super::fingerprints::Fingerprints;
 use super::status::{LISTED_TYPES, ListingGuard};
 
-/// Maximum number of queued, running or failed operations for pins that are allocated to other peers.
+/// Maximum number of queued, running or failed operations for pins that are allocated to other
+/// peers.
 pub(super) const MAX_IN_TABLE: usize = 1024;
 
 /// Number of outbox rows that are read at a time and acknowledged in one transaction.
 const ROWS_PER_PAGE: usize = 8192;
 
-/// Operations for other peers' pins have a limited number of slots. Loading more of them from disk waits this long for
-/// half of the slots to become free, and then settles for one.
+/// Operations for other peers' pins have a limited number of slots. Loading more of them from disk
+/// waits this long for half of the slots to become free, and then settles for one.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Processes pins that are allocated to other peers and were left on disk because the operation table was full. Runs
-/// until `stop` is cancelled.
+/// Processes pins that are allocated to other peers and were left on disk because the operation
+/// table was full. Runs until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     while stop
         .run_until_cancelled(shared.remotes_spilled.notified())
@@ -51,8 +53,9 @@ impl Shared {
         MAX_IN_TABLE.min(self.n_queued_max)
     }
 
-    /// Decides whether a pin that is allocated to other peers must wait on disk, and if so wakes the task that loads it
-    /// later. Returns true if the operation table is full and has no operation for the CID yet.
+    /// Decides whether a pin that is allocated to other peers must wait on disk, and if so wakes
+    /// the task that loads it later. Returns true if the operation table is full and has no
+    /// operation for the CID yet.
     pub(super) fn spill_remote_if_full(&self, cid: &Cid) -> bool {
         let state = self.lock();
         let is_spilled =
@@ -101,9 +104,9 @@ impl Shared {
         drop(listing);
     }
 
-    /// Waits until half of the operation slots for other peers' pins are free, so that the outbox is not read again for
-    /// each free slot. Operations that keep failing may occupy more than half, so after a timeout one free slot is
-    /// enough.
+    /// Waits until half of the operation slots for other peers' pins are free, so that the outbox
+    /// is not read again for each free slot. Operations that keep failing may occupy more than
+    /// half, so after a timeout one free slot is enough.
     async fn wait_for_remotes(&self) {
         let fewer_than = |n_remotes| async move {
             while self.lock().ops.n_remotes() >= n_remotes {
@@ -128,9 +131,9 @@ impl Shared {
         Ok(held)
     }
 
-    /// Processes the pins in one page of the outbox that are allocated to other peers. Deletes the rows of those that
-    /// the daemon does not hold, and queues the others while there is capacity. Returns the key to continue after, or
-    /// `None` at the end.
+    /// Processes the pins in one page of the outbox that are allocated to other peers. Deletes the
+    /// rows of those that the daemon does not hold, and queues the others while there is capacity.
+    /// Returns the key to continue after, or `None` at the end.
     fn drain_page(
         &self,
         after: Option<&[u8]>,

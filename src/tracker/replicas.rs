@@ -1,7 +1,8 @@
 //! What this peer can say about its own replicas.
 //!
-//! An allocated pin is confirmed once the daemon has pinned it, which deletes its outbox row. So the unconfirmed pins can
-//! be listed without asking the daemon about each pin. A question about given CIDs is always put to the daemon.
+//! An allocated pin is confirmed once the daemon has pinned it, which deletes its outbox row. So
+//! the unconfirmed pins can be listed without asking the daemon about each pin. A question about
+//! given CIDs is always put to the daemon.
 
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
@@ -29,7 +30,8 @@ const UNFINISHED: TrackerStatus = TrackerStatus::PIN_QUEUED
     .union(TrackerStatus::PINNING)
     .union(TrackerStatus::PIN_ERROR);
 
-/// Where the history of this database begins. The peer cannot tell who had the pins that it inherited from before then.
+/// Where the history of this database begins. The peer cannot tell who had the pins that it
+/// inherited from before then.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct HistoryStart {
     /// The time of the first start, in Unix seconds.
@@ -93,7 +95,8 @@ enum Question {
 }
 
 impl Tracker {
-    /// Records that this peer has received the pinset. Pins that are allocated to it from now on are first downloads.
+    /// Records that this peer has received the pinset. Pins that are allocated to it from now on
+    /// are first downloads.
     pub async fn on_initial_sync(&self) {
         let HistoryStart {
             at,
@@ -113,8 +116,9 @@ impl Tracker {
         }
     }
 
-    /// Follows [`Tracker::sync_written`] if the write changed the allocations from `before`, where no peers mean all. A
-    /// confirmed replica stays confirmed while the daemon is asked about it again.
+    /// Follows [`Tracker::sync_written`] if the write changed the allocations from `before`, where
+    /// no peers mean all. A confirmed replica stays confirmed while the daemon is asked about it
+    /// again.
     pub fn on_reallocated(&self, cid: &Cid, before: &[PeerId]) {
         let n_withdrawals = self.shared.daemon_watch.withdrawals().n_begun;
         let was_allocated = before.is_empty() || before.contains(&self.shared.peer);
@@ -170,8 +174,8 @@ impl Tracker {
         replicas.buffered(MAX_CONCURRENT_QUERIES).collect().await
     }
 
-    /// Lists the allocated pins that this peer has not confirmed. It first checks that the daemon is the one that gave
-    /// the other confirmations.
+    /// Lists the allocated pins that this peer has not confirmed. It first checks that the daemon
+    /// is the one that gave the other confirmations.
     pub async fn unconfirmed(&self) -> Result<UnconfirmedPins, Error> {
         self.check_daemon().await?;
         let shared = self.shared.clone();
@@ -210,7 +214,8 @@ impl Tracker {
             format!("it has more than {MAX_UNCONFIRMED} unfinished pins")
         } else if n_unobserved > 0 {
             format!(
-                "the content of {n_unobserved} of its pins cannot be read through the proxy of its lower Go cluster"
+                "the content of {n_unobserved} of its pins cannot be read through the proxy of \
+                 its lower Go cluster"
             )
         } else {
             String::new()
@@ -221,7 +226,8 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Returns whether a pin is allocated to this peer, and the daemon has confirmed its latest version.
+    /// Returns whether a pin is allocated to this peer, and the daemon has confirmed its latest
+    /// version.
     pub(super) fn is_confirmed(&self, pin: &Pin) -> bool {
         self.status_by_pin(pin).is_none() && self.is_idle(&pin.cid)
     }
@@ -238,10 +244,11 @@ impl Shared {
         }
     }
 
-    /// Marks a pin as lost that was confirmed before its pending operation, and that the daemon lacks. Returns whether there
-    /// is such an operation.
+    /// Marks a pin as lost that was confirmed before its pending operation, and that the daemon
+    /// lacks. Returns whether there is such an operation.
     fn withdraw_confirmation(&self, cid: &Cid) -> bool {
-        // The lock keeps the operation from finishing before the mark is set, which would leave the mark behind.
+        // The lock keeps the operation from finishing before the mark is set, which would leave the
+        // mark behind.
         let state = self.lock();
         let was_confirmed = state
             .ops
@@ -255,14 +262,16 @@ impl Shared {
 
     /// Returns whether one request shows that the daemon pins all of `cids` recursively.
     pub(super) async fn holds_all(&self, cids: &[Cid]) -> bool {
-        // If the daemon is the IPFS proxy of another cluster, each pin needs its own query. `is_cluster` is checked
-        // again after the request, because the response may be the first to show that.
+        // If the daemon is the IPFS proxy of another cluster, each pin needs its own query.
+        // `is_cluster` is checked again after the request, because the response may be the first to
+        // show that.
         !self.ipfs.is_cluster()
             && matches!(self.ipfs.holds_all(cids, -1).await, Ok(true))
             && !self.ipfs.is_cluster()
     }
 
-    /// Describes an allocated pin that is not confirmed, and whose outbox row has the version `noted_by`.
+    /// Describes an allocated pin that is not confirmed, and whose outbox row has the version
+    /// `noted_by`.
     fn lacking(
         &self,
         pin: &Pin,
@@ -345,7 +354,8 @@ impl Shared {
                 let status = pin
                     .and_then(|pin| self.status_by_pin(&pin))
                     .unwrap_or(TrackerStatus::UNPINNED);
-                // The daemon does not list uploaded content that only a temporary pin holds, such as a shard.
+                // The daemon does not list uploaded content that only a temporary pin holds, such
+                // as a shard.
                 let is_uploaded = status == TrackerStatus::REMOTE && self.ipfs.is_awaited(&cid);
                 let replica = if is_uploaded {
                     Replica::Retained
@@ -360,7 +370,8 @@ impl Shared {
                 (question, Evidence::new(replica, status))
             }
         };
-        // A pin that the daemon is dropping or that is damaged must not be confirmed, although the daemon may list it.
+        // A pin that the daemon is dropping or that is damaged must not be confirmed, although the
+        // daemon may list it.
         Ok(Lookup {
             cid,
             question: if is_unusable {
@@ -434,7 +445,8 @@ impl Shared {
 
     /// Returns the unconfirmed pins, and whether those are all. Performs blocking I/O.
     fn list_unconfirmed(&self) -> Result<(Vec<Unconfirmed>, bool), state::Error> {
-        // A lost pin is in the table before it has a row. Failed pins come first, in case the list is cut.
+        // A lost pin is in the table before it has a row. Failed pins come first, in case the list
+        // is cut.
         let mut cids = self.lock().ops.pins(MAX_UNCONFIRMED + 1);
         let mut is_complete = cids.len() <= MAX_UNCONFIRMED;
         let mut pins = Vec::new();
@@ -480,7 +492,8 @@ impl Shared {
         if replica != Replica::Lost && !has_failed && !is_stalled && progress.is_some_and(stands) {
             return Ok(None);
         }
-        // Preempted pins can go without a failure for hours, which must not hide that their content has no source.
+        // Preempted pins can go without a failure for hours, which must not hide that their content
+        // has no source.
         let timeout =
             Duration(i64::try_from(self.ipfs.pin_timeout().as_nanos()).unwrap_or(i64::MAX));
         let is_overdue = replica != Replica::Pending

@@ -1,11 +1,14 @@
-//! The retry policy: failure causes, exponential backoff with jitter, and the error messages that users see.
+//! The retry policy: failure causes, exponential backoff with jitter, and the error messages that
+//! users see.
 
 use cluster_compat::go::time::{Duration, Time};
 
-/// Backoff after the first failure. It doubles with each further failure, up to `pin_recover_interval`.
+/// Backoff after the first failure. It doubles with each further failure, up to
+/// `pin_recover_interval`.
 const INITIAL_BACKOFF: Duration = Duration::from_mins(1);
 
-/// Fixed backoff if the daemon was unreachable or the queue was full, since those conditions often pass quickly.
+/// Fixed backoff if the daemon was unreachable or the queue was full, since those conditions often
+/// pass quickly.
 pub(super) const NOT_TRIED_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The cause of a failed operation.
@@ -40,7 +43,8 @@ impl Cause {
         self as u8
     }
 
-    /// Decodes a stored cause. An unknown number from a newer version maps to the most general cause, `Refused`.
+    /// Decodes a stored cause. An unknown number from a newer version maps to the most general
+    /// cause, `Refused`.
     pub(super) fn from_number(number: u8) -> Self {
         Self::ALL
             .get(usize::from(number))
@@ -83,8 +87,9 @@ pub(super) struct RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// Returns the time of the retry after `n_failures` consecutive failures, or `None` for no retry. `jitter`, from 0
-    /// to 1, selects a point in the second half of the backoff, which spreads out operations that failed together.
+    /// Returns the time of the retry after `n_failures` consecutive failures, or `None` for no
+    /// retry. `jitter`, from 0 to 1, selects a point in the second half of the backoff, which
+    /// spreads out operations that failed together.
     pub(super) fn next_at(
         &self,
         cause: Cause,
@@ -106,7 +111,8 @@ impl RetryPolicy {
         Some(now.add(Duration(half + (half as f64 * jitter) as i64)))
     }
 
-    /// Builds the error message of a failed attempt. An error that the daemon returned is passed on unchanged.
+    /// Builds the error message of a failed attempt. An error that the daemon returned is passed on
+    /// unchanged.
     pub(super) fn reason(
         &self,
         failure: Failure,

@@ -1,7 +1,7 @@
 //! Scrubbing: a rate-limited background check that the daemon can read every block of its pins.
 //!
-//! Pins are checked one at a time, in pinset order. The cursor is persisted, so that a peer that restarts often still
-//! reaches the last pin.
+//! Pins are checked one at a time, in pinset order. The cursor is persisted, so that a peer that
+//! restarts often still reaches the last pin.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ use tracing::{debug, error, warn};
 
 use super::Shared;
 
-/// Key in [`Table::Meta`] that stores when the current scrub of the pinset started and how far it has got.
+/// Key in [`Table::Meta`] that stores when the current scrub of the pinset started and how far it
+/// has got.
 const ROUND_KEY: &[u8] = store::meta::TRACKER_SCRUB_ROUND;
 
 /// Number of pins that are read from the pinset at a time.
@@ -50,7 +51,8 @@ impl Pace {
         }
     }
 
-    /// Returns the delay after a check that lasted `took`, which keeps scrubbing within its daily budget.
+    /// Returns the delay after a check that lasted `took`, which keeps scrubbing within its daily
+    /// budget.
     fn pause(self, took: Duration) -> Duration {
         let per_day = DAY.as_secs_f64() / self.budget.as_secs_f64().clamp(1.0, DAY.as_secs_f64());
         took.mul_f64(per_day - 1.0)
@@ -82,7 +84,8 @@ impl Round {
         [&self.began_at.unix_nanos().to_be_bytes(), after].concat()
     }
 
-    /// Decodes the stored progress of a scrub. Returns `None` for a truncated row, which is treated like a missing one.
+    /// Decodes the stored progress of a scrub. Returns `None` for a truncated row, which is treated
+    /// like a missing one.
     fn decode(row: &[u8]) -> Option<Self> {
         let (began_at, after) = row.split_first_chunk()?;
         let after = (!after.is_empty()).then(|| Cursor::from_bytes(after.to_vec()));
@@ -111,7 +114,8 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
     });
     let mut round = match saved {
         Some(round) => round,
-        // A new peer has only just fetched its pins, so its first scrub starts after a full interval.
+        // A new peer has only just fetched its pins, so its first scrub starts after a full
+        // interval.
         None => {
             save(
                 shared,
@@ -172,7 +176,8 @@ async fn finish_round(shared: &Arc<Shared>, pace: Pace, mut round: Round) -> Rou
     }
 }
 
-/// Reads a page of the pinset on a blocking thread, and returns it with the cursor to continue after.
+/// Reads a page of the pinset on a blocking thread, and returns it with the cursor to continue
+/// after.
 pub(super) async fn page(
     shared: &Shared,
     after: Option<Cursor>,
@@ -198,16 +203,19 @@ async fn save(shared: &Arc<Shared>, round: Round) -> Round {
 }
 
 impl Shared {
-    /// Checks one pin that the daemon should hold. A damaged pin is marked as failed and scheduled for repair.
+    /// Checks one pin that the daemon should hold. A damaged pin is marked as failed and scheduled
+    /// for repair.
     async fn scrub(&self, pin: &Pin) -> Check {
         let cid = pin.cid;
         let is_elsewhere = pin.pin_type == PinType::Meta || pin.is_remote(&self.peer);
-        // If the daemon is the IPFS proxy of another cluster, that cluster's peers scrub their own daemons.
+        // If the daemon is the IPFS proxy of another cluster, that cluster's peers scrub their own
+        // daemons.
         if is_elsewhere || self.ipfs.is_cluster() || self.lock().ops.get(&cid).is_some() {
             return Check::Skipped;
         }
         match self.verify(pin).await {
-            // A pin that the daemon has lost entirely is not handled here; background reconciliation pins it again.
+            // A pin that the daemon has lost entirely is not handled here; background
+            // reconciliation pins it again.
             Ok(is_whole) => debug!(target: "pintracker", %cid, is_whole, "checked"),
             Err(cause @ kubo::Error::Unreachable { .. }) if !cause.is_late() => {
                 return Check::Failed;
@@ -217,7 +225,8 @@ impl Shared {
         Check::Ran
     }
 
-    /// Makes the daemon read every block of a pin, and returns whether it has them all. A damaged pin is marked as failed.
+    /// Makes the daemon read every block of a pin, and returns whether it has them all. A damaged
+    /// pin is marked as failed.
     pub(super) async fn verify(&self, pin: &Pin) -> Result<bool, kubo::Error> {
         Ok(match self.ipfs.verify(pin).await? {
             Verified::Whole => true,
@@ -229,10 +238,12 @@ impl Shared {
         })
     }
 
-    /// Marks an allocated pin as failed and schedules its repair, unless the CID already has an operation.
+    /// Marks an allocated pin as failed and schedules its repair, unless the CID already has an
+    /// operation.
     pub(super) fn on_damaged(&self, cid: Cid, message: String) {
         let _guard = self.sync_lock();
-        // Missing blocks are expected if the pin was removed or allocated to other peers during the check.
+        // Missing blocks are expected if the pin was removed or allocated to other peers during the
+        // check.
         match self.pinset.get(&cid) {
             Ok(Some(pin)) if !pin.is_remote(&self.peer) => {
                 error!(target: "pintracker", %cid, "blocks of a pin are missing or damaged: {message}");

@@ -1,9 +1,10 @@
-//! Backpressure for pins: those that do not fit into the operation table are spilled, and wait only in the outbox.
+//! Backpressure for pins: those that do not fit into the operation table are spilled, and wait only
+//! in the outbox.
 //!
-//! Pins are spilled if they exceed the memory budget, and when many arrive at once after a restart or a snapshot
-//! transfer. Spilling writes nothing, because the outbox row already exists. More pins are reloaded when the queues
-//! have drained by half. One page per second is also reloaded while there is capacity, so that pins without a provider
-//! cannot starve the others.
+//! Pins are spilled if they exceed the memory budget, and when many arrive at once after a restart
+//! or a snapshot transfer. Spilling writes nothing, because the outbox row already exists. More
+//! pins are reloaded when the queues have drained by half. One page per second is also reloaded
+//! while there is capacity, so that pins without a provider cannot starve the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,23 +21,25 @@ const PIN_BYTES: u64 = 1024;
 /// Minimum number of queued pins that any memory budget allows. It must exceed [`ROWS_PER_PAGE`].
 const MIN_QUEUED_PINS: usize = 2048;
 
-/// Target number of pins queued in memory while more are loaded from the on-disk outbox. It is enough to keep the
-/// workers busy.
+/// Target number of pins queued in memory while more are loaded from the on-disk outbox. It is
+/// enough to keep the workers busy.
 const RELOAD_TARGET: usize = 8192;
 
 /// Number of outbox rows that are reloaded at a time.
 const ROWS_PER_PAGE: usize = 512;
 
-/// Maximum time to wait for the pin queues to empty by half before loading more pins from disk into whatever capacity
-/// is free.
+/// Maximum time to wait for the pin queues to empty by half before loading more pins from disk into
+/// whatever capacity is free.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Tracks whether any pins are spilled: waiting in the on-disk outbox because they did not fit into memory.
+/// Tracks whether any pins are spilled: waiting in the on-disk outbox because they did not fit into
+/// memory.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct SpillState {
     /// Whether some pending pins may be in the outbox only.
     pub(super) has_spilled: bool,
-    /// Whether more pins were left on disk since the current scan of the outbox began, so that another scan is needed.
+    /// Whether more pins were left on disk since the current scan of the outbox began, so that
+    /// another scan is needed.
     needs_rescan: bool,
 }
 
@@ -50,7 +53,8 @@ pub(super) fn n_pins_in(memory_bytes: u64) -> usize {
     }
 }
 
-/// Loads waiting pins from the on-disk outbox into the queues as capacity becomes available, until `stop` is cancelled.
+/// Loads waiting pins from the on-disk outbox into the queues as capacity becomes available, until
+/// `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
     while stop
         .run_until_cancelled(shared.pins_spilled.notified())
@@ -68,8 +72,8 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 }
 
 impl Tracker {
-    /// Tells the tracker that many pins are being written without calls to [`Tracker::sync`], so that it reports them
-    /// as `pin_queued` until it loads them.
+    /// Tells the tracker that many pins are being written without calls to [`Tracker::sync`], so
+    /// that it reports them as `pin_queued` until it loads them.
     pub fn expect_pending(&self) {
         self.shared.lock().spill = SpillState {
             has_spilled: true,
@@ -86,7 +90,8 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Returns how many pins can be queued in memory before one is rejected or left in the on-disk outbox.
+    /// Returns how many pins can be queued in memory before one is rejected or left in the on-disk
+    /// outbox.
     fn capacity(&self) -> usize {
         self.n_waiting_max.min(self.n_queued_max)
     }
@@ -96,8 +101,8 @@ impl Shared {
         self.capacity().min(RELOAD_TARGET)
     }
 
-    /// Leaves a pin in the on-disk outbox if `n_waiting_max` pins are queued in memory, and returns whether it did.
-    /// This never happens to a CID that already has an operation.
+    /// Leaves a pin in the on-disk outbox if `n_waiting_max` pins are queued in memory, and returns
+    /// whether it did. This never happens to a CID that already has an operation.
     pub(super) fn spill_pin_if_full(&self, cid: &Cid, n_waiting_max: usize) -> bool {
         let mut state = self.lock();
         let is_spilled = state.ops.n_queued_pins() >= n_waiting_max && state.ops.get(cid).is_none();
@@ -112,8 +117,8 @@ impl Shared {
         is_spilled
     }
 
-    /// Returns whether a CID has an outbox row that records no failure. If the CID has no operation in memory, this
-    /// means that its pin is queued on disk only.
+    /// Returns whether a CID has an outbox row that records no failure. If the CID has no operation
+    /// in memory, this means that its pin is queued on disk only.
     pub(super) fn waits_on_disk(&self, cid: &Cid) -> bool {
         matches!(self.outbox.get(cid), Ok(Some(row)) if row.failure.is_none())
     }
@@ -130,8 +135,8 @@ impl Shared {
         }
     }
 
-    /// Loads one page of outbox rows that are not in the table yet, and returns the key to continue after. Performs
-    /// blocking I/O.
+    /// Loads one page of outbox rows that are not in the table yet, and returns the key to continue
+    /// after. Performs blocking I/O.
     fn reload_page(&self, after: Option<&[u8]>) -> Result<Option<Vec<u8>>, store::Error> {
         let (rows, last) = self
             .outbox
@@ -143,7 +148,8 @@ impl Shared {
                 .get(&cid)
                 .and_then(|operation| operation.noted_by);
             if in_table.is_none() && self.is_remote_pin(&cid) {
-                // The `remotes` module handles other peers' pins in bulk, with one listing of the daemon.
+                // The `remotes` module handles other peers' pins in bulk, with one listing of the
+                // daemon.
                 continue;
             }
             if in_table != Some(row.noted_by)

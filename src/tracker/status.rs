@@ -17,7 +17,8 @@ use super::merge_join::{MergeJoin, Next};
 use super::operation::OpId;
 use super::{Error, LocalPeer, Shared, Tracker, UNEXPECTEDLY_UNPINNED};
 
-/// Statuses that require a scan of the pinset. Filters without them are normally served from the operation table.
+/// Statuses that require a scan of the pinset. Filters without them are normally served from the
+/// operation table.
 const NEEDS_PINSET: TrackerStatus = TrackerStatus(
     TrackerStatus::PINNED.0
         | TrackerStatus::UNEXPECTEDLY_UNPINNED.0
@@ -29,20 +30,22 @@ const NEEDS_PINSET: TrackerStatus = TrackerStatus(
 const NEEDS_DAEMON: TrackerStatus =
     TrackerStatus(TrackerStatus::PINNED.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
-/// Additional statuses that require listing the daemon's pins if the daemon is the IPFS proxy of another cluster.
+/// Additional statuses that require listing the daemon's pins if the daemon is the IPFS proxy of
+/// another cluster.
 const NEEDS_NESTED_CLUSTER: TrackerStatus = TrackerStatus(
     TrackerStatus::PIN_ERROR.0 | TrackerStatus::PIN_QUEUED.0 | TrackerStatus::PINNING.0,
 );
 
-/// The generic error for a pin that failed in the cluster whose IPFS proxy serves as this peer's daemon. A status
-/// listing does not keep the individual messages.
+/// The generic error for a pin that failed in the cluster whose IPFS proxy serves as this peer's
+/// daemon. A status listing does not keep the individual messages.
 const NESTED_PIN_FAILED: &str =
     "the cluster in place of the IPFS daemon failed to pin it; its own status says why";
 
 /// The pin types that are listed from the daemon. Shards are pinned recursively.
 pub(super) const LISTED_TYPES: &[&str] = &["recursive", "direct"];
 
-/// Number of statuses that are produced at a time. This bounds the duration of a poll and the size of a page.
+/// Number of statuses that are produced at a time. This bounds the duration of a poll and the size
+/// of a page.
 const N_PER_PAGE: usize = 256;
 
 impl Tracker {
@@ -55,7 +58,8 @@ impl Tracker {
         }
     }
 
-    /// Returns the statuses of up to a few dozen CIDs, in order. Recursive pins need only one request if none is lost.
+    /// Returns the statuses of up to a few dozen CIDs, in order. Recursive pins need only one
+    /// request if none is lost.
     pub async fn statuses(&self, cids: &[Cid]) -> Vec<PinInfo> {
         let shared = &self.shared;
         let me = &self.shared.me();
@@ -76,14 +80,14 @@ impl Tracker {
         future::join_all(statuses).await
     }
 
-    /// Streams the statuses that match `filter`, where 0 matches all. The stream ends after an error. Dropping the
-    /// stream aborts its request to the daemon.
+    /// Streams the statuses that match `filter`, where 0 matches all. The stream ends after an
+    /// error. Dropping the stream aborts its request to the daemon.
     pub fn status_all(&self, filter: TrackerStatus) -> BoxStream<'static, Result<PinInfo, Error>> {
         List::new(Arc::clone(&self.shared), filter).into_stream()
     }
 
-    /// Streams the status of every pin in the pinset. If the daemon fails, the stream continues and reports the
-    /// affected pins as `cluster_error`.
+    /// Streams the status of every pin in the pinset. If the daemon fails, the stream continues and
+    /// reports the affected pins as `cluster_error`.
     pub fn status_of_pinset(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
         let mut list = List::new(Arc::clone(&self.shared), TrackerStatus::UNDEFINED);
         list.tolerates_daemon_failure = true;
@@ -144,8 +148,8 @@ impl Shared {
         }
     }
 
-    /// Returns the status of a sharded pin's root or of a pin that is allocated to other peers. Neither depends on the
-    /// daemon.
+    /// Returns the status of a sharded pin's root or of a pin that is allocated to other peers.
+    /// Neither depends on the daemon.
     pub(super) fn status_by_pin(&self, pin: &Pin) -> Option<TrackerStatus> {
         if pin.pin_type == PinType::Meta {
             Some(TrackerStatus::SHARDED)
@@ -176,7 +180,8 @@ fn with_error(mut info: PinInfo, error: String) -> PinInfo {
     info
 }
 
-/// Changes `unexpectedly_unpinned` to `cluster_error`, because a failed listing does not show that a pin is lost.
+/// Changes `unexpectedly_unpinned` to `cluster_error`, because a failed listing does not show that
+/// a pin is lost.
 fn without_daemon(info: &mut PinInfo, cause: &str) {
     if info.short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED {
         info.short.status = TrackerStatus::CLUSTER_ERROR;
@@ -192,8 +197,8 @@ struct List {
     me: LocalPeer,
     filter: TrackerStatus,
     stage: Stage,
-    /// Operations up to this id have already been listed from the operation table, so their pins must not be listed
-    /// again.
+    /// Operations up to this id have already been listed from the operation table, so their pins
+    /// must not be listed again.
     listed_until: Option<OpId>,
     /// Whether the listing continues if the daemon fails.
     tolerates_daemon_failure: bool,
@@ -202,8 +207,8 @@ struct List {
     _listing: ListingGuard,
 }
 
-/// A guard for the duration of a daemon listing. While it exists, the table remembers the pins that finish, because the
-/// listing may not include them.
+/// A guard for the duration of a daemon listing. While it exists, the table remembers the pins that
+/// finish, because the listing may not include them.
 pub(super) struct ListingGuard(Arc<Shared>);
 
 impl ListingGuard {
@@ -364,8 +369,9 @@ impl Stage {
 }
 
 impl Shared {
-    /// Returns the statuses of `pins` that match `filter`, in order. Skips pins that were already listed from the
-    /// operation table. Defers pins that the IPFS daemon's unfinished `pin/ls` response may still include.
+    /// Returns the statuses of `pins` that match `filter`, in order. Skips pins that were already
+    /// listed from the operation table. Defers pins that the IPFS daemon's unfinished `pin/ls`
+    /// response may still include.
     fn statuses_of_page(
         &self,
         me: &LocalPeer,

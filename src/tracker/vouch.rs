@@ -1,7 +1,8 @@
-//! Verifies a replica before another peer releases its own, because corruption stays unnoticed until a block is read.
+//! Verifies a replica before another peer releases its own, because corruption stays unnoticed
+//! until a block is read.
 //!
-//! A large replica takes longer to read than the other peer waits. The check then continues in the background, and the
-//! other peer gets the result when it asks again.
+//! A large replica takes longer to read than the other peer waits. The check then continues in the
+//! background, and the other peer gets the result when it asks again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use super::Tracker;
 
 /// How long a question waits for the check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time after which a result is forgotten if nobody has asked for it. A peer that retains a replica asks every 10 s.
+/// Time after which a result is forgotten if nobody has asked for it. A peer that retains a replica
+/// asks every 10 s.
 const FORGET_AFTER: Duration = Duration::from_secs(30);
 /// Maximum number of replicas that are read at a time.
 const MAX_RUNNING: usize = 4;
@@ -83,8 +85,9 @@ impl Tracker {
         self.shared.checks.hashes_reads.load(Ordering::Relaxed)
     }
 
-    /// Returns whether another peer may rely on this peer's replica. The daemon first reads all of its blocks. The embedded
-    /// IPFS node finds changed blocks that way, Kubo only missing ones, and a lower cluster asks its own daemons.
+    /// Returns whether another peer may rely on this peer's replica. The daemon first reads all of
+    /// its blocks. The embedded IPFS node finds changed blocks that way, Kubo only missing ones,
+    /// and a lower cluster asks its own daemons.
     pub async fn vouches_for(&self, cid: &Cid) -> bool {
         if !Replica::of(&self.status(cid).await.short).counts() {
             return false;
@@ -111,7 +114,8 @@ impl Tracker {
                         .tasks
                         .spawn_until_stopped("tracker replica check", async move {
                             let is_whole = shared.verify(&pin).await;
-                            // The list of a Go cluster is no evidence, even if its proxy refuses to read the DAG.
+                            // The list of a Go cluster is no evidence, even if its proxy refuses to
+                            // read the DAG.
                             let is_excused = |cause: kubo::Error| {
                                 cause.is_unverifiable() && !shared.ipfs.is_cluster()
                             };

@@ -1,4 +1,5 @@
-//! The workers, which run jobs against the daemon and record the outcomes, and the task that schedules retries.
+//! The workers, which run jobs against the daemon and record the outcomes, and the task that
+//! schedules retries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,8 +17,9 @@ use super::ops::{Finished, Job, Lane};
 use super::retry::{Cause, Failure};
 use super::{Running, Shared, damage};
 
-/// Number of workers for pins that are allocated to other peers. The Go implementation runs these unpins in its event
-/// handlers without a limit. The limit keeps a burst of allocations from flooding the daemon.
+/// Number of workers for pins that are allocated to other peers. The Go implementation runs these
+/// unpins in its event handlers without a limit. The limit keeps a burst of allocations from
+/// flooding the daemon.
 const N_REMOTE_WORKERS: usize = 10;
 
 /// Number of concurrent unpins, as in the Go implementation.
@@ -29,8 +31,8 @@ const N_RETRIES_PER_PAGE: usize = 256;
 /// Maximum sleep of the retry task. Retry times use the wall clock, which can be adjusted.
 const MAX_SLEEP: Duration = Duration::from_mins(1);
 
-/// How long a pin may go without a new block before it is aborted, if another request is waiting for the daemon's GC
-/// lock.
+/// How long a pin may go without a new block before it is aborted, if another request is waiting
+/// for the daemon's GC lock.
 const STALLED_AFTER: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Starts all workers; they run until `tasks` stops.
@@ -60,8 +62,8 @@ impl Shared {
     /// Requeues failed operations when their backoff expires. Never returns.
     async fn retry_when_due(&self) {
         loop {
-            // While the IPFS daemon is unreachable, probe it with `id` requests instead of retrying every failed
-            // operation.
+            // While the IPFS daemon is unreachable, probe it with `id` requests instead of retrying
+            // every failed operation.
             if self.is_daemon_unreachable.load(Ordering::Relaxed)
                 && matches!(self.ipfs.id().await, Err(kubo::Error::Unreachable { .. }))
             {
@@ -89,8 +91,8 @@ impl Shared {
 struct Run {
     start: Instant,
     progress: Arc<kubo::Progress>,
-    /// Whether to leave this job out of the average time to first block, because it is not a pin or was already
-    /// counted.
+    /// Whether to leave this job out of the average time to first block, because it is not a pin or
+    /// was already counted.
     is_counted: AtomicBool,
 }
 
@@ -188,8 +190,8 @@ impl Worker {
         }
     }
 
-    /// Runs the abortable part of a job. Rare paths are boxed to keep the future small, because it is moved for every
-    /// job.
+    /// Runs the abortable part of a job. Rare paths are boxed to keep the future small, because it
+    /// is moved for every job.
     async fn work(&self, job: &Job, progress: &kubo::Progress) -> Result<WorkResult, kubo::Error> {
         let ipfs = &self.shared.ipfs;
         let cid = &job.pin.cid;
@@ -217,8 +219,8 @@ impl Worker {
         Ok(WorkResult::Done)
     }
 
-    /// Decides whether the local replica of a pin that is allocated to other peers can be removed. Those peers are
-    /// contacted only if the daemon has the pin.
+    /// Decides whether the local replica of a pin that is allocated to other peers can be removed.
+    /// Those peers are contacted only if the daemon has the pin.
     async fn check_handover(&self, pin: &Pin) -> Result<WorkResult, kubo::Error> {
         let shared = &self.shared;
         shared.protect_late(pin).await?;
@@ -237,8 +239,9 @@ impl Worker {
         Ok(WorkResult::HandedOver)
     }
 
-    /// Waits until the job's pin is stalled while another request waits for the GC lock. Kubo holds that lock during a
-    /// pin, so a garbage collection and everything queued behind it would wait until the pin times out.
+    /// Waits until the job's pin is stalled while another request waits for the GC lock. Kubo holds
+    /// that lock during a pin, so a garbage collection and everything queued behind it would wait
+    /// until the pin times out.
     async fn blocks_others(&self, run: &Run) {
         loop {
             self.shared.ipfs.lock_contended().await;
@@ -250,8 +253,8 @@ impl Worker {
         }
     }
 
-    /// Ends an attempt to remove a local replica that the allocated peers do not have yet. The outbox row is kept, so
-    /// that the removal is tried again later.
+    /// Ends an attempt to remove a local replica that the allocated peers do not have yet. The
+    /// outbox row is kept, so that the removal is tried again later.
     fn on_retained(&self, job: &Job, retention: Retention) {
         let shared = &self.shared;
         let cid = job.pin.cid;
@@ -281,8 +284,8 @@ impl Worker {
         shared.replica_retained.notify_one();
     }
 
-    /// Resolves when the job must give up its worker to another pin. Never resolves once the pin has received its first
-    /// block.
+    /// Resolves when the job must give up its worker to another pin. Never resolves once the pin
+    /// has received its first block.
     async fn has_to_yield(&self, job: &Job, run: &Run) {
         loop {
             let time_slice = self.shared.lock().ops.time_slice();
@@ -324,7 +327,8 @@ impl Worker {
         let jitter = base::task::jitter();
         let mut state = self.shared.lock();
         state.running.remove(&job.id);
-        // A running pin absorbs changes to its options, but a lower cluster learns a new name only from a new request.
+        // A running pin absorbs changes to its options, but a lower cluster learns a new name only
+        // from a new request.
         let is_renamed = state
             .ops
             .by_id(job.id)

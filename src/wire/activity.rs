@@ -1,4 +1,5 @@
-//! The reply of `PinTracker.Activity`, which describes a peer's current pinning work. Only Rust peers have this call.
+//! The reply of `PinTracker.Activity`, which describes a peer's current pinning work. Only Rust
+//! peers have this call.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Activity, FetchedPin, PeerId, Waiting};
@@ -9,7 +10,8 @@ use super::msgpack::{Reader, Writer};
 const KEYS: [&str; 6] = ["f", "w", "r", "u", "x", "n"];
 const PIN_KEYS: [&str; 6] = ["c", "n", "s", "a", "b", "v"];
 
-/// Maximum number of in-progress pins in a reply. It exceeds what any IPFS daemon fetches concurrently.
+/// Maximum number of in-progress pins in a reply. It exceeds what any IPFS daemon fetches
+/// concurrently.
 pub const MAX_FETCHING: usize = 1024;
 
 /// Encodes the reply of `PinTracker.Activity`.

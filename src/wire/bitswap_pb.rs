@@ -1,7 +1,9 @@
-//! Bitswap messages: wantlists, blocks and block presences. Go: boxo `bitswap/message/pb/message.proto`.
+//! Bitswap messages: wantlists, blocks and block presences. Go: boxo
+//! `bitswap/message/pb/message.proto`.
 //!
-//! Decoding is zero-copy: [`Message`] validates the bytes once and parses its parts again on each iteration. Encoding
-//! produces the same bytes as the Go implementation, including the length prefix.
+//! Decoding is zero-copy: [`Message`] validates the bytes once and parses its parts again on each
+//! iteration. Encoding produces the same bytes as the Go implementation, including the length
+//! prefix.
 
 use super::Error;
 use super::pb::{
@@ -12,9 +14,9 @@ use super::pb::{
 /// Maximum size of a bitswap message that Go peers accept.
 pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
-/// Maximum size of a block: the message size limit minus an empty wantlist, the field headers and a four-byte CID
-/// prefix. Go peers have no other limit on blocks. A longer prefix lowers the limit; see
-/// [`max_block_bytes`](cluster_compat::types::max_block_bytes).
+/// Maximum size of a block: the message size limit minus an empty wantlist, the field headers and a
+/// four-byte CID prefix. Go peers have no other limit on blocks. A longer prefix lowers the limit;
+/// see [`max_block_bytes`](cluster_compat::types::max_block_bytes).
 pub const MAX_BLOCK_BYTES: usize = MAX_MESSAGE_BYTES - 18;
 
 /// Maximum length of a wanted CID that Go peers respond to.
@@ -505,7 +507,8 @@ mod tests {
                 Err(_) => n_refused += 1,
                 Ok(message) => {
                     n_read += 1;
-                    // Re-encoding a decoded message must preserve its parts, and must be idempotent.
+                    // Re-encoding a decoded message must preserve its parts, and must be
+                    // idempotent.
                     let again = rebuilt(&message);
                     let start = again.iter().position(|byte| *byte < 0x80).unwrap() + 1;
                     let second = Message::decode(&again[start..]).unwrap();

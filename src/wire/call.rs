@@ -22,7 +22,8 @@ pub struct Response {
     pub service: ServiceId,
     /// The error message, or an empty string on success.
     pub error: String,
-    /// The class of the error: 0 if the method failed, 1 for a server error, 3 for an authorization error.
+    /// The class of the error: 0 if the method failed, 1 for a server error, 3 for an authorization
+    /// error.
     pub error_type: i64,
 }
 

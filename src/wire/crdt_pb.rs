@@ -1,6 +1,7 @@
 //! The messages of go-ds-crdt: DAG nodes (a delta inside a dag-pb node) and head broadcasts.
 //!
-//! Decoding borrows from the block. Encoding produces the same bytes, and so the same CIDs, as the Go implementation.
+//! Decoding borrows from the block. Encoding produces the same bytes, and so the same CIDs, as the
+//! Go implementation.
 
 use cluster_compat::types::Cid;
 use sha2::{Digest, Sha256};
@@ -12,16 +13,19 @@ use super::pb::{
 };
 use super::pin_pb::parse_cid;
 
-/// Maximum size of a value in a DAG node. The rest of a bitswap message is reserved for the key, tombstones and links.
+/// Maximum size of a value in a DAG node. The rest of a bitswap message is reserved for the key,
+/// tombstones and links.
 pub const MAX_VALUE_BYTES: usize = super::bitswap_pb::MAX_MESSAGE_BYTES - (32 << 10);
 
-/// Rejects a value whose DAG node would be too large for Go peers to fetch, which would stall their replication.
+/// Rejects a value whose DAG node would be too large for Go peers to fetch, which would stall their
+/// replication.
 pub fn check_value_size(n_bytes: usize) -> Result<(), String> {
     if n_bytes <= MAX_VALUE_BYTES {
         return Ok(());
     }
     Err(format!(
-        "the pin takes {n_bytes} bytes, and peers can replicate at most {MAX_VALUE_BYTES}: pin it again with less metadata"
+        "the pin takes {n_bytes} bytes, and peers can replicate at most {MAX_VALUE_BYTES}: pin \
+         it again with less metadata"
     ))
 }
 
@@ -34,9 +38,11 @@ const SHA2_256: u64 = 0x12;
 /// An element (key and value) or a tombstone (key and id).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Element<'a> {
-    /// The key: `/` followed by the base32 of a CID. Keys received from other peers may have any form.
+    /// The key: `/` followed by the base32 of a CID. Keys received from other peers may have any
+    /// form.
     pub key: &'a str,
-    /// For a tombstone: `/` followed by the base32 multihash of the DAG node that added the element.
+    /// For a tombstone: `/` followed by the base32 multihash of the DAG node that added the
+    /// element.
     pub id: &'a str,
     /// For an element: the encoded pin.
     pub value: &'a [u8],
@@ -141,7 +147,8 @@ pub fn encode_node(links: &[Cid], delta: &Delta<'_>) -> Vec<u8> {
     let mut out = Vec::with_capacity(links.len() * 48 + bytes_field_len(delta_len));
     for link in links {
         let hash = link.to_bytes();
-        // Each link has a Hash, an empty Name and a zero Tsize, because the Go implementation writes all three.
+        // Each link has a Hash, an empty Name and a zero Tsize, because the Go implementation
+        // writes all three.
         put_bytes_head(&mut out, 2, bytes_field_len(hash.len()) + 4);
         put_bytes(&mut out, 1, &hash);
         out.extend_from_slice(&[0x12, 0, 0x18, 0]);
@@ -153,7 +160,8 @@ pub fn encode_node(links: &[Cid], delta: &Delta<'_>) -> Vec<u8> {
     out
 }
 
-/// Protocol id of snapshot transfers. Only Rust peers support it, so it also distinguishes them from Go peers.
+/// Protocol id of snapshot transfers. Only Rust peers support it, so it also distinguishes them
+/// from Go peers.
 pub const SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/set/1.0.0";
 
 /// Computes the CID of an encoded DAG node.
@@ -175,7 +183,8 @@ pub fn cid_of_multihash(multihash: &[u8]) -> Option<Cid> {
         .map(|multihash| Cid::new_v1(DAG_PB, multihash))
 }
 
-/// Decodes a DAG node. Like Go's dag-pb decoder, it rejects duplicate, unknown and misordered dag-pb fields.
+/// Decodes a DAG node. Like Go's dag-pb decoder, it rejects duplicate, unknown and misordered
+/// dag-pb fields.
 pub fn decode_node(block: &[u8]) -> Result<Node<'_>, Error> {
     let mut links = Vec::new();
     let mut data = None;
@@ -285,7 +294,8 @@ mod tests {
 
     use super::*;
 
-    /// The DAG nodes that add and remove a sample pin have the expected CIDs, which two independent encoders confirmed.
+    /// The DAG nodes that add and remove a sample pin have the expected CIDs, which two independent
+    /// encoders confirmed.
     #[test]
     fn the_first_node_of_a_set_has_the_known_cid() {
         let value = hex::decode(

@@ -1,4 +1,5 @@
-//! The calls with which a Rust peer uses the IPFS daemon of another Rust peer. Go peers do not know them.
+//! The calls with which a Rust peer uses the IPFS daemon of another Rust peer. Go peers do not know
+//! them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +28,8 @@ pub struct FetchRequest {
     pub limits: FetchLimits,
 }
 
-/// Returns the command of `IPFSConnector.Query` that asks for the size of a DAG whose root block the daemon has.
+/// Returns the command of `IPFSConnector.Query` that asks for the size of a DAG whose root block
+/// the daemon has.
 pub fn size_query(cid: &Cid) -> String {
     format!("files/stat?arg=/ipfs/{cid}&offline=true")
 }

@@ -1,4 +1,5 @@
-//! Drain and maintenance directives, as Rust peers exchange and store them. Go peers do not know this message.
+//! Drain and maintenance directives, as Rust peers exchange and store them. Go peers do not know
+//! this message.
 
 use cluster_compat::types::PeerId;
 
@@ -32,8 +33,8 @@ pub struct Directive {
     pub successor: Option<PeerId>,
     /// The member to which the operator sent the drain or maintenance command.
     pub author: PeerId,
-    /// For a drain, the member that is responsible for moving the drained peer's pins, as long as that member is
-    /// online.
+    /// For a drain, the member that is responsible for moving the drained peer's pins, as long as
+    /// that member is online.
     pub mover: PeerId,
     /// When the command was given, in Unix nanoseconds. It is only displayed.
     pub since: i64,

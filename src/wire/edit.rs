@@ -1,5 +1,5 @@
-//! The changes that a Rust peer forwards to a pin's coordinator, the one peer that serializes them. Go peers do not know
-//! these calls.
+//! The changes that a Rust peer forwards to a pin's coordinator, the one peer that serializes them.
+//! Go peers do not know these calls.
 
 use cluster_compat::go::query::Query;
 use cluster_compat::types::{Cid, PeerId, Pin, PinEdit};
@@ -20,7 +20,8 @@ const MAX_NODES: usize = 4096;
 pub struct PinVersion {
     /// The DAG height of the pin's value, or 0 if the pin is absent.
     pub height: u64,
-    /// The DAG nodes that have written the pin or, if it is absent, the replica's heads. Older peers send none.
+    /// The DAG nodes that have written the pin or, if it is absent, the replica's heads. Older
+    /// peers send none.
     pub nodes: Vec<Cid>,
 }
 
@@ -48,7 +49,8 @@ pub struct EditRequest {
     pub cid: Cid,
     /// The change to apply to the pin.
     pub edit: PinEdit,
-    /// The version of the pin at the sender. The receiver must have this version or a newer one to apply the edit.
+    /// The version of the pin at the sender. The receiver must have this version or a newer one to
+    /// apply the edit.
     pub version: PinVersion,
 }
 
@@ -137,7 +139,8 @@ pub fn decode_upper(data: &[u8]) -> Result<UpperRequest, Error> {
     })
 }
 
-/// Encodes the reply of `Cluster.Edit`. `None` means that this peer declines to apply the forwarded edit.
+/// Encodes the reply of `Cluster.Edit`. `None` means that this peer declines to apply the forwarded
+/// edit.
 pub fn encode_response(edited: Option<&Edited>) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();

@@ -1,7 +1,9 @@
-//! The record of a CID's size, kind and file names, and the messages of `Cluster.Files`. Only Rust peers have this call.
+//! The record of a CID's size, kind and file names, and the messages of `Cluster.Files`. Only Rust
+//! peers have this call.
 //!
-//! Sizes and kinds follow from the CID, so any known value is right. Names form a set that only grows, apart from a
-//! cut-off time that only moves forward. Peers therefore converge by merging records in any order.
+//! Sizes and kinds follow from the CID, so any known value is right. Names form a set that only
+//! grows, apart from a cut-off time that only moves forward. Peers therefore converge by merging
+//! records in any order.
 
 use cluster_compat::types::{Cid, FileInfo, FileKind, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES};
 
@@ -63,7 +65,8 @@ impl FileRecord {
         self.names.last().map_or(self.names_since, |(at, _)| *at)
     }
 
-    /// Keeps the oldest names, so that adding the same content again cannot hide the name that another user gave it.
+    /// Keeps the oldest names, so that adding the same content again cannot hide the name that
+    /// another user gave it.
     fn normalize(&mut self) {
         let mut names = std::mem::take(&mut self.names);
         names.sort_unstable();

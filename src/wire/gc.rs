@@ -1,12 +1,13 @@
-//! Garbage collection reports and repository sizes of IPFS daemons. Go: `api/types.go`, `RepoGC` and `IPFSRepoStat`.
+//! Garbage collection reports and repository sizes of IPFS daemons. Go: `api/types.go`, `RepoGC`
+//! and `IPFSRepoStat`.
 
 use cluster_compat::types::{IpfsRepoStat, PeerId, RepoGc, RepoGcKey};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-/// Maximum number of entries in a garbage collection report. An entry of 8 bytes on the wire takes about 200 bytes in
-/// memory.
+/// Maximum number of entries in a garbage collection report. An entry of 8 bytes on the wire takes
+/// about 200 bytes in memory.
 const MAX_KEYS: usize = 4_000_000;
 
 const KEYS: [&str; 4] = ["p", "pn", "k", "e"];
@@ -35,8 +36,8 @@ pub fn encode(gc: &RepoGc) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Decodes a garbage collection report. Its peer id is set to the sender `from`, so that no peer can report for
-/// another.
+/// Decodes a garbage collection report. Its peer id is set to the sender `from`, so that no peer
+/// can report for another.
 pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
     let mut gc = RepoGc {
         peer: from,

@@ -1,4 +1,5 @@
-//! The reply of `Cluster.Health`, a peer's report about itself for the health summary. Only Rust peers have this call.
+//! The reply of `Cluster.Health`, a peer's report about itself for the health summary. Only Rust
+//! peers have this call.
 
 use cluster_compat::types::{Cid, IpfsRepoStat, Replica};
 
@@ -20,7 +21,8 @@ const MAX_TEXT_CHARS: usize = 300;
 
 /// Maximum number of block store faults in a decoded report.
 const MAX_FAULTS: usize = 16;
-/// Maximum number of characters in each fault of a decoded report. A fault names a path and ends with its remedy.
+/// Maximum number of characters in each fault of a decoded report. A fault names a path and ends
+/// with its remedy.
 const MAX_FAULT_CHARS: usize = 1000;
 
 /// What only a peer itself knows about its health.
@@ -40,22 +42,24 @@ pub struct Report {
     pub failing: Vec<Cid>,
     /// The error of the most recent of the listed failures.
     pub last_error: String,
-    /// Up to [`MAX_UNCONFIRMED`] pins that are allocated to the peer and that it has not confirmed. `None` in the report
-    /// of an older peer.
+    /// Up to [`MAX_UNCONFIRMED`] pins that are allocated to the peer and that it has not confirmed.
+    /// `None` in the report of an older peer.
     pub unconfirmed: Option<Vec<Unconfirmed>>,
     /// The reason why the peer does not confirm its other pins either. Empty if it confirms them.
     pub gap: String,
     /// Whether the peer's own database has no space left.
     pub is_database_full: bool,
-    /// The paths in the daemon's MFS that are not replicated because no daemon has all of their blocks, separated by
-    /// commas. Empty if there are none.
+    /// The paths in the daemon's MFS that are not replicated because no daemon has all of their
+    /// blocks, separated by commas. Empty if there are none.
     pub mfs_gaps: String,
-    /// The state of the embedded IPFS node's block store. It has the default value if the peer uses another daemon.
+    /// The state of the embedded IPFS node's block store. It has the default value if the peer uses
+    /// another daemon.
     pub store: StoreReport,
-    /// Why the embedded IPFS node is cut off from the IPFS network, as complete sentences with a remedy. Empty if it is
-    /// connected, is private on purpose, or does not exist.
+    /// Why the embedded IPFS node is cut off from the IPFS network, as complete sentences with a
+    /// remedy. Empty if it is connected, is private on purpose, or does not exist.
     pub network_fault: String,
-    /// The published names whose IPNS records the peer cannot publish, each with the reason. Empty if there are none.
+    /// The published names whose IPNS records the peer cannot publish, each with the reason. Empty
+    /// if there are none.
     pub ipns_fault: String,
     /// Which parts of the peer's denylists are not in force, and why. Empty if all are.
     pub denylist_fault: String,

@@ -1,5 +1,5 @@
-//! Text encoding of the CRDT set's keys and ids. Both are `/` followed by base32: a key encodes a pinned CID, and an id
-//! encodes the multihash of a DAG node.
+//! Text encoding of the CRDT set's keys and ids. Both are `/` followed by base32: a key encodes a
+//! pinned CID, and an id encodes the multihash of a DAG node.
 
 use cluster_compat::types::Cid;
 use data_encoding::BASE32_NOPAD;

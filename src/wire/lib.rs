@@ -1,12 +1,15 @@
-//! Wire formats of messages between peers: msgpack for RPC and metrics, protobuf for stored pins, the CRDT and bitswap.
+//! Wire formats of messages between peers: msgpack for RPC and metrics, protobuf for stored pins,
+//! the CRDT and bitswap.
 //!
-//! These formats differ from the JSON API in their field names (`rn` for `replication_factor_min`) and in their empty
-//! values. Each module converts one type of `cluster_compat::types` to bytes and back. Formats shared with Go peers are
-//! tested against recordings. `docs/protocols/README.md` describes the messages that only Rust peers use.
+//! These formats differ from the JSON API in their field names (`rn` for `replication_factor_min`)
+//! and in their empty values. Each module converts one type of `cluster_compat::types` to bytes and
+//! back. Formats shared with Go peers are tested against recordings. `docs/protocols/README.md`
+//! describes the messages that only Rust peers use.
 //!
 //! Invariants:
 //! - Decoding never panics, and its allocations are proportional to the size of its input.
-//! - Encoding matches the Go implementation byte for byte, except that map entries are sorted instead of random.
+//! - Encoding matches the Go implementation byte for byte, except that map entries are sorted
+//!   instead of random.
 
 pub mod activity;
 pub mod add;

@@ -113,13 +113,14 @@ pub fn decode_request(data: &[u8]) -> Result<MovesRequest, Error> {
     Ok(request)
 }
 
-/// Encodes the reply of `Cluster.Moves`: a msgpack string that holds the JSON document of the REST API.
+/// Encodes the reply of `Cluster.Moves`: a msgpack string that holds the JSON document of the REST
+/// API.
 pub fn encode_progress(progress: &MoveProgress) -> Vec<u8> {
     Writer::one(|out| out.raw(&cluster_compat::go::json::to_vec(progress)))
 }
 
-/// Decodes the reply of `Cluster.Moves`. Its peer id is set to the sender `from`, so that no peer can report for
-/// another.
+/// Decodes the reply of `Cluster.Moves`. Its peer id is set to the sender `from`, so that no peer
+/// can report for another.
 pub fn decode_progress(data: &[u8], from: PeerId) -> Result<MoveProgress, Error> {
     let mut reader = Reader::new(data);
     let progress = serde_json::from_slice(&reader.bytes()?)

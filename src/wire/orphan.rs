@@ -1,5 +1,5 @@
-//! Messages of `PinTracker.Orphans`, which lists orphans: pins on a peer's IPFS daemon that the pinset does not
-//! allocate to that peer. Only Rust peers have this call.
+//! Messages of `PinTracker.Orphans`, which lists orphans: pins on a peer's IPFS daemon that the
+//! pinset does not allocate to that peer. Only Rust peers have this call.
 
 use cluster_compat::types::{Cid, Orphan, PeerId};
 
@@ -11,8 +11,8 @@ const KEYS: [&str; 4] = ["c", "n", "f", "e"];
 /// The argument of `PinTracker.Orphans`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Wanted {
-    /// Whether to unpin, and not only list, the pins that the cluster created on the daemon but no longer allocates to
-    /// it.
+    /// Whether to unpin, and not only list, the pins that the cluster created on the daemon but no
+    /// longer allocates to it.
     pub removes: bool,
     /// If set, restricts the request to this CID.
     pub cid: Option<Cid>,

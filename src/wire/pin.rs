@@ -1,4 +1,5 @@
-//! The msgpack encoding of pins in RPC calls. See `pin_pb` for the stored form. Go: `api/types.go`, `Pin`.
+//! The msgpack encoding of pins in RPC calls. See `pin_pb` for the stored form. Go: `api/types.go`,
+//! `Pin`.
 
 use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, PinType};
 
@@ -109,7 +110,8 @@ const fn type_bit(pin_type: PinType) -> u64 {
     }
 }
 
-/// Converts a pin type bitmask. If several bits are set, the highest wins, as when Go stores the pin.
+/// Converts a pin type bitmask. If several bits are set, the highest wins, as when Go stores the
+/// pin.
 const fn type_of_bits(bits: u64) -> PinType {
     match bits {
         2..=3 => PinType::Data,

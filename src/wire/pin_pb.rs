@@ -1,7 +1,8 @@
-//! The stored form of a pin: the same protobuf bytes as in the Go implementation, with fields in numeric order.
+//! The stored form of a pin: the same protobuf bytes as in the Go implementation, with fields in
+//! numeric order.
 //!
-//! The mode and the user allocations are not stored. Decoding derives the mode from the depth. Times are truncated to
-//! seconds.
+//! The mode and the user allocations are not stored. Decoding derives the mode from the depth.
+//! Times are truncated to seconds.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +17,18 @@ use super::pb::{
     sint32, text,
 };
 
-/// Maximum encoded size of a new pin. The CRDT sends each pin in one block, so the limit stays well below the 2 MiB
-/// block size that all IPFS implementations accept.
+/// Maximum encoded size of a new pin. The CRDT sends each pin in one block, so the limit stays well
+/// below the 2 MiB block size that all IPFS implementations accept.
 pub const MAX_NEW_PIN_BYTES: usize = 1 << 20;
 
-/// Rejects a new pin that is larger than [`MAX_NEW_PIN_BYTES`]. Stored and replicated pins are not checked.
+/// Rejects a new pin that is larger than [`MAX_NEW_PIN_BYTES`]. Stored and replicated pins are not
+/// checked.
 pub fn check_size(pin: &Pin) -> Result<(), String> {
     match encode(pin).len() {
         ..=MAX_NEW_PIN_BYTES => Ok(()),
         n_bytes => Err(format!(
-            "the pin is too large: its name, metadata and origins take {n_bytes} bytes, and the limit is \
-             {MAX_NEW_PIN_BYTES} bytes (1 MiB)"
+            "the pin is too large: its name, metadata and origins take {n_bytes} bytes, and the \
+             limit is {MAX_NEW_PIN_BYTES} bytes (1 MiB)"
         )),
     }
 }
@@ -38,7 +40,8 @@ pub fn may_have_marks(value: &[u8]) -> bool {
         .any(|window| window == CLAIM_PREFIX.as_bytes())
 }
 
-/// The version of one party's claim, by which the CRDT merges concurrent writes. See `docs/design/writes.md`.
+/// The version of one party's claim, by which the CRDT merges concurrent writes. See
+/// `docs/design/writes.md`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimVersion {
     /// The metadata key of the claim.
@@ -131,7 +134,8 @@ fn type_number(pin_type: PinType) -> u64 {
     }
 }
 
-/// Returns Unix seconds, with 0 for an unset time. Times before 1970 wrap around, as in the Go implementation.
+/// Returns Unix seconds, with 0 for an unset time. Times before 1970 wrap around, as in the Go
+/// implementation.
 fn seconds(time: Time) -> u64 {
     if time.is_zero() {
         0
@@ -251,7 +255,8 @@ fn decode_metadata(message: &[u8]) -> Result<(String, String), Error> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Converts a stored type number `n`, which stands for Go's bitmask `1 << n`. Unknown numbers become `Bad`.
+/// Converts a stored type number `n`, which stands for Go's bitmask `1 << n`. Unknown numbers
+/// become `Bad`.
 fn parse_type(number: u64) -> PinType {
     match number {
         1 => PinType::Data,
@@ -322,7 +327,8 @@ mod tests {
 
     #[test]
     fn sorted_metadata_overrides_legacy_metadata() {
-        // The options have the legacy metadata {a: 1, b: 1} in field 6 and the sorted metadata {b: 2} in field 10.
+        // The options have the legacy metadata {a: 1, b: 1} in field 6 and the sorted metadata {b:
+        // 2} in field 10.
         let value = hex::decode(
             "321a3206 0a0161120131 3206 0a0162120131 5206 0a0162120132".replace(' ', ""),
         )

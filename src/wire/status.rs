@@ -6,8 +6,8 @@ use cluster_compat::types::{PeerId, PinInfo, PinInfoShort, Retention, TrackerSta
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-/// The field keys of a pin status. The last three describe a replica that a peer keeps until the pin's new peers have
-/// pinned it; Go peers ignore them.
+/// The field keys of a pin status. The last three describe a replica that a peer keeps until the
+/// pin's new peers have pinned it; Go peers ignore them.
 const KEYS: [&str; 18] = [
     "c", "m", "p", "o", "g", "t", "md", "pn", "i", "ia", "st", "ts", "e", "a", "y", "rn", "rc",
     "rw",
@@ -48,7 +48,8 @@ pub fn encode(info: &PinInfo) -> Vec<u8> {
     Writer::one(|out| write(out, info))
 }
 
-/// Decodes a pin status and attributes it to the sender `from`, so that no peer can report for another.
+/// Decodes a pin status and attributes it to the sender `from`, so that no peer can report for
+/// another.
 pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
     let mut cid = None;
     let mut info = Row::default();

@@ -1,4 +1,5 @@
-//! The protocol by which Rust peers exchange their scoped API tokens. Each message is one line of JSON.
+//! The protocol by which Rust peers exchange their scoped API tokens. Each message is one line of
+//! JSON.
 //!
 //! ```text
 //!  initiator                 responder
@@ -21,11 +22,12 @@ pub struct Record {
     pub token: Token,
     /// SHA-256 of the token's secret, in hexadecimal.
     pub sha256: String,
-    /// Who created the token. Empty if that is unknown: earlier releases neither set this key nor pass it on.
+    /// Who created the token. Empty if that is unknown: earlier releases neither set this key nor
+    /// pass it on.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub created_by: String,
-    /// The names that the token is limited to publishing, for lists only. The limit itself is a part of the secret,
-    /// because earlier releases do not pass this key on.
+    /// The names that the token is limited to publishing, for lists only. The limit itself is a
+    /// part of the secret, because earlier releases do not pass this key on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publish: Vec<String>,
 }
@@ -33,7 +35,8 @@ pub struct Record {
 /// The first message of a token exchange, sent by the initiator.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Hello {
-    /// Identifies the cluster, so that different clusters with the same secret do not exchange tokens.
+    /// Identifies the cluster, so that different clusters with the same secret do not exchange
+    /// tokens.
     pub cluster: String,
     /// A digest of all token records of the peer that starts the exchange.
     pub digest: String,
@@ -42,8 +45,10 @@ pub struct Hello {
 /// The response to [`Hello`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Offer {
-    /// All token records of the responding peer, or `None` if the digests show that both peers have the same records.
+    /// All token records of the responding peer, or `None` if the digests show that both peers have
+    /// the same records.
     pub records: Option<Vec<Record>>,
-    /// Whether the responding peer trusts the initiating peer and expects it to send its token records.
+    /// Whether the responding peer trusts the initiating peer and expects it to send its token
+    /// records.
     pub wants_records: bool,
 }

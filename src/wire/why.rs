@@ -1,4 +1,5 @@
-//! The reply of `PinTracker.Why`, which explains the status of a pin on one peer. Only Rust peers have this call.
+//! The reply of `PinTracker.Why`, which explains the status of a pin on one peer. Only Rust peers
+//! have this call.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Choice, PeerId, PinInfo};
@@ -39,7 +40,8 @@ pub fn encode_with_bytes(known: &Known, n_bytes: Option<u64>) -> Vec<u8> {
         record.bytes("s", &status::encode(&known.row));
         record.time("n", known.next_try.unwrap_or(Time::ZERO));
         record.int("h", known.held.map_or(0, |held| if held { 1 } else { -1 }));
-        // Send the block count plus one, because a field with the value 0 is omitted and then means "unknown".
+        // Send the block count plus one, because a field with the value 0 is omitted and then means
+        // "unknown".
         record.int(
             "b",
             known.blocks.map_or(0, |n| {

@@ -19,7 +19,8 @@ use wire::crdt_pb::node_cid;
 /// Timeout for a pinset event that a test expects.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A consensus implementation under test. `guard` keeps its resources, such as a temporary directory, alive.
+/// A consensus implementation under test. `guard` keeps its resources, such as a temporary
+/// directory, alive.
 pub struct Subject {
     pub consensus: Arc<dyn Consensus>,
     pub events: mpsc::Receiver<PinsetEvent>,
@@ -57,7 +58,8 @@ pub fn pin(n: u64, name: &str) -> Pin {
     pin
 }
 
-/// Returns the next pinset event. On a timeout it panics with `missing`, which describes the expected event.
+/// Returns the next pinset event. On a timeout it panics with `missing`, which describes the
+/// expected event.
 pub async fn next_event(events: &mut mpsc::Receiver<PinsetEvent>, missing: &str) -> PinsetEvent {
     let event = tokio::time::timeout(EVENT_TIMEOUT, events.recv()).await;
     event

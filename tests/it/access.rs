@@ -1,4 +1,5 @@
-//! Tests access control on peer processes: credentials, scopes, tokens, browsers and the pin size limit.
+//! Tests access control on peer processes: credentials, scopes, tokens, browsers and the pin size
+//! limit.
 
 mod browsers;
 mod credentials;
@@ -13,10 +14,12 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
 use test_support::{Peer, Reply, SECRET, eventually, with_file};
 
-/// The `Authorization` header for `admin:secret`, the credentials that [`require_credentials`] configures.
+/// The `Authorization` header for `admin:secret`, the credentials that [`require_credentials`]
+/// configures.
 const ADMIN: &str = "Basic YWRtaW46c2VjcmV0";
 
-/// Initialises a peer that requires credentials on all three APIs (sockets `rest`, `proxy` and `pinsvc`).
+/// Initialises a peer that requires credentials on all three APIs (sockets `rest`, `proxy` and
+/// `pinsvc`).
 fn protected_peer(daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Peer {
     let peer = Peer::init_member(daemon, SECRET, change);
     require_credentials(&peer);
@@ -61,7 +64,8 @@ async fn start(peer: &mut Peer) {
     }
 }
 
-/// Builds a request from a line such as `GET /id` for one of the peer's sockets. An empty `authorization` is omitted.
+/// Builds a request from a line such as `GET /id` for one of the peer's sockets. An empty
+/// `authorization` is omitted.
 fn request(peer: &Peer, socket: &str, line: &str, authorization: &str) -> reqwest::RequestBuilder {
     let (method, target) = line.split_once(' ').unwrap();
     let request = peer

@@ -1,4 +1,5 @@
-//! Tests uploads to peer processes: known inputs through the REST API and the proxy, and failing destinations.
+//! Tests uploads to peer processes: known inputs through the REST API and the proxy, and failing
+//! destinations.
 
 use cluster_compat::api::EntryKind;
 use cluster_compat::go::query;
@@ -12,7 +13,8 @@ use crate::raw_http::{Body, RawResponse, exchange};
 
 const CONTENT_TYPE: &str = "multipart/form-data; boundary=b";
 
-/// Test uploads with more entries or bytes than these limits are skipped here; the importer's own tests cover them.
+/// Test uploads with more entries or bytes than these limits are skipped here; the importer's own
+/// tests cover them.
 const MAX_ENTRIES: usize = 2500;
 const MAX_BYTES: usize = 400_000;
 
@@ -49,8 +51,8 @@ fn documents(response: &RawResponse) -> Vec<Value> {
     }
 }
 
-/// Each test upload is added through both the REST API and the proxy. One streams its response and the other buffers
-/// it, and they swap roles for each upload.
+/// Each test upload is added through both the REST API and the proxy. One streams its response and
+/// the other buffers it, and they swap roles for each upload.
 #[tokio::test(flavor = "multi_thread")]
 async fn known_inputs_yield_known_cids_through_both_apis() {
     let daemon = FakeKubo::start().await.unwrap();
@@ -131,7 +133,8 @@ async fn known_inputs_yield_known_cids_through_both_apis() {
     assert!(peer.stop().await.success());
 }
 
-/// Builds an upload of three files. The last is large enough that blocks are sent while it is still being received.
+/// Builds an upload of three files. The last is large enough that blocks are sent while it is still
+/// being received.
 fn three_files() -> Body {
     Body::Fixed(form(&[
         part(&named("a"), "alpha"),
@@ -145,7 +148,8 @@ fn three_files() -> Body {
     ]))
 }
 
-/// The codec and hash function in the `block/put` request to the IPFS daemon are those of the upload's first block.
+/// The codec and hash function in the `block/put` request to the IPFS daemon are those of the
+/// upload's first block.
 #[tokio::test(flavor = "multi_thread")]
 async fn block_put_uses_codec_and_hash_of_the_first_block() {
     let daemon = FakeKubo::start().await.unwrap();
@@ -182,8 +186,8 @@ async fn block_put_uses_codec_and_hash_of_the_first_block() {
     assert!(peer.stop().await.success());
 }
 
-/// An upload must fail if the only IPFS daemon that receives its blocks closes the connection in the middle of its
-/// `block/put` response.
+/// An upload must fail if the only IPFS daemon that receives its blocks closes the connection in
+/// the middle of its `block/put` response.
 #[tokio::test(flavor = "multi_thread")]
 async fn add_fails_if_its_only_destination_fails() {
     let daemon = FakeKubo::start().await.unwrap();
@@ -249,8 +253,8 @@ async fn add_fails_if_its_only_destination_fails() {
     assert!(peer.stop().await.success());
 }
 
-/// An add succeeds although one of three daemons fails. The pin is allocated to all three peers, and the third pins it
-/// after its daemon has recovered.
+/// An add succeeds although one of three daemons fails. The pin is allocated to all three peers,
+/// and the third pins it after its daemon has recovered.
 #[tokio::test(flavor = "multi_thread")]
 async fn add_fails_if_the_only_destination_that_stored_the_blocks_loses_them() {
     let mut members = test_support::Members::init(2, |_, daemon| {
@@ -275,7 +279,8 @@ async fn add_fails_if_the_only_destination_that_stored_the_blocks_loses_them() {
         &three_files(),
     )
     .await;
-    // If the upload outlasts one segment of the GC lock, the local daemon already fails as a destination.
+    // If the upload outlasts one segment of the GC lock, the local daemon already fails as a
+    // destination.
     let is_expected =
         |text: &str| text.contains("block is lost") || text.contains("on all destinations");
     assert!(response.failure().is_some_and(is_expected), "{response:?}");
@@ -317,7 +322,8 @@ async fn add_survives_one_failed_destination_which_pins_later() {
         Rule::reply("pin/add", "500 Internal Server Error", refusal),
     ]);
     let options = "/add?replication-min=3&replication-max=3&wrap-with-directory=true";
-    // Retry the add, because a peer briefly cannot be allocated pins when one of its metrics has just expired.
+    // Retry the add, because a peer briefly cannot be allocated pins when one of its metrics has
+    // just expired.
     let mut response = None;
     eventually("all three are allocated", async || {
         let add = exchange(

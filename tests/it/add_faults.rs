@@ -1,5 +1,6 @@
-//! Sends truncated, corrupt and malicious uploads to a peer process through the REST API and the proxy. Each must be
-//! rejected with a reason, nothing may be pinned, and the peer must keep working in bounded memory.
+//! Sends truncated, corrupt and malicious uploads to a peer process through the REST API and the
+//! proxy. Each must be rejected with a reason, nothing may be pinned, and the peer must keep
+//! working in bounded memory.
 
 use std::time::Duration;
 
@@ -12,11 +13,12 @@ use crate::multipart_attacks::{self, Attack, Expect, form, named, part};
 use crate::raw_http::{Body, RawResponse, exchange};
 use crate::{car_attacks, raw_http};
 
-/// Maximum growth of the peer's memory during malicious uploads. Allows for a debug build and several copies of a 32
-/// MiB section of a CAR file.
+/// Maximum growth of the peer's memory during malicious uploads. Allows for a debug build and
+/// several copies of a 32 MiB section of a CAR file.
 const MAX_GROWTH_KIB: u64 = 384 << 10;
 
-/// Maximum CPU time that the peer may spend on one malicious upload; a small input must not cause excessive work.
+/// Maximum CPU time that the peer may spend on one malicious upload; a small input must not cause
+/// excessive work.
 const MAX_CPU_TIME: Duration = Duration::from_secs(40);
 
 /// The socket and path of both add endpoints, each with a streamed and a buffered response.
@@ -43,10 +45,12 @@ fn memory(peer: &Peer, line: &str) -> u64 {
         .unwrap()
 }
 
-/// Returns the CPU time that the peer has used. Unlike elapsed time, it does not grow with the load of the machine.
+/// Returns the CPU time that the peer has used. Unlike elapsed time, it does not grow with the load
+/// of the machine.
 fn cpu_time(peer: &Peer) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
-    // The user and system times are the 12th and 13th fields after the program's name, in hundredths of a second.
+    // The user and system times are the 12th and 13th fields after the program's name, in
+    // hundredths of a second.
     let times = stat
         .rsplit_once(')')
         .unwrap()
@@ -57,8 +61,8 @@ fn cpu_time(peer: &Peer) -> Duration {
     Duration::from_millis(times.map(|ticks| ticks.parse::<u64>().unwrap() * 10).sum())
 }
 
-/// Waits until the daemon has no pins. An upload that takes several seconds protects its blocks with temporary pins,
-/// which are released in the background.
+/// Waits until the daemon has no pins. An upload that takes several seconds protects its blocks
+/// with temporary pins, which are released in the background.
 pub(crate) async fn wait_until_unpinned(daemon: &FakeKubo) -> Result<(), String> {
     let released = eventually("the daemon has no pins", async || daemon.pins().is_empty()).await;
     released.map_err(|missing| format!("{missing}: {:?}", daemon.pins()))
@@ -136,7 +140,8 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
             let pins = peer.rest("GET", "/allocations").await;
             if pins.status != 200 && pins.status != 204 || !pins.body.is_empty() {
                 fails(format!("pinned: {} {}", pins.status, pins.text()));
-                // Remove the unexpected pins, so that they do not also fail the checks of the following uploads.
+                // Remove the unexpected pins, so that they do not also fail the checks of the
+                // following uploads.
                 for cid in peer.pins().await.into_keys() {
                     peer.rest("DELETE", &format!("/pins/{cid}")).await;
                 }
@@ -260,19 +265,22 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.write_all(&form[..at]).await.unwrap();
         if at > 0 && at.is_multiple_of(2) && path.ends_with("true") {
-            // Wait for the first bytes of the response, so that the client disconnects in the middle of it.
+            // Wait for the first bytes of the response, so that the client disconnects in the
+            // middle of it.
             let _ = tokio::time::timeout(raw_http::TIMEOUT, stream.read(&mut [0; 64]))
                 .await
                 .unwrap();
         }
     };
-    // Connections to the daemon are pooled, so run the uploads once before measuring the baseline number of open files.
+    // Connections to the daemon are pooled, so run the uploads once before measuring the baseline
+    // number of open files.
     for (api, path) in ENDPOINTS {
         disconnect_at(api, path, form.len() / 2).await;
     }
     let base = open_files(&peer) + 4;
     for n in 0..N_OFFSETS {
-        // Stop at least 20 bytes before the end of the multipart body, so that the upload never completes.
+        // Stop at least 20 bytes before the end of the multipart body, so that the upload never
+        // completes.
         let at = (form.len() - 20) * n / (N_OFFSETS - 1);
         for (api, path) in ENDPOINTS {
             disconnect_at(api, path, at).await;

@@ -1,4 +1,5 @@
-//! Tests how the options of an upload affect its pin and allocations, and when an upload is rejected.
+//! Tests how the options of an upload affect its pin and allocations, and when an upload is
+//! rejected.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
@@ -73,14 +74,14 @@ async fn upload_options_are_applied_to_the_pin() {
         (field("allocations"), event["allocations"].clone()),
         (json!([id]), json!([id]))
     );
-    // With replication factor -1 (pin everywhere), the add response lists all peers, but the stored pin has no
-    // allocations.
+    // With replication factor -1 (pin everywhere), the add response lists all peers, but the stored
+    // pin has no allocations.
     let event = add(&peer, "replication-min=-1&replication-max=-1", "two").await;
     assert_eq!(event["allocations"], json!([id]));
     let pin = pin_of(&peer, &event).await.unwrap();
     assert_eq!(pin["allocations"], json!([]));
-    // Adding the same content again refreshes the pin's timestamp. It may stay equal, because its resolution is one
-    // second.
+    // Adding the same content again refreshes the pin's timestamp. It may stay equal, because its
+    // resolution is one second.
     let again = pin_of(
         &peer,
         &add(&peer, "replication-min=-1&replication-max=-1", "two").await,

@@ -23,7 +23,8 @@ struct Lab {
 }
 
 impl Lab {
-    /// Makes a repository with every kind of pin, an MFS, a filestore, and keys with published names.
+    /// Makes a repository with every kind of pin, an MFS, a filestore, and keys with published
+    /// names.
     fn new(algorithm: &str) -> Option<Self> {
         let home = tempfile::tempdir().unwrap();
         let peer = tempfile::tempdir().unwrap();
@@ -110,7 +111,8 @@ impl Lab {
         )
     }
 
-    /// Checks that the adopted node has everything, and that another Kubo gets it from the old peer ID.
+    /// Checks that the adopted node has everything, and that another Kubo gets it from the old peer
+    /// ID.
     async fn check(self, id: &str) {
         let exported = service(self.peer.path(), &["state", "export"])
             .output()

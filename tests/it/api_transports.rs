@@ -248,8 +248,8 @@ async fn tls_client_fails_fast_on_a_plain_http_port() {
     let peer = &demo.peers()[0];
     for listener in [&peer.rest, &peer.proxy, &peer.pinsvc, &peer.gateway] {
         let port = listener.to_string().rsplit('/').next().unwrap().to_owned();
-        // The plain HTTP server must reject a TLS handshake at once. If it kept waiting for a request line, ctl would
-        // report a handshake timeout instead of this message.
+        // The plain HTTP server must reject a TLS handshake at once. If it kept waiting for a
+        // request line, ctl would report a handshake timeout instead of this message.
         let expected = format!(
             "An error occurred:\n  Code: 0\n  Message: Get \"https://127.0.0.1:{port}/id\": \
              http: server gave HTTP response to HTTPS client\n"

@@ -176,7 +176,8 @@ impl Target {
             .contains(".car")
     }
 
-    /// Kills a run that has written one CAR file. A relay keeps it from finishing, because it passes only 20 MiB.
+    /// Kills a run that has written one CAR file. A relay keeps it from finishing, because it
+    /// passes only 20 MiB.
     async fn kill_a_run(&self, peer: &Peer) {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         let socket = self.dir.path().join("relay");
@@ -224,11 +225,13 @@ pub(crate) async fn start_cluster() -> Members {
     members
 }
 
-/// Returns the pins by CID, with their file names, and with the number of their peers in place of those.
+/// Returns the pins by CID, with their file names, and with the number of their peers in place of
+/// those.
 async fn pinset(peer: &Peer) -> BTreeMap<String, Value> {
     let describe = |mut pin: Value| {
         pin["allocations"] = pin["allocations"].as_array().map(Vec::len).into();
-        // A restored part gets the present time, so that it does not look abandoned before its root is restored.
+        // A restored part gets the present time, so that it does not look abandoned before its root
+        // is restored.
         if pin["type"] == "shard-pin" || pin["type"] == "clusterdag-pin" {
             pin["timestamp"] = Value::Null;
         }

@@ -1,4 +1,5 @@
-//! Tests what `archive` needs from real peers on a bad day. `src/archive/tests` has the faults of the storage.
+//! Tests what `archive` needs from real peers on a bad day. `src/archive/tests` has the faults of
+//! the storage.
 
 use std::fs;
 use std::path::Path;

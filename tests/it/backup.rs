@@ -11,7 +11,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::raft::start_three;
 
-/// The two consensus modes, identified by the names of their data directories (`lmdb` is CRDT mode).
+/// The two consensus modes, identified by the names of their data directories (`lmdb` is CRDT
+/// mode).
 pub(crate) const MODES: [&str; 2] = ["lmdb", "raft"];
 
 pub(crate) fn peer_of(mode: &str, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Peer {
@@ -59,8 +60,8 @@ pub(crate) fn exported(peer: &Peer) -> Vec<String> {
     names(&run(peer, &["state", "export"]))
 }
 
-/// Writes `NAME.json` with pins named `NAME 0`, `NAME 1` and so on, and returns its path. The pins are allocated to
-/// another peer, so they cause no work for the IPFS daemon.
+/// Writes `NAME.json` with pins named `NAME 0`, `NAME 1` and so on, and returns its path. The pins
+/// are allocated to another peer, so they cause no work for the IPFS daemon.
 pub(crate) fn pins_file(peer: &Peer, name: &str, n_pins: usize) -> String {
     let pin = |n| {
         json!({
@@ -127,8 +128,8 @@ async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
         let mut peer = peer_of(mode, &daemon, |_| {});
         import(&peer, "pin", N_PINS);
         peer.start().await;
-        // The test keeps adding new pins and removing the oldest, so the pinset is a sliding window of numbered pins.
-        // Their CIDs are scattered across the store's key space.
+        // The test keeps adding new pins and removing the oldest, so the pinset is a sliding window
+        // of numbered pins. Their CIDs are scattered across the store's key space.
         let n_slid = AtomicUsize::new(0);
         let is_over = AtomicBool::new(false);
         let client = peer.client("rest");

@@ -1,5 +1,5 @@
-//! Tests Bitswap against boxo's implementation. Skipped unless `GOPROBE` names the probe, a Go test peer from the
-//! conformance suite.
+//! Tests Bitswap against boxo's implementation. Skipped unless `GOPROBE` names the probe, a Go test
+//! peer from the conformance suite.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -196,8 +196,8 @@ async fn blocks_are_exchanged_with_go_bitswap_in_both_directions() {
     let late = b"stored late";
     let likely = [go_peer];
     let (fetched, ()) = tokio::join!(network.fetch_block(cid_of(late), &likely), async {
-        // The Go peer handles requests in order, so after this fetch it has also seen the request for the block that it
-        // lacks.
+        // The Go peer handles requests in order, so after this fetch it has also seen the request
+        // for the block that it lacks.
         network
             .fetch_block(cid_of(&blocks[0]), &likely)
             .await

@@ -1,4 +1,5 @@
-//! Drives headless Chromium through the DevTools protocol over a pipe, which needs neither a port nor a client library.
+//! Drives headless Chromium through the DevTools protocol over a pipe, which needs neither a port
+//! nor a client library.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -199,7 +200,8 @@ impl Browser {
         self.call("Page.navigate", json!({ "url": url }));
     }
 
-    /// Navigates within the page by setting the URL fragment, and waits until the page has replaced its view.
+    /// Navigates within the page by setting the URL fragment, and waits until the page has replaced
+    /// its view.
     pub(crate) fn go(&mut self, hash: &str) {
         let hash = json!(hash);
         self.eval(&format!(
@@ -245,7 +247,8 @@ impl Browser {
         }
     }
 
-    /// Waits until the page has reloaded itself for the first time, and then until an expression is truthy.
+    /// Waits until the page has reloaded itself for the first time, and then until an expression is
+    /// truthy.
     pub(crate) fn wait_after_reload(&mut self, expression: &str) {
         let deadline = Instant::now() + TIMEOUT;
         while self
@@ -268,8 +271,8 @@ impl Browser {
         ));
     }
 
-    /// Waits until the expression `find` yields an element, and calls its `method`. Both happen in one step, so the
-    /// page cannot replace the element in between.
+    /// Waits until the expression `find` yields an element, and calls its `method`. Both happen in
+    /// one step, so the page cannot replace the element in between.
     fn call_on(&mut self, find: &str, method: &str) {
         self.wait(&format!("({find}).{method}() === undefined"));
     }
@@ -307,9 +310,9 @@ impl Browser {
         );
     }
 
-    /// Drags files or directories onto the element that matches `selector`, and repeats until the expression
-    /// `is_accepted` is true. Chromium can lose a drag event, and loses a drop that arrives before it has learnt that
-    /// the page accepts the drag.
+    /// Drags files or directories onto the element that matches `selector`, and repeats until the
+    /// expression `is_accepted` is true. Chromium can lose a drag event, and loses a drop that
+    /// arrives before it has learnt that the page accepts the drag.
     pub(crate) fn drop_on(&mut self, selector: &str, paths: &[PathBuf], is_accepted: &str) {
         let place = format!("document.querySelector({})", json!(selector));
         self.wait(&place);
@@ -363,7 +366,8 @@ impl Browser {
         self.call("Input.dispatchKeyEvent", event);
     }
 
-    /// Presses Tab until the focused element's text or label starts with `name`, and asserts that the focus is visible.
+    /// Presses Tab until the focused element's text or label starts with `name`, and asserts that
+    /// the focus is visible.
     pub(crate) fn tab_to(&mut self, name: &str) {
         let mut passed = Vec::new();
         for _ in 0..100 {
@@ -382,7 +386,8 @@ impl Browser {
         panic!("the tab key never comes to {name}, only to {passed:?}");
     }
 
-    /// Returns what axe-core finds wrong with the page. Without `AXE_JS`, records the test as skipped.
+    /// Returns what axe-core finds wrong with the page. Without `AXE_JS`, records the test as
+    /// skipped.
     pub(crate) fn accessibility_violations(&mut self) -> Vec<String> {
         let Some(path) = program_of("AXE_JS") else {
             return Vec::new();

@@ -89,7 +89,8 @@ fn attack(name: &str, car: Vec<u8>, expect: Expect) -> Attack {
     }
 }
 
-/// Returns a raw root CID and two CAR files with that root. Only the second contains the root block.
+/// Returns a raw root CID and two CAR files with that root. Only the second contains the root
+/// block.
 pub(crate) fn two_halves() -> (String, Vec<u8>, Vec<u8>) {
     let root = cid_of(RAW, b"the root");
     let text = Cid::try_from(&root[..]).unwrap().to_string();
@@ -656,7 +657,8 @@ fn blocks() -> Vec<Attack> {
     ]
 }
 
-/// Returns test uploads of malformed or unusual CARv2 files, and of content that is not a CAR file at all.
+/// Returns test uploads of malformed or unusual CARv2 files, and of content that is not a CAR file
+/// at all.
 fn others() -> Vec<Attack> {
     let inner = car(&cid_of(RAW, b"hello"), &[block(RAW, b"hello")]);
     let size = inner.len() as u64;

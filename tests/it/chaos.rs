@@ -1,11 +1,11 @@
 //! A black-box chaos test with real content: no acknowledged content is ever lost.
 //!
-//! Three to five peers run with embedded nodes, or with Kubo if `KUBO_TESTS=all`. A random seed selects the requests
-//! and the faults, and the IPFS daemons run garbage collection continuously. The checks inspect the daemons directly
-//! and never rely on the statuses that the cluster reports.
+//! Three to five peers run with embedded nodes, or with Kubo if `KUBO_TESTS=all`. A random seed
+//! selects the requests and the faults, and the IPFS daemons run garbage collection continuously.
+//! The checks inspect the daemons directly and never rely on the statuses that the cluster reports.
 //!
-//! `CHAOS_SECONDS` sets how long faults are injected, and `CHAOS_SEED` sets the seed. The seed determines the random
-//! choices but not the timing.
+//! `CHAOS_SECONDS` sets how long faults are injected, and `CHAOS_SEED` sets the seed. The seed
+//! determines the random choices but not the timing.
 
 mod faults;
 mod machines;
@@ -28,7 +28,8 @@ const DEFAULT_SECONDS: u64 = 50;
 /// Number of acknowledged pins that a run needs to prove anything.
 const MIN_ACKNOWLEDGED: usize = 10;
 
-/// How much longer faults are injected if too few pins have been acknowledged, as on a slow machine.
+/// How much longer faults are injected if too few pins have been acknowledged, as on a slow
+/// machine.
 const MAX_EXTENSION: Duration = Duration::from_secs(240);
 
 /// Parses an environment variable as a number. Returns `None` if the variable is not set.

@@ -1,5 +1,6 @@
-//! Replays the recordings of the Go programs in `fixtures/cli` against the Rust programs, and compares their output and
-//! files step by step. No IPFS daemon is needed. `fixtures/README.md` describes the format.
+//! Replays the recordings of the Go programs in `fixtures/cli` against the Rust programs, and
+//! compares their output and files step by step. No IPFS daemon is needed. `fixtures/README.md`
+//! describes the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -24,8 +25,8 @@ const IDS: [&str; 5] = [
 const KEY: &str =
     "CAESQCir5YnWrLIplhuoC5fAOK1ZvBUYRcJqgv66s3aw8Cj8W4xZF3tcN/MAO5FnnymGO2iZagbZMD4HcB3K9TWbuGE=";
 
-/// The recorded commands, by recording name and step number, whose results deliberately differ from Go's.
-/// `compat/DEVIATIONS.md` gives the reasons.
+/// The recorded commands, by recording name and step number, whose results deliberately differ from
+/// Go's. `compat/DEVIATIONS.md` gives the reasons.
 const DEVIATIONS: [(&str, usize); 9] = [
     ("state-crdt-tools", 4),
     ("config-init-environment", 9),
@@ -51,7 +52,8 @@ static LOG_LINE: LazyLock<Regex> = LazyLock::new(|| regex(r"^\d{4}-\d\d-\d\dT\S+
 static TITLE: LazyLock<Regex> = LazyLock::new(|| regex(r"^([A-Z][A-Z ]+):"));
 static FLAG: LazyLock<Regex> = LazyLock::new(|| regex(r"(?:^|, )(--?[A-Za-z0-9-]+)"));
 
-/// The temporary directory, ports and file server used while one recorded command-line session is replayed.
+/// The temporary directory, ports and file server used while one recorded command-line session is
+/// replayed.
 struct Run {
     root: tempfile::TempDir,
     /// The TCP port that replaces each port placeholder in the recording, allocated on first use.
@@ -96,7 +98,8 @@ impl Run {
         NAMES.replace_all(text, name).into_owned()
     }
 
-    /// Replaces this replay's directory, host name and ports in output with the recording's placeholders.
+    /// Replaces this replay's directory, host name and ports in output with the recording's
+    /// placeholders.
     fn unfill(&self, text: &str) -> String {
         let text = text.replace(&self.root.path().display().to_string(), "{root}");
         let host = format!(
@@ -115,7 +118,8 @@ impl Run {
         PORTS.replace_all(&text, name).into_owned()
     }
 
-    /// Returns the directory in which a recorded step runs; by default, the peer's configuration directory.
+    /// Returns the directory in which a recorded step runs; by default, the peer's configuration
+    /// directory.
     fn dir(&self, step: &Value) -> PathBuf {
         self.path(step["in"].as_str().unwrap_or("cluster0"))
     }
@@ -124,7 +128,8 @@ impl Run {
         self.dir(step).join(step["path"].as_str().unwrap())
     }
 
-    /// Executes one recorded step, such as a command or a file edit. Returns its output for comparison, if it has any.
+    /// Executes one recorded step, such as a command or a file edit. Returns its output for
+    /// comparison, if it has any.
     fn execute(&mut self, step: &Value) -> Option<Value> {
         match step["do"].as_str().unwrap() {
             "cli" => return Some(self.cli(step)),
@@ -264,7 +269,8 @@ impl Run {
         std::fs::write(&path, config.to_string()).unwrap();
     }
 
-    /// Edits keys of a JSON file. Each edit starts from the file's initial content, so edits do not accumulate.
+    /// Edits keys of a JSON file. Each edit starts from the file's initial content, so edits do not
+    /// accumulate.
     fn edit(&mut self, step: &Value) {
         let path = self.file(step);
         let read = || serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
@@ -310,7 +316,8 @@ impl Run {
         }
     }
 
-    /// Lists the files below the directory of a recorded step, with their permissions if the recording includes them.
+    /// Lists the files below the directory of a recorded step, with their permissions if the
+    /// recording includes them.
     fn tree(&self, step: &Value) -> Vec<String> {
         fn walk(top: &Path, at: &Path, with_dirs: bool, found: &mut Vec<String>) {
             for entry in std::fs::read_dir(at).into_iter().flatten() {
@@ -464,7 +471,8 @@ fn comparable(result: &Value, step: &Value) -> Vec<String> {
     lines
 }
 
-/// Drops commands and flags that are not in the recording, because the Rust programs' help pages may list more.
+/// Drops commands and flags that are not in the recording, because the Rust programs' help pages
+/// may list more.
 fn without_extra_offers(mut result: Value, expected: &Value) -> Value {
     let offers = result.get_mut("offers").and_then(Value::as_array_mut);
     if let (Some(offers), Some(recorded)) = (offers, expected["offers"].as_array()) {

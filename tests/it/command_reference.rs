@@ -1,7 +1,8 @@
-//! Checks that the pages in `docs/reference/commands` match the command tables of the four programs.
+//! Checks that the pages in `docs/reference/commands` match the command tables of the four
+//! programs.
 //!
-//! Each program renders its table as a manual page, which this test converts from roff to Markdown. The text above
-//! [`MARKER`] is written by hand. `BLESS=1` rewrites the text below it.
+//! Each program renders its table as a manual page, which this test converts from roff to Markdown.
+//! The text above [`MARKER`] is written by hand. `BLESS=1` rewrites the text below it.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +20,8 @@ struct Section {
     body: String,
 }
 
-/// Runs a program with the argument that prints its manual page, and returns the sections from `DESCRIPTION` on.
+/// Runs a program with the argument that prints its manual page, and returns the sections from
+/// `DESCRIPTION` on.
 fn manual(program: &str, argument: &str) -> Vec<Section> {
     let output = Command::new(program).arg(argument).output().unwrap();
     assert!(output.status.success(), "{program} {argument}: {output:?}");

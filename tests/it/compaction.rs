@@ -1,4 +1,5 @@
-//! Tests CRDT peer processes after history compaction or a crash. The tests with Go peers need `IPFS_CLUSTER_GO`.
+//! Tests CRDT peer processes after history compaction or a crash. The tests with Go peers need
+//! `IPFS_CLUSTER_GO`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,7 +10,8 @@ use test_support::{Peer, SECRET, cid, eventually_within, free_port, set_member};
 
 use crate::go_cluster::{TIMEOUT, go_service, tail};
 
-/// Configures a member to compact its history within seconds. A Go peer ignores the `compaction` section.
+/// Configures a member to compact its history within seconds. A Go peer ignores the `compaction`
+/// section.
 fn member(config: &mut Value) {
     set_member(config, SECRET);
     config["cluster"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
@@ -35,7 +37,8 @@ async fn wait_for_pinset(peer: &Peer, expected: &[(usize, &str)]) {
         .iter()
         .map(|(n, name)| (cid(*n).to_string(), (*name).to_owned()))
         .collect();
-    // The timeout is doubled because a Go peer stalls for two minutes if it requests a compacted DAG node.
+    // The timeout is doubled because a Go peer stalls for two minutes if it requests a compacted
+    // DAG node.
     if eventually_within(TIMEOUT * 2, "the pins are listed", async || {
         peer.pins().await == expected
     })
@@ -72,7 +75,8 @@ const COMPACTED: [(usize, &str); 5] = [
     (6, "new"),
 ];
 
-/// Migrates two Go peers to Rust peers, and changes the pinset both before and after compaction starts.
+/// Migrates two Go peers to Rust peers, and changes the pinset both before and after compaction
+/// starts.
 async fn migrate_and_compact(go: &OsString, daemons: &[FakeKubo; 2]) -> [Peer; 2] {
     let mut peers = daemons
         .each_ref()
@@ -113,7 +117,8 @@ async fn roll_back(peer: &mut Peer, go: &OsString, cleans_up: bool, other: &Peer
     peer.set_loglevel("info");
     std::fs::remove_file(peer.path("log")).unwrap();
     if cleans_up {
-        // The Go `state` commands sometimes panic after finishing their work, so the cleanup is retried.
+        // The Go `state` commands sometimes panic after finishing their work, so the cleanup is
+        // retried.
         assert!((0..3).any(|_| {
             peer.service(&["state", "cleanup", "--force"])
                 .status
@@ -152,8 +157,8 @@ async fn documented_rollback_to_go_works_after_compaction() {
     wait_for_pinset(&first, &rest).await;
     wait_for_pinset(&last, &rest).await;
 
-    // Roll the last peer back to Go with an empty datastore, because no Rust peer remains that could bring its outdated
-    // datastore up to date.
+    // Roll the last peer back to Go with an empty datastore, because no Rust peer remains that
+    // could bring its outdated datastore up to date.
     roll_back(&mut last, &go, true, &first).await;
     wait_for_pinset(&last, &rest).await;
     pin(&last, 7, "later").await;
@@ -175,7 +180,8 @@ async fn superseded_versions_are_removed_and_a_new_member_joins() {
     peers[0].start().await;
     peers[1].start_with(&["--bootstrap", &addr]).await;
     wait_for_log(&peers[0], "removed 20 superseded versions").await;
-    // Stop the second peer, which still has the full history and would serve that instead of a snapshot.
+    // Stop the second peer, which still has the full history and would serve that instead of a
+    // snapshot.
     assert!(peers[1].stop().await.success());
     peers[2].start_with(&["--bootstrap", &addr]).await;
     wait_for_pinset(&peers[2], &[(0, "often")]).await;

@@ -10,8 +10,8 @@ use test_support::{Peer, cid, eventually};
 
 use crate::terminal::Terminal;
 
-/// Pairs of a typed line and the expected line after Tab. `PEER`, `CID` and `FOLDER` are placeholders for the peer's
-/// id, its pinned CID and its configuration directory.
+/// Pairs of a typed line and the expected line after Tab. `PEER`, `CID` and `FOLDER` are
+/// placeholders for the peer's id, its pinned CID and its configuration directory.
 const LINES: [(&str, &str); 8] = [
     ("pin rm bafk", "pin rm CID"),
     ("recover bafk", "recover CID"),
@@ -50,8 +50,8 @@ async fn peer_and_lines() -> (Peer, FakeKubo, Vec<(String, String)>) {
     });
     peer.start().await;
     let cid = cid(1).to_string();
-    // Give the pin a name with shell syntax and control characters. Tab completion shows the name beside the CID, but
-    // must neither execute nor insert it.
+    // Give the pin a name with shell syntax and control characters. Tab completion shows the name
+    // beside the CID, but must neither execute nor insert it.
     let pinned = peer
         .rest(
             "POST",
@@ -83,7 +83,8 @@ async fn peer_and_lines() -> (Peer, FakeKubo, Vec<(String, String)>) {
     (peer, daemon, lines)
 }
 
-/// Starts a shell, runs the `before` lines to load the completions, then types each test line followed by Tab.
+/// Starts a shell, runs the `before` lines to load the completions, then types each test line
+/// followed by Tab.
 async fn type_lines(shell: &str, args: &[&str], before: &[&str]) {
     if Command::new(shell).arg("--version").output().is_err() {
         skip(format_args!("there is no {shell}"));
@@ -113,10 +114,12 @@ async fn type_lines(shell: &str, args: &[&str], before: &[&str]) {
     terminal.wait_for_text("ready").await;
     let mut n = 0;
     for (typed, expected) in &lines {
-        // Tab offers nothing if the peer takes more than 700 ms to respond. A user would then press it again.
+        // Tab offers nothing if the peer takes more than 700 ms to respond. A user would then press
+        // it again.
         let is_completed = async || {
             n += 1;
-            // After Tab, Ctrl-A moves to the start of the line, where `echo` is inserted to print the completed line.
+            // After Tab, Ctrl-A moves to the start of the line, where `echo` is inserted to print
+            // the completed line.
             terminal.send_keys(&format!("{typed}\t"));
             terminal.send_keys(&format!("\x01echo li''ne-{n} \recho en''d-{n}.\r"));
             terminal.wait_for_text(&format!("end-{n}.")).await;

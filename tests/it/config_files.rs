@@ -1,4 +1,5 @@
-//! Tests how a peer handles edited configuration files, differently encoded imports and unusable directories.
+//! Tests how a peer handles edited configuration files, differently encoded imports and unusable
+//! directories.
 
 use std::path::Path;
 use std::process::Output;

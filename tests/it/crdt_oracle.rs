@@ -1,10 +1,11 @@
-//! Generates `fixtures/crdt/by-chance.jsonl`: random CRDT histories with the state that go-ds-crdt 0.6.8 derives from
-//! them. The unit tests of the Rust CRDT replay that file; this module checks it against the Go peer in
-//! `tests/interop`.
+//! Generates `fixtures/crdt/by-chance.jsonl`: random CRDT histories with the state that go-ds-crdt
+//! 0.6.8 derives from them. The unit tests of the Rust CRDT replay that file; this module checks it
+//! against the Go peer in `tests/interop`.
 //!
-//! The Go peer is used only with `ORACLE=1`, because go-ds-crdt merges branches concurrently: if a node contains a key
-//! twice, the state after a delete depends on the merge order, which varies on a busy machine. `BLESS=1` regenerates
-//! the file, and `ORACLE_HISTORIES=n` sets the number of histories.
+//! The Go peer is used only with `ORACLE=1`, because go-ds-crdt merges branches concurrently: if a
+//! node contains a key twice, the state after a delete depends on the merge order, which varies on
+//! a busy machine. `BLESS=1` regenerates the file, and `ORACLE_HISTORIES=n` sets the number of
+//! histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -28,8 +29,9 @@ struct GeneratedNode {
     keys: Vec<String>,
 }
 
-/// Generates a random DAG with conflicting adds and deletes, and announcements of some of its nodes. The last node is a
-/// separate root with the key `/END`; once it is merged, all earlier nodes have been processed.
+/// Generates a random DAG with conflicting adds and deletes, and announcements of some of its
+/// nodes. The last node is a separate root with the key `/END`; once it is merged, all earlier
+/// nodes have been processed.
 fn history(seed: u64) -> Value {
     let mut rng = Chance::new(seed);
     let keys: Vec<String> = (0..5)
@@ -42,7 +44,8 @@ fn history(seed: u64) -> Value {
         let n_parents = [0, 1, 1, 1, 1, 2, 2, 3][rng.below(8)].min(generated.len());
         let mut parents = BTreeSet::new();
         while parents.len() < n_parents {
-            // Parents are mostly recent nodes, which gives long branches; some branches fork from much older nodes.
+            // Parents are mostly recent nodes, which gives long branches; some branches fork from
+            // much older nodes.
             let back = if rng.below(3) == 0 {
                 rng.below(generated.len())
             } else {
@@ -56,7 +59,8 @@ fn history(seed: u64) -> Value {
             .max()
             .unwrap_or(0)
             + 1;
-        // Give some DAG nodes an arbitrary height, because a writer can claim any height for its node.
+        // Give some DAG nodes an arbitrary height, because a writer can claim any height for its
+        // node.
         let height = if rng.below(12) == 0 {
             rng.below(20) as u64
         } else {

@@ -1,4 +1,5 @@
-//! Tests the output that ctl adds to that of the Go implementation: diagnostics on standard error and progress bars.
+//! Tests the output that ctl adds to that of the Go implementation: diagnostics on standard error
+//! and progress bars.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -114,7 +115,8 @@ async fn ctl_reports_an_offline_daemon_on_stderr_only() {
         stderr,
         format!("alpha: dial tcp {port}: connect: connection refused\n")
     );
-    // A client that does not request failure details receives the same error text as from a Go peer.
+    // A client that does not request failure details receives the same error text as from a Go
+    // peer.
     let request = peer
         .client("rest")
         .post("http://peer/add?stream-channels=false");
@@ -170,8 +172,8 @@ async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
             (Some(code), stdout, warning.to_owned())
         );
     }
-    // The output of `status` includes a timestamp, so only check that it names the CID instead of comparing it with
-    // another run.
+    // The output of `status` includes a timestamp, so only check that it names the CID instead of
+    // comparing it with another run.
     for args in [&["status", &first][..], &["status", &first, &second]] {
         let (code, stdout, stderr) = with_flags(args);
         assert_eq!((code, stderr.as_str()), (Some(0), warning), "{args:?}");

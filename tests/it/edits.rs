@@ -1,4 +1,5 @@
-//! Tests pin edits: concurrent edits all apply, and a user's write wins over the cluster's automatic writes.
+//! Tests pin edits: concurrent edits all apply, and a user's write wins over the cluster's
+//! automatic writes.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;

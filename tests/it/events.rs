@@ -142,7 +142,8 @@ async fn pin_events_are_ordered_and_resumable_after_a_restart() {
     let last = failed["id"].as_u64().unwrap();
     drop(reader);
     assert!(peer.stop().await.success());
-    // A stopping peer ends its event streams cleanly instead of waiting until the connections are aborted.
+    // A stopping peer ends its event streams cleanly instead of waiting until the connections are
+    // aborted.
     while errors
         .response
         .chunk()

@@ -1,5 +1,5 @@
-//! Tests the sizes, kinds and file names of pins with ctl and embedded nodes: what an upload records, what a daemon
-//! reports, and what an untrusted member gets.
+//! Tests the sizes, kinds and file names of pins with ctl and embedded nodes: what an upload
+//! records, what a daemon reports, and what an untrusted member gets.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! Tests a peer's first start: ports that are already in use, and readiness notifications to systemd.
+//! Tests a peer's first start: ports that are already in use, and readiness notifications to
+//! systemd.
 
 use std::net::TcpListener;
 use std::time::Duration;

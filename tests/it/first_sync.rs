@@ -1,5 +1,5 @@
-//! Tests the first synchronisation of a cleaned CRDT peer with real databases and connections. The other scenarios are in
-//! `tests/simulation`.
+//! Tests the first synchronisation of a cleaned CRDT peer with real databases and connections. The
+//! other scenarios are in `tests/simulation`.
 
 use cluster_compat::testing::program_of;
 use test_support::{Peer, cid, eventually};
@@ -83,7 +83,8 @@ async fn cleaned_peer_waits_for_the_peer_with_the_restored_pinset() {
     );
 }
 
-/// This test needs a peer without `Cluster.Heads`, so it is skipped unless `IPFS_CLUSTER_RELEASED` is set.
+/// This test needs a peer without `Cluster.Heads`, so it is skipped unless `IPFS_CLUSTER_RELEASED`
+/// is set.
 #[tokio::test(flavor = "multi_thread")]
 async fn new_pin_on_an_older_peer_does_not_end_the_wait() {
     let Some(released) = program_of("IPFS_CLUSTER_RELEASED") else {

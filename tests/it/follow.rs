@@ -1,5 +1,5 @@
-//! Tests `ipfs-cluster-follow` against Rust peers, against Go peers if `IPFS_CLUSTER_GO` is set, and with a real IPFS
-//! daemon if `KUBO_BIN` is set.
+//! Tests `ipfs-cluster-follow` against Rust peers, against Go peers if `IPFS_CLUSTER_GO` is set,
+//! and with a real IPFS daemon if `KUBO_BIN` is set.
 
 use std::ffi::OsString;
 use std::io::{Read as _, Write as _};
@@ -140,8 +140,8 @@ fn serve(document: &str) -> String {
     serve_until(document).0
 }
 
-/// Like [`serve`], but stops at the first connection after the returned flag is set. The server has its own thread
-/// because the tests block while they wait for commands.
+/// Like [`serve`], but stops at the first connection after the returned flag is set. The server has
+/// its own thread because the tests block while they wait for commands.
 fn serve_until(document: &str) -> (String, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/template.json", listener.local_addr().unwrap());
@@ -253,8 +253,8 @@ fn set_trusted(peer: &Peer, trusted: &str) {
     std::fs::write(&path, config.to_string()).unwrap();
 }
 
-/// Returns the template that a cluster owner publishes: its configuration and address, plus settings that the follower
-/// must override.
+/// Returns the template that a cluster owner publishes: its configuration and address, plus
+/// settings that the follower must override.
 async fn template(owner: &Peer) -> String {
     let mut config: Value =
         serde_json::from_slice(&std::fs::read(owner.path("service.json")).unwrap()).unwrap();
@@ -277,7 +277,8 @@ async fn start_peer(
         config["cluster"]["peer_addresses"] = addrs;
         let port = free_port();
         config["cluster"]["listen_multiaddress"] = json!([format!("/ip4/127.0.0.1/tcp/{port}")]);
-        // A new peer learns of earlier writes only when the CRDT heads are rebroadcast, so shorten that interval.
+        // A new peer learns of earlier writes only when the CRDT heads are rebroadcast, so shorten
+        // that interval.
         config["consensus"]["crdt"]["rebroadcast_interval"] = "1s".into();
     };
     let mut peer = match program {
@@ -302,7 +303,8 @@ async fn wait_until_listed(follower: &Follower, line: &str) {
         .unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", follower.list(), follower.log()));
 }
 
-/// Tests a follower's life cycle. Its daemon must be able to pin `pins`; `holds` checks whether the daemon has a pin.
+/// Tests a follower's life cycle. Its daemon must be able to pin `pins`; `holds` checks whether the
+/// daemon has a pin.
 async fn check_follower_lifecycle(
     program: Option<OsString>,
     daemon: String,
@@ -361,7 +363,8 @@ async fn check_follower_lifecycle(
     assert_eq!(id["peername"], "from the template");
     let follower_id = id["id"].as_str().unwrap();
     let collected = owner.rest("POST", "/ipfs/gc").await.documents().remove(0);
-    // The follower rejects the garbage collection request, so the trusted peer omits the follower from its response.
+    // The follower rejects the garbage collection request, so the trusted peer omits the follower
+    // from its response.
     let rows = collected["peer_map"].as_object().unwrap();
     assert!(
         rows.contains_key(&ids[0]) && !rows.contains_key(follower_id),

@@ -1,13 +1,16 @@
-//! Tests that an empty Raft member can join a peer whose pinset is too large to be processed pin by pin.
+//! Tests that an empty Raft member can join a peer whose pinset is too large to be processed pin by
+//! pin.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::json;
 use test_support::{Peer, SECRET, cid, eventually};
 
-/// Number of pins. It is so large that installing a Raft snapshot no longer emits one event per pin.
+/// Number of pins. It is so large that installing a Raft snapshot no longer emits one event per
+/// pin.
 const N_PINS: usize = 25_000;
 
-/// Every `EVERY`th pin is allocated to the new member; the others are allocated to a peer outside the cluster.
+/// Every `EVERY`th pin is allocated to the new member; the others are allocated to a peer outside
+/// the cluster.
 const EVERY: usize = 100;
 const FOREIGN_PEER_ID: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 

@@ -1,5 +1,6 @@
-//! Tests uploads and pins against IPFS daemons that collect garbage, wait for unavailable content, or reject an upload
-//! before reading it. Runs with the embedded node, and also with Kubo if `KUBO_BIN` is set.
+//! Tests uploads and pins against IPFS daemons that collect garbage, wait for unavailable content,
+//! or reject an upload before reading it. Runs with the embedded node, and also with Kubo if
+//! `KUBO_BIN` is set.
 
 use std::time::Duration;
 
@@ -169,8 +170,8 @@ fn content() -> Vec<u8> {
     (0..1_500_000_u32).flat_map(u32::to_le_bytes).collect()
 }
 
-/// The query parameters for an unsharded and for a sharded upload, each with the number of pins that the upload leaves
-/// on the IPFS daemon.
+/// The query parameters for an unsharded and for a sharded upload, each with the number of pins
+/// that the upload leaves on the IPFS daemon.
 const UPLOAD_MODES: [(&str, usize); 2] = [("", 1), ("&shard=true&shard-size=2500000", 3)];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -330,8 +331,8 @@ async fn small_upload_takes_four_requests_and_is_written_again_if_it_was_collect
     assert!(peer.stop().await.success());
 }
 
-/// Sends more `pin-update` requests than the peer has pin workers. Each request updates a pin to a CID whose content is
-/// unavailable.
+/// Sends more `pin-update` requests than the peer has pin workers. Each request updates a pin to a
+/// CID whose content is unavailable.
 async fn update_to_unavailable_content(peer: &Peer) {
     let old = add_small(peer, b"old").await;
     for n in 0..12 {
@@ -496,8 +497,8 @@ async fn temporary_pins_of_shards_survive_a_crash() {
     eventually("the other peer knows all pins", knows_all)
         .await
         .unwrap();
-    // The root block that links all shards is not sent to the second peer, so that peer's daemon has one temporary pin
-    // fewer.
+    // The root block that links all shards is not sent to the second peer, so that peer's daemon
+    // has one temporary pin fewer.
     for (daemon, n_temp_pins) in daemons.iter().zip([pins.len(), pins.len() - 1]) {
         let has_temp_pins = async || daemon.pins().len() == n_temp_pins;
         eventually(
@@ -556,8 +557,8 @@ async fn add_is_not_blocked_by_a_stuck_pin_and_a_waiting_gc() {
         eventually("the pin is stuck", is_fetching).await.unwrap();
         let add = async {
             let mut upload = Upload::begin(&fixture.peer, "", 5).await;
-            // Give the concurrent garbage collection time to start. Kubo has no signal for this that the test could
-            // wait for.
+            // Give the concurrent garbage collection time to start. Kubo has no signal for this
+            // that the test could wait for.
             tokio::time::sleep(Duration::from_secs(1)).await;
             upload.send(b"hello").await;
             upload.end(&fixture.peer).await

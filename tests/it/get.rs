@@ -1,4 +1,5 @@
-//! Tests what `ctl get` requests, verifies and restores, through a relay that can interfere with the responses.
+//! Tests what `ctl get` requests, verifies and restores, through a relay that can interfere with
+//! the responses.
 
 use std::fs;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};

@@ -1,12 +1,12 @@
-//! Tests mixed clusters of Go and Rust peers. Skipped unless `IPFS_CLUSTER_GO` names the Go `ipfs-cluster-service`.
-//! Each test prints its measurements.
+//! Tests mixed clusters of Go and Rust peers. Skipped unless `IPFS_CLUSTER_GO` names the Go
+//! `ipfs-cluster-service`. Each test prints its measurements.
 //!
 //! ```text
 //! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo test --test it go_cluster:: -- --test-threads=1 --nocapture
 //! ```
 //!
-//! `LAB_KINDS` overrides the peers of each test, with one letter per peer (`o` for Rust, `g` for Go). Use only `g` to
-//! see how Go peers behave among themselves.
+//! `LAB_KINDS` overrides the peers of each test, with one letter per peer (`o` for Rust, `g` for
+//! Go). Use only `g` to see how Go peers behave among themselves.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -57,8 +57,8 @@ pub(crate) fn kinds(letters: &str) -> Vec<PeerKind> {
 
 pub(crate) struct MixedCluster {
     go: OsString,
-    /// Overrides the Go peers' one-minute rebroadcast interval. A new peer learns a Go peer's heads only by
-    /// rebroadcast.
+    /// Overrides the Go peers' one-minute rebroadcast interval. A new peer learns a Go peer's heads
+    /// only by rebroadcast.
     pub(crate) rebroadcast_every: Option<Duration>,
     /// Interval between the pings of each peer; a ping is valid for two intervals.
     pub(crate) ping_every: Duration,
@@ -79,7 +79,8 @@ impl MixedCluster {
         }
     }
 
-    /// Starts a cluster. Each peer dials all earlier peers, because the DHT does not discover peers on loopback.
+    /// Starts a cluster. Each peer dials all earlier peers, because the DHT does not discover peers
+    /// on loopback.
     pub(crate) async fn start(go: OsString, kinds: &[PeerKind]) -> Self {
         let mut cluster = Self::new(go);
         cluster.join_all(kinds).await;
@@ -130,8 +131,8 @@ impl MixedCluster {
         self.peers.push((kind, peer));
     }
 
-    /// Waits until every peer has received every other peer's ping, and then for two gossip heartbeats, which a Go peer
-    /// needs to build its gossip mesh.
+    /// Waits until every peer has received every other peer's ping, and then for two gossip
+    /// heartbeats, which a Go peer needs to build its gossip mesh.
     pub(crate) async fn connected(&self) {
         for (i, (kind, peer)) in self.peers.iter().enumerate() {
             let what = format!("peer {i} ({kind:?}) has a ping of all");
@@ -317,8 +318,8 @@ async fn burst_among_rust_peers_replicates_promptly() {
     );
 }
 
-/// A Go peer drops some announcements of CRDT heads, even those from other Go peers. Convergence can therefore take
-/// until the heads are next rebroadcast.
+/// A Go peer drops some announcements of CRDT heads, even those from other Go peers. Convergence
+/// can therefore take until the heads are next rebroadcast.
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_bursts_on_rust_and_go_peers_converge() {
     let Some(go) = go_service() else { return };

@@ -1,4 +1,5 @@
-//! Tests the exchange of metrics between a Rust swarm and a Go peer. Skipped unless `IPFS_CLUSTER_GO` is set.
+//! Tests the exchange of metrics between a Rust swarm and a Go peer. Skipped unless
+//! `IPFS_CLUSTER_GO` is set.
 
 use std::ffi::OsStr;
 use std::process::{Child, Command, Stdio};
@@ -174,7 +175,8 @@ async fn check_gossip(go_dials: bool) {
         (go_peer.peer, Some(go_peer.peer))
     );
 
-    // A ping from the Rust swarm makes it a member in the Go peer's view. The Go peer learns its address from identify.
+    // A ping from the Rust swarm makes it a member in the Go peer's view. The Go peer learns its
+    // address from identify.
     network.publish(TOPIC, ping(rust));
     go_peer
         .get_until("/monitor/metrics/ping", &rust.to_string())

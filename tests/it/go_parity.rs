@@ -1,5 +1,6 @@
-//! Sends the same requests to every peer of a mixed Go and Rust cluster and checks that the responses match, both in a
-//! healthy cluster and while a peer is frozen, killed or without its daemon. Skipped unless `IPFS_CLUSTER_GO` is set.
+//! Sends the same requests to every peer of a mixed Go and Rust cluster and checks that the
+//! responses match, both in a healthy cluster and while a peer is frozen, killed or without its
+//! daemon. Skipped unless `IPFS_CLUSTER_GO` is set.
 //!
 //! Each test prints one row per request: `same`, or the differing responses.
 
@@ -14,7 +15,8 @@ use crate::go_cluster::{MixedCluster, PeerKind, TIMEOUT, go_service, kinds};
 /// Timeout after which a peer is reported as hanging; longer than any legitimate response takes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Returns the REST API requests that report on the whole cluster, for comparing the responses of Go and Rust peers.
+/// Returns the REST API requests that report on the whole cluster, for comparing the responses of
+/// Go and Rust peers.
 fn all_requests() -> Vec<(&'static str, String)> {
     let everywhere = cid(1);
     let one = cid(2);
@@ -45,8 +47,8 @@ fn all_requests() -> Vec<(&'static str, String)> {
     requests.into()
 }
 
-/// Returns the requests to which a Go peer responds in bounded time even if another member hangs but is not yet
-/// considered offline.
+/// Returns the requests to which a Go peer responds in bounded time even if another member hangs
+/// but is not yet considered offline.
 fn bounded_requests() -> Vec<(&'static str, String)> {
     let queried = all_requests().into_iter();
     queried
@@ -56,7 +58,8 @@ fn bounded_requests() -> Vec<(&'static str, String)> {
         .collect()
 }
 
-/// Starts a cluster with two pins: one allocated to all peers and one allocated only to the last peer.
+/// Starts a cluster with two pins: one allocated to all peers and one allocated only to the last
+/// peer.
 async fn start(mut cluster: MixedCluster, kinds: &[PeerKind]) -> MixedCluster {
     cluster.join_all(kinds).await;
     let (cid, name) = cluster.pin(0, 1).await;
@@ -149,8 +152,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Like `compare`, but first waits up to 20 s per request for the responses to agree, since metrics take time to
-    /// spread.
+    /// Like `compare`, but first waits up to 20 s per request for the responses to agree, since
+    /// metrics take time to spread.
     async fn compare_eventually(&mut self, situation: &str, requests: &[(&'static str, String)]) {
         for (method, target) in requests {
             let _ = eventually_within(Duration::from_secs(20), "identical responses", async || {
@@ -189,7 +192,8 @@ async fn response(peer: &Peer, method: &str, target: &str) -> Value {
     json!([reply.status, documents])
 }
 
-/// Removes timestamps, sorts arrays and unifies connection errors, so that responses can be compared.
+/// Removes timestamps, sorts arrays and unifies connection errors, so that responses can be
+/// compared.
 fn normalise(value: &mut Value) {
     match value {
         Value::Object(map) => {
@@ -205,8 +209,8 @@ fn normalise(value: &mut Value) {
                 if volatile_keys.contains(&key.as_str()) {
                     *value = Value::Null;
                 }
-                // The error text depends on when and how often each peer has dialled, and on whether a connection still
-                // existed. It varies among Go peers too.
+                // The error text depends on when and how often each peer has dialled, and on
+                // whether a connection still existed. It varies among Go peers too.
                 let is_unreachable = |error: &str| {
                     error.starts_with("failed to dial: ")
                         || error == "context deadline exceeded"
@@ -232,7 +236,8 @@ fn signal(peer: &Peer, signal: Signal) {
     kill_process(pid, signal).unwrap();
 }
 
-/// Sends SIGSTOP and waits until all threads have stopped, because the process can still respond until then.
+/// Sends SIGSTOP and waits until all threads have stopped, because the process can still respond
+/// until then.
 async fn freeze(peer: &Peer) {
     signal(peer, Signal::STOP);
     let threads = format!("/proc/{}/task", peer.pid());
@@ -266,7 +271,8 @@ async fn healthy_mixed_clusters_give_identical_responses() {
     }
 }
 
-/// Freezes, resumes and then kills the last peer, comparing the responses of the others at each step.
+/// Freezes, resumes and then kills the last peer, comparing the responses of the others at each
+/// step.
 async fn check_last_peer_frozen_and_killed(letters: &str) {
     let Some(go) = go_service() else { return };
     let kinds = kinds(letters);
@@ -276,8 +282,8 @@ async fn check_last_peer_frozen_and_killed(letters: &str) {
 
     freeze(&cluster.peers[last].1).await;
     let mut comparison = Comparison::of(&cluster, 0..last);
-    // Send only `GET` requests, which run concurrently. They must all start within the two seconds before the frozen
-    // peer's last ping expires.
+    // Send only `GET` requests, which run concurrently. They must all start within the two seconds
+    // before the frozen peer's last ping expires.
     let requests: Vec<_> = bounded_requests()
         .into_iter()
         .filter(|(method, _)| *method == "GET")
@@ -313,8 +319,8 @@ async fn check_last_peer_frozen_and_killed(letters: &str) {
         )
         .await;
     let killed = &cluster.ids[last];
-    // A Go peer raises only the `ping` alert for a dead peer, whereas a Rust peer also raises alerts for its other
-    // expired metrics.
+    // A Go peer raises only the `ping` alert for a dead peer, whereas a Rust peer also raises
+    // alerts for its other expired metrics.
     for (kind, peer) in &cluster.peers[..last] {
         let names: &[&str] = if *kind == PeerKind::Rust {
             &["ping", "freespace", "pinqueue"]
@@ -356,7 +362,8 @@ async fn check_last_daemon_stopped(letters: &str) {
     let Some(go) = go_service() else { return };
     let kinds = kinds(letters);
     let mut cluster = MixedCluster::new(go);
-    // The ping interval is longer because a Go peer's ping waits a second for a daemon that is down.
+    // The ping interval is longer because a Go peer's ping waits a second for a daemon that is
+    // down.
     cluster.ping_every = Duration::from_secs(4);
     let mut cluster = start(cluster, &kinds).await;
     cluster.daemons.pop().unwrap().stop().await;

@@ -1,5 +1,5 @@
-//! Tests gossipsub and identify messages recorded from Go peers: they round-trip, verify, and are accepted by a Rust
-//! peer's network. The sending peer in these tests writes raw frames.
+//! Tests gossipsub and identify messages recorded from Go peers: they round-trip, verify, and are
+//! accepted by a Rust peer's network. The sending peer in these tests writes raw frames.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -145,7 +145,8 @@ impl Published {
 
     fn is_signed(&self) -> bool {
         let source = PeerId::from_bytes(self.from.as_ref().unwrap()).unwrap();
-        // An Ed25519 peer id embeds the protobuf-encoded public key after a two-byte identity multihash header.
+        // An Ed25519 peer id embeds the protobuf-encoded public key after a two-byte identity
+        // multihash header.
         let key = match &self.key {
             Some(key) if !key.is_empty() => PublicKey::try_decode_protobuf(key).unwrap(),
             _ => PublicKey::try_decode_protobuf(&source.to_bytes()[2..]).unwrap(),
@@ -274,7 +275,8 @@ fn recorded_peers_identify_themselves_with_signed_records() {
     }
 }
 
-/// Starts a peer that subscribes to a gossip topic, and a second peer that opens a raw `protocol` stream to the first.
+/// Starts a peer that subscribes to a gossip topic, and a second peer that opens a raw `protocol`
+/// stream to the first.
 async fn listener(protocol: &'static str) -> (Peer, Peer, mpsc::Receiver<Message>, Stream) {
     let start = async || try_start(&config(), None, vec![]).await.unwrap();
     let listener = start().await;
@@ -422,8 +424,8 @@ async fn identify_advertises_the_same_protocols_as_go_peers() {
         .iter()
         .map(|id| id.as_str().unwrap())
         .collect();
-    // Exclude Bitswap and the cluster protocols from the comparison with Go's protocol list, because the `Network`
-    // under test runs without those services.
+    // Exclude Bitswap and the cluster protocols from the comparison with Go's protocol list,
+    // because the `Network` under test runs without those services.
     let is_core_protocol =
         |id: &&str| !id.starts_with("/ipfs/bitswap") && !id.starts_with("/ipfscluster/");
     let spoken: HashSet<&str> = identify
@@ -442,7 +444,8 @@ async fn identify_advertises_the_same_protocols_as_go_peers() {
     assert_eq!(identify.protocol_version.as_deref(), Some(""));
     let envelope =
         SignedEnvelope::from_protobuf_encoding(&identify.signed_peer_record.unwrap()).unwrap();
-    // rust-libp2p signs peer records with its own domain, which Go peers reject; they use the unsigned addresses.
+    // rust-libp2p signs peer records with its own domain, which Go peers reject; they use the
+    // unsigned addresses.
     assert_eq!(
         PeerRecord::from_signed_envelope(envelope)
             .unwrap()

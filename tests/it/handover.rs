@@ -1,4 +1,5 @@
-//! Tests replica handover: a peer that loses an allocation keeps the content until the newly allocated peers have it.
+//! Tests replica handover: a peer that loses an allocation keeps the content until the newly
+//! allocated peers have it.
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::{Value, json};
@@ -32,8 +33,8 @@ pub(crate) fn holds(daemon: &FakeKubo, n: usize) -> bool {
     daemon.pins().contains_key(&cid(n).to_string())
 }
 
-/// Asks the peer `via` for the status of pin `n` on member `id`, and returns its `retained` field, which is set while
-/// the member keeps a replica that is no longer allocated to it.
+/// Asks the peer `via` for the status of pin `n` on member `id`, and returns its `retained` field,
+/// which is set while the member keeps a replica that is no longer allocated to it.
 async fn retained(via: &Peer, n: usize, id: &str) -> Value {
     via.rest("GET", &format!("/pins/{}", cid(n)))
         .await
@@ -122,7 +123,8 @@ async fn local_content_of_a_remote_pin_is_pinned_once_without_a_download() {
             .iter()
             .all(|request| request.contains("offline=true"))
     );
-    // Pinning again must not send a second `pin/add`, because Kubo would drop the pin in order to recreate it.
+    // Pinning again must not send a second `pin/add`, because Kubo would drop the pin in order to
+    // recreate it.
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
     assert_eq!(members.daemons[0].n_requests("pin/add"), 1);
 }
@@ -188,7 +190,8 @@ async fn replica_on_an_untrusted_peer_counts_only_if_configured() {
     members.wait_for_metrics(0, &[0, 1]).await;
     members.daemons[0].set_pinned(&cid(0).to_string(), "recursive");
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
-    // The untrusted peer is not allowed to query statuses, but still learns when it can release a replica.
+    // The untrusted peer is not allowed to query statuses, but still learns when it can release a
+    // replica.
     members.daemons[1].set_pinned(&cid(1).to_string(), "recursive");
     pin(&members.peers[0], 1, &on(&members, &[0])).await;
     eventually("the untrusted peer is done", async || {

@@ -1,5 +1,5 @@
-//! Causes health problems in real clusters, and checks that the REST API, ctl, the shell, the web UI and the metrics
-//! report them and clear them afterwards.
+//! Causes health problems in real clusters, and checks that the REST API, ctl, the shell, the web
+//! UI and the metrics report them and clear them afterwards.
 
 use std::process::{Command, Output, Stdio};
 
@@ -75,7 +75,8 @@ impl Observed {
             .remove(0)
     }
 
-    /// Returns whether the REST API, ctl, the shell and the metrics all report the state and exactly these problems.
+    /// Returns whether the REST API, ctl, the shell and the metrics all report the state and
+    /// exactly these problems.
     async fn all_report(&self, state: &str, code: i32, kinds: &[&str]) -> bool {
         let summary: HealthSummary = serde_json::from_value(self.summary().await).unwrap();
         let found: Vec<&str> = summary

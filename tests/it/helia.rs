@@ -1,5 +1,6 @@
-//! Tests the embedded node with Helia, the JavaScript implementation of IPFS, in Node.js and in Chromium. `HELIA` names
-//! a directory in which the packages of `tests/helia/package.json` are installed.
+//! Tests the embedded node with Helia, the JavaScript implementation of IPFS, in Node.js and in
+//! Chromium. `HELIA` names a directory in which the packages of `tests/helia/package.json` are
+//! installed.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -1,6 +1,8 @@
-//! Runs the command lines and environment variables that the Helm chart renders, with a network namespace as each pod.
+//! Runs the command lines and environment variables that the Helm chart renders, with a network
+//! namespace as each pod.
 //!
-//! The test plays the kubelet: it resolves the variables, publishes the pods' names, and restarts peers that exit.
+//! The test plays the kubelet: it resolves the variables, publishes the pods' names, and restarts
+//! peers that exit.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -233,7 +235,8 @@ impl Release {
         String::from_utf8(self.exec(ordinal, &words).stdout).unwrap()
     }
 
-    /// Sends a request without credentials to a named port of a pod, and returns the status code, or 0 without one.
+    /// Sends a request without credentials to a named port of a pod, and returns the status code,
+    /// or 0 without one.
     fn http_status(&self, ordinal: usize, port: &str, path: &str) -> u16 {
         let ports = self.peer_container()["ports"].as_array().unwrap();
         let number = &ports.iter().find(|entry| entry["name"] == port).unwrap()["containerPort"];
@@ -416,7 +419,8 @@ async fn raft_pod_does_not_stop_until_the_others_are_a_quorum() {
         .await;
 
     release.delete_pod(1);
-    // The hook does not wait without a leader, and an election can be slow on a busy machine. So it may need another try.
+    // The hook does not wait without a leader, and an election can be slow on a busy machine. So it
+    // may need another try.
     let mut hook = release.start_pre_stop_hook(2);
     release
         .wait_until("the hook waits", |release| {

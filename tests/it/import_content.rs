@@ -1,4 +1,5 @@
-//! Tests that ctl brings content into a cluster from CAR files and gateways, without an IPFS network.
+//! Tests that ctl brings content into a cluster from CAR files and gateways, without an IPFS
+//! network.
 
 use cluster_compat::types::Cid;
 use serde_json::json;

@@ -1,5 +1,5 @@
-//! Tests CRDT replication between Rust peers and the scripted Go peer in `tests/interop`. Skipped if that cannot be
-//! built.
+//! Tests CRDT replication between Rust peers and the scripted Go peer in `tests/interop`. Skipped
+//! if that cannot be built.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,8 +13,9 @@ use wire::{key, pin_pb};
 
 use crate::scripted_peer::ScriptedPeer;
 
-/// Maximum time for any write to reach the other peer, once both are in each other's gossip mesh. It allows for a
-/// stalled process, but not for waiting until the heads are rebroadcast or a fetch times out.
+/// Maximum time for any write to reach the other peer, once both are in each other's gossip mesh.
+/// It allows for a stalled process, but not for waiting until the heads are rebroadcast or a fetch
+/// times out.
 const PROMPT: Duration = Duration::from_secs(10);
 
 /// Maximum time for the fastest of several writes to reach the other peer.
@@ -182,8 +183,8 @@ async fn pins_and_unpins_replicate_promptly_in_both_directions() {
         started.elapsed()
     );
 
-    // The CRDT DAG node of the Rust peer's next write must link to the Go peer's latest node, so that the DAG has a
-    // single head.
+    // The CRDT DAG node of the Rust peer's next write must link to the Go peer's latest node, so
+    // that the DAG has a single head.
     expected.extend([pin(&pair.rust, 5).await]);
     pair.wait_for_go_pinset(&expected).await;
     assert_eq!(pair.go.heads().await.len(), 1, "{}", pair.state());
@@ -250,14 +251,16 @@ async fn malformed_nodes_and_gossip_are_tolerated() {
     let made = pair.go.run(&format!("node {node}")).await;
     let first = made["cid"].as_str().unwrap().to_owned();
     pair.go.run(&format!("announce {first}")).await;
-    // A CRDT entry with an empty value decodes to a pin without a name, as in the Go implementation.
+    // A CRDT entry with an empty value decodes to a pin without a name, as in the Go
+    // implementation.
     let mut expected = BTreeMap::from([
         (good.to_string(), "good".to_owned()),
         (empty.to_string(), String::new()),
     ]);
     pair.wait_for_rust_pinset(&expected).await;
 
-    // Send a block that is not a DAG node, then a node with an invalid height and a duplicate parent.
+    // Send a block that is not a DAG node, then a node with an invalid height and a duplicate
+    // parent.
     let junk = pair.go.run("block ffffffff").await["cid"]
         .as_str()
         .unwrap()
@@ -309,8 +312,8 @@ async fn unavailable_head_does_not_block_other_heads() {
         let made = pair.go.run(&format!("node {node}")).await;
         withheld.push(made);
     }
-    // An announced DAG head whose block is unavailable must not block later updates, even while the Rust peer's pinset
-    // is empty.
+    // An announced DAG head whose block is unavailable must not block later updates, even while the
+    // Rust peer's pinset is empty.
     let cids: Vec<_> = withheld
         .iter()
         .map(|made| made["cid"].as_str().unwrap())
@@ -327,8 +330,8 @@ async fn unavailable_head_does_not_block_other_heads() {
         started.elapsed()
     );
 
-    // The Rust peer's own write does not link to the head whose block the Go peer withheld. The Rust peer merges that
-    // head once the Go peer serves the block and announces it again.
+    // The Rust peer's own write does not link to the head whose block the Go peer withheld. The
+    // Rust peer merges that head once the Go peer serves the block and announces it again.
     pair.go
         .run(&format!("block {}", withheld[0]["block"].as_str().unwrap()))
         .await;
@@ -357,8 +360,8 @@ async fn untrusted_writer_is_ignored_and_logged_once() {
     for n in 0..5 {
         put(&mut pair.go, n).await;
     }
-    // The Rust peer applies the trusted peer's write and ignores the untrusted peer's earlier writes. The untrusted Go
-    // peer still accepts the Rust peer's write.
+    // The Rust peer applies the trusted peer's write and ignores the untrusted peer's earlier
+    // writes. The untrusted Go peer still accepts the Rust peer's write.
     let mut expected = BTreeMap::from([put(&mut trusted, 10).await]);
     pair.wait_for_rust_pinset(&expected).await;
     expected.extend([pin(&pair.rust, 11).await]);
@@ -366,8 +369,8 @@ async fn untrusted_writer_is_ignored_and_logged_once() {
     pair.wait_for_go_pinset(&expected.clone().into_iter().chain(untrusted_pins).collect())
         .await;
     pair.wait_for_rust_pinset(&expected).await;
-    // An untrusted writer is logged only if no trusted peer announces its update within a minute, because followers
-    // also announce the updates that they relay.
+    // An untrusted writer is logged only if no trusted peer announces its update within a minute,
+    // because followers also announce the updates that they relay.
     let line = format!("ignoring the pinset updates of {}", pair.go.id);
     eventually("the untrusted writer is logged", async || {
         !pair.rust.logged(&line).is_empty()

@@ -1,5 +1,5 @@
-//! Tests the Rust swarm against the scripted Go peer in `tests/interop` on every shared transport. Skipped if the Go
-//! peer cannot be built.
+//! Tests the Rust swarm against the scripted Go peer in `tests/interop` on every shared transport.
+//! Skipped if the Go peer cannot be built.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,8 +60,9 @@ async fn start(listen: &str, has_secret: bool) -> RustSwarm {
     }
 }
 
-/// Checks that a Rust and a Go peer connect with the given transport and security protocol, identify each other, and
-/// gossip in both directions. Returns `None` if the Go peer is unavailable.
+/// Checks that a Rust and a Go peer connect with the given transport and security protocol,
+/// identify each other, and gossip in both directions. Returns `None` if the Go peer is
+/// unavailable.
 async fn check_connection(
     transport: &str,
     security: &str,
@@ -114,11 +115,12 @@ async fn check_connection(
         "{identified}"
     );
 
-    // Wait for the gossipsub graft event, which shows that the two peers have joined the same gossip mesh.
+    // Wait for the gossipsub graft event, which shows that the two peers have joined the same
+    // gossip mesh.
     let grafted = |event: &serde_json::Value| event["event"] == "graft" && event["topic"] == TOPIC;
     go.event(&format!("{what}: graft"), grafted).await;
-    // Publish repeatedly: the Go peer can add the Rust peer to its gossip mesh before the Rust peer has seen the Go
-    // peer's subscription, and messages published until then are dropped.
+    // Publish repeatedly: the Go peer can add the Rust peer to its gossip mesh before the Rust peer
+    // has seen the Go peer's subscription, and messages published until then are dropped.
     let publish = async {
         loop {
             rust.network.publish(TOPIC, b"from ours".to_vec());
@@ -214,7 +216,8 @@ async fn blocks_of_all_sizes_and_late_blocks_are_exchanged() {
     let Some(mut go) = ScriptedPeer::start(&[]).await else {
         return;
     };
-    // The sizes straddle the 1024-byte limit up to which Bitswap responds to a want-have with the block itself.
+    // The sizes straddle the 1024-byte limit up to which Bitswap responds to a want-have with the
+    // block itself.
     let blocks: Vec<_> = [0, 1, 100, 1023, 1024, 1025, 70_000, 1 << 20, 2 << 20]
         .into_iter()
         .enumerate()
@@ -243,8 +246,8 @@ async fn blocks_of_all_sizes_and_late_blocks_are_exchanged() {
     let cid = node_cid(&block(200, 300));
     let fetch = rust.network.fetch_block(cid, &[]);
     let serve = async {
-        // The Go peer handles requests in order, so after this fetch it has also seen the request for the block that it
-        // lacks.
+        // The Go peer handles requests in order, so after this fetch it has also seen the request
+        // for the block that it lacks.
         rust.network
             .fetch_block(node_cid(&block(100, 1)), &[go.id])
             .await

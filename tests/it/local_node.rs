@@ -112,7 +112,8 @@ impl LocalNode {
         within(path, request.send()).await.unwrap()
     }
 
-    /// Adds a directory of files, given as paths with their content, and returns the directory's CID.
+    /// Adds a directory of files, given as paths with their content, and returns the directory's
+    /// CID.
     pub(crate) async fn add_directory(&self, files: &[(&str, &[u8])]) -> String {
         for (name, bytes) in files {
             let path = format!("/made/{name}");

@@ -1,4 +1,5 @@
-//! Tests the detection of lost and corrupt blocks of pinned content, with a real Kubo daemon (`KUBO_BIN`).
+//! Tests the detection of lost and corrupt blocks of pinned content, with a real Kubo daemon
+//! (`KUBO_BIN`).
 
 use std::path::{Path, PathBuf};
 
@@ -72,7 +73,8 @@ async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
         .unwrap();
     assert!(back == content);
 
-    // Truncate a block file, as a power failure can. Kubo does not refetch a block that exists but is corrupt.
+    // Truncate a block file, as a power failure can. Kubo does not refetch a block that exists but
+    // is corrupt.
     let intact = std::fs::read(&all[0]).unwrap();
     let broken = PathBuf::from(format!("{}.broken", all[0].display()));
     std::fs::write(&broken, &intact[..intact.len() / 2]).unwrap();

@@ -1,4 +1,5 @@
-//! Integration tests: subsystems working together, and peer processes run as an operator would run them.
+//! Integration tests: subsystems working together, and peer processes run as an operator would run
+//! them.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 mod access;

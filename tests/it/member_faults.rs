@@ -1,6 +1,6 @@
-//! Tests faulty members: skewed clocks, responses that hang, never end or are malformed, and untrusted callers. A
-//! faulty member may affect only its own row of a response, and only for a bounded time. Uses the scripted Go peer in
-//! `tests/interop`; skipped if that cannot be built.
+//! Tests faulty members: skewed clocks, responses that hang, never end or are malformed, and
+//! untrusted callers. A faulty member may affect only its own row of a response, and only for a
+//! bounded time. Uses the scripted Go peer in `tests/interop`; skipped if that cannot be built.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -14,7 +14,8 @@ use wire::{id, metric};
 
 use crate::scripted_peer::ScriptedPeer;
 
-/// Maximum response time: 15 s for an unresponsive member, plus slack for a busy machine. Waiting twice exceeds it.
+/// Maximum response time: 15 s for an unresponsive member, plus slack for a busy machine. Waiting
+/// twice exceeds it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15 + 14);
 
 const HOUR: i64 = 3_600_000_000_000;
@@ -157,7 +158,8 @@ async fn clock_skew_is_logged_once_and_tolerated() {
     eventually("the health summary reports the skew", is_reported)
         .await
         .unwrap();
-    // As in the Go implementation, a peer whose clock is behind is not a member, but a peer whose clock is ahead is.
+    // As in the Go implementation, a peer whose clock is behind is not a member, but a peer whose
+    // clock is ahead is.
     let pings = fixture
         .rust
         .rest("GET", "/monitor/metrics/ping")
@@ -246,7 +248,8 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
             "context deadline exceeded",
             "the peer neither answers nor pings",
         ],
-        // On a busy machine, a member's endless response can delay its next response so much that it times out instead.
+        // On a busy machine, a member's endless response can delay its next response so much that
+        // it times out instead.
         &[
             "a message of more than",
             "context deadline exceeded",
@@ -302,8 +305,8 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
         ("GET /pins", all.1),
         ("POST /pins/{cid}/recover", recovered.1),
         ("POST /pins/recover", recovered_all.1),
-        // Halve the measured time, because `/ipfs/gc` calls the members one after another and waits for two of them to
-        // time out.
+        // Halve the measured time, because `/ipfs/gc` calls the members one after another and waits
+        // for two of them to time out.
         ("POST /ipfs/gc", collected.1 / 2),
     ] {
         eprintln!("{what}: {took:.1?}");

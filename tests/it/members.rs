@@ -23,7 +23,8 @@ async fn two(args: &[&str], change: impl Fn(usize, &mut Value)) -> Members {
     two
 }
 
-/// Sends a request to both members, asserts that the responses match apart from times and row order, and returns one.
+/// Sends a request to both members, asserts that the responses match apart from times and row
+/// order, and returns one.
 async fn request_from_both(members: &Members, method: &str, target: &str) -> Vec<Value> {
     let mut responses = Vec::new();
     for peer in &members.peers {
@@ -207,8 +208,8 @@ async fn join_stops_at_the_first_working_peer_and_remembers_the_others() {
     assert!(addrs.iter().all(|addr| saved.contains(addr)), "{saved}");
 }
 
-/// Plans a rebalance through the first of two members, with two pins on the second, and returns the plan and the
-/// first one's `files/stat` requests.
+/// Plans a rebalance through the first of two members, with two pins on the second, and returns the
+/// plan and the first one's `files/stat` requests.
 async fn plan_rebalance(members: &Members) -> (String, Vec<String>) {
     members.wait_for_metrics(1, &[0, 1]).await;
     for n in 0..2 {

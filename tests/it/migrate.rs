@@ -1,5 +1,5 @@
-//! Tests migration from the Go implementation and back, as described in `docs/how-to/migrate.md`. Skipped unless
-//! `IPFS_CLUSTER_GO` is set.
+//! Tests migration from the Go implementation and back, as described in `docs/how-to/migrate.md`.
+//! Skipped unless `IPFS_CLUSTER_GO` is set.
 
 use std::collections::BTreeMap;
 
@@ -53,8 +53,8 @@ async fn go_peer_starts_on_a_directory_initialised_by_the_rust_peer() {
     }
 }
 
-/// Runs a `state` command of the Go implementation, with retries. The command can crash if it finishes while a
-/// background repair of its datastore is still running.
+/// Runs a `state` command of the Go implementation, with retries. The command can crash if it
+/// finishes while a background repair of its datastore is still running.
 fn run_go_state_command(peer: &Peer, args: &[&str]) {
     let is_done = (0..3).any(|_| peer.service(args).status.success());
     assert!(is_done, "{args:?}");
@@ -247,7 +247,8 @@ async fn raft_cluster_migrates_from_go_and_back() {
     wait_for_pins(&second, 20).await;
     let before = first.pins().await;
 
-    // Stop both peers and export with the Go binary. One Rust peer imports the file, and the other joins that peer.
+    // Stop both peers and export with the Go binary. One Rust peer imports the file, and the other
+    // joins that peer.
     assert!(second.stop().await.success());
     assert!(first.stop().await.success());
     let file = first.path("pins.json").display().to_string();

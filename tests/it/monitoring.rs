@@ -1,4 +1,5 @@
-//! Checks that the dashboard and the alert rules in `packaging/monitoring/` use only metrics that peers export.
+//! Checks that the dashboard and the alert rules in `packaging/monitoring/` use only metrics that
+//! peers export.
 
 use std::collections::BTreeSet;
 use std::path::Path;

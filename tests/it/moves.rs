@@ -1,5 +1,5 @@
-//! Tests drain, move and rebalance. A replica must exist on its new peer before it leaves the old one, whichever peer
-//! receives the command and whichever peer stops in the meantime.
+//! Tests drain, move and rebalance. A replica must exist on its new peer before it leaves the old
+//! one, whichever peer receives the command and whichever peer stops in the meantime.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,8 @@ async fn replica_counts(members: &Members, at: usize) -> BTreeMap<String, usize>
     pins.iter().map(count).collect()
 }
 
-/// Waits until no pin is allocated to the drained peer, then asserts that no pin has fewer replicas than before.
+/// Waits until no pin is allocated to the drained peer, then asserts that no pin has fewer replicas
+/// than before.
 async fn wait_until_drained(
     members: &Members,
     at: usize,
@@ -98,7 +99,8 @@ async fn drained_peer_hands_over_its_pins_and_gets_no_new_ones() {
         .unwrap();
     }
     let before = replica_counts(&members, 0).await;
-    // Send the drain request to a different peer than the one being drained, and identify the drained peer by name.
+    // Send the drain request to a different peer than the one being drained, and identify the
+    // drained peer by name.
     let response = post(&members.peers[0], "/peers/n4/drain").await;
     assert_eq!(
         (&response["id"], &response["moved_by"]),
@@ -124,7 +126,8 @@ async fn drained_peer_hands_over_its_pins_and_gets_no_new_ones() {
         })
         .await
         .unwrap();
-        // Go peers choose allocations by the `freespace` metric, so the drained peer must stop publishing it.
+        // Go peers choose allocations by the `freespace` metric, so the drained peer must stop
+        // publishing it.
         eventually("the drained peer is no allocation candidate", async || {
             let metrics = members.peers[at]
                 .rest("GET", "/monitor/metrics/freespace")
@@ -310,7 +313,8 @@ async fn go_peers_can_be_drained_and_do_not_allocate_to_drained_peers() {
                 .unwrap();
         }
     }
-    // A drained Rust peer stops publishing its allocation metric, so that Go peers no longer allocate pins to it.
+    // A drained Rust peer stops publishing its allocation metric, so that Go peers no longer
+    // allocate pins to it.
     eventually(
         "the Go peers have no metric of the drained peer",
         async || {

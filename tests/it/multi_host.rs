@@ -1,4 +1,5 @@
-//! Tests clusters whose peers run on separate simulated machines: changing addresses, names, NAT and latency.
+//! Tests clusters whose peers run on separate simulated machines: changing addresses, names, NAT
+//! and latency.
 //!
 //! This file has the helpers that the tests share.
 
@@ -15,10 +16,12 @@ use serde_json::Value;
 use test_support::hosts::{Host, Lab};
 use test_support::{Peer, with_file};
 
-/// Timeout of a polled request. A request that waits for a dead connection is abandoned and sent again.
+/// Timeout of a polled request. A request that waits for a dead connection is abandoned and sent
+/// again.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause between two checks of a condition. It is long, because a check may make every peer call all others.
+/// Pause between two checks of a condition. It is long, because a check may make every peer call
+/// all others.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Creates a lab with one bridge, which is named `lan`.

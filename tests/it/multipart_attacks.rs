@@ -75,7 +75,8 @@ fn complete(parts: &[Vec<u8>]) -> Body {
     Body::Fixed(form(parts))
 }
 
-/// Returns test uploads with malformed or unusual multipart boundaries and separators between parts.
+/// Returns test uploads with malformed or unusual multipart boundaries and separators between
+/// parts.
 fn boundaries() -> Vec<Attack> {
     let other = |name: &str, content_type: &str, expect| Attack {
         content_type: content_type.into(),
@@ -448,7 +449,8 @@ fn names() -> Vec<Attack> {
     ]
 }
 
-/// Returns test uploads with malformed or unusual HTTP framing (`Content-Length` and chunked encoding).
+/// Returns test uploads with malformed or unusual HTTP framing (`Content-Length` and chunked
+/// encoding).
 fn framing() -> Vec<Attack> {
     let good = || form(&[file("a", "some content")]);
     let framed = |name: &str, lines: &'static str, bytes: Vec<u8>, expect| {

@@ -1,5 +1,6 @@
-//! Tests a cluster that uses another cluster's IPFS proxy as its daemon: requests propagate to the inner cluster, and
-//! failures to the outer one. If `IPFS_CLUSTER_GO` is set, Go peers are tested in both positions.
+//! Tests a cluster that uses another cluster's IPFS proxy as its daemon: requests propagate to the
+//! inner cluster, and failures to the outer one. If `IPFS_CLUSTER_GO` is set, Go peers are tested
+//! in both positions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -65,7 +66,8 @@ impl NestedClusters {
         });
     }
 
-    /// Checks add, pin, garbage collection and unpin, which must work for every combination of implementations.
+    /// Checks add, pin, garbage collection and unpin, which must work for every combination of
+    /// implementations.
     async fn check_basic_operations(&self) {
         let client = self.outer.client("rest");
         let request = with_file(
@@ -167,7 +169,8 @@ async fn outer_cluster_reports_and_recovers_failures_of_the_inner_one() {
             .status,
         200
     );
-    // One response must have both the status and its cause, because a retry can start between two requests.
+    // One response must have both the status and its cause, because a retry can start between two
+    // requests.
     let shows_cause = async || {
         let shown = nested
             .outer
@@ -261,11 +264,13 @@ async fn three_levels_pass_names_down_and_remove_only_their_own_pins() {
     };
     let n_initial = n_node_pins().await;
 
-    // Adding content that is already pinned below needs temporary pins, which must be released on every level.
+    // Adding content that is already pinned below needs temporary pins, which must be released on
+    // every level.
     let shared = add(bottom, "name=own&meta-k=v", b"shared").await;
     let before = pin_of(bottom, &shared).await;
     assert_eq!(add(top, "name=theirs", b"shared").await, shared);
-    // The next upload removes the name from the top level, so it must have been passed down by then.
+    // The next upload removes the name from the top level, so it must have been passed down by
+    // then.
     wait_for_pins(middle, &[(&shared, "theirs")]).await;
     assert_eq!(add(top, "", b"shared").await, shared);
     let added = add(top, "name=added", b"added").await;

@@ -1,4 +1,5 @@
-//! Tests the embedded IPFS node: standalone, killed at arbitrary moments, and as the daemon of a cluster peer.
+//! Tests the embedded IPFS node: standalone, killed at arbitrary moments, and as the daemon of a
+//! cluster peer.
 
 use std::process::{Child, Stdio};
 use std::sync::Arc;
@@ -86,7 +87,8 @@ async fn call(client: &reqwest::Client, path: &str, file: Option<Vec<u8>>) -> Op
         .collect()
 }
 
-/// Returns content that is unique to `n`. The size varies with `n`, from below one chunk to several chunks.
+/// Returns content that is unique to `n`. The size varies with `n`, from below one chunk to several
+/// chunks.
 fn content(n: usize) -> Vec<u8> {
     let size = [40, 5_000, 70_000, 600_000][n % 4];
     let seed = n.to_be_bytes();
@@ -262,7 +264,8 @@ async fn sharded_mfs_directory_keeps_its_cid_after_add_and_remove() {
             .await
             .unwrap_or_else(|| panic!("{path} failed"))
     };
-    // Create 4,000 files with 100-byte names, far more than fit in a directory without HAMT sharding.
+    // Create 4,000 files with 100-byte names, far more than fit in a directory without HAMT
+    // sharding.
     let name = |n: usize| format!("{n:0>100}");
     let form: String = (0..4000)
         .map(|n| {

@@ -1,4 +1,5 @@
-//! Tests the RPC commands with which the IPFS WebUI, Desktop and Companion manage the embedded node.
+//! Tests the RPC commands with which the IPFS WebUI, Desktop and Companion manage the embedded
+//! node.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
@@ -23,7 +24,8 @@ async fn refusal(rpc: &Rpc, command: &str, args: &[&str]) -> String {
         .expect_err(command)
 }
 
-/// Stops a node, and starts one with its stored peer lists. The old repository may stay locked for a moment.
+/// Stops a node, and starts one with its stored peer lists. The old repository may stay locked for
+/// a moment.
 async fn restart(node: LocalNode) -> LocalNode {
     let old = node.stop().await;
     let new = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! Tests a cluster in which every member uses its embedded node, so that content moves between members by Bitswap.
+//! Tests a cluster in which every member uses its embedded node, so that content moves between
+//! members by Bitswap.
 
 use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, eventually, tolerate_stalls, with_file};
@@ -26,8 +27,8 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
     .await;
     members.exchange_addresses();
     members.start().await;
-    // Connect the embedded IPFS nodes explicitly, because cluster members do not tell each other the loopback addresses
-    // of their nodes.
+    // Connect the embedded IPFS nodes explicitly, because cluster members do not tell each other
+    // the loopback addresses of their nodes.
     for at in 1..N_MEMBERS {
         for known in 0..at {
             connect_node(&members, at, known).await;

@@ -1,5 +1,5 @@
-//! Tests the gateway with content other than plain files: IPLD documents, IPNS records, archives, ranges and corrupt
-//! blocks.
+//! Tests the gateway with content other than plain files: IPLD documents, IPNS records, archives,
+//! ranges and corrupt blocks.
 
 use std::fs;
 use std::io::{Seek as _, SeekFrom, Write as _};
@@ -154,7 +154,8 @@ async fn ipns_record_can_be_transferred_to_another_node() {
         );
         response.bytes().await.unwrap().to_vec()
     };
-    // The IPNS name is published twice, each time with an identity CID, which contains its content inline.
+    // The IPNS name is published twice, each time with an identity CID, which contains its content
+    // inline.
     let name = publish("/ipfs/bafkqabtimvwgy3yk").await;
     let first = record(&name).await;
     publish("/ipfs/bafkqaaa").await;
@@ -324,8 +325,8 @@ async fn corrupt_block_does_not_crash_or_hang_the_gateway() {
             let cid = rows[0]["Key"].as_str().unwrap();
             for query in ["/", "/a", "?format=car", "?format=tar", "/a?format=car"] {
                 let path = format!("/ipfs/{cid}{query}");
-                // Ignore errors while reading the body, because the gateway aborts a response that has already started
-                // when it finds a corrupt block.
+                // Ignore errors while reading the body, because the gateway aborts a response that
+                // has already started when it finds a corrupt block.
                 let response = within(&path, node.get(&path, &[("accept", "text/html")])).await;
                 let _ = response.bytes().await;
             }
@@ -342,7 +343,8 @@ async fn corrupt_block_does_not_crash_or_hang_the_gateway() {
     within("the end", node.stop()).await;
 }
 
-/// Changes the first byte of `block` in the pack files below `dir`, and returns the number of changed files.
+/// Changes the first byte of `block` in the pack files below `dir`, and returns the number of
+/// changed files.
 fn corrupt_in_packs(dir: &Path, block: &[u8]) -> usize {
     let mut n_changed = 0;
     for path in fs::read_dir(dir)

@@ -1,4 +1,5 @@
-//! Tests that the embedded node's gateway and Bitswap withhold what `network.denylists` names, and nothing else.
+//! Tests that the embedded node's gateway and Bitswap withhold what `network.denylists` names, and
+//! nothing else.
 
 use cluster_compat::config::Embedded;
 use cluster_compat::types::{Cid, Multiaddr};
@@ -67,7 +68,8 @@ async fn status(node: &LocalNode, path: &str, headers: &[(&str, &str)]) -> u16 {
     node.get(path, headers).await.status().as_u16()
 }
 
-/// Asserts the status of a request, and that `If-None-Match` and `only-if-cached` do not hide a denial.
+/// Asserts the status of a request, and that `If-None-Match` and `only-if-cached` do not hide a
+/// denial.
 async fn assert_status(node: &LocalNode, host: &str, path: &str, expected: u16) {
     let host = ("host", host);
     assert_eq!(

@@ -1,5 +1,5 @@
-//! Tests the embedded node's secure WebSockets and address filters, and that members send each other no provider
-//! records.
+//! Tests the embedded node's secure WebSockets and address filters, and that members send each
+//! other no provider records.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Tests that the embedded node starts, frees space and keeps working on a small disk that another program fills.
+//! Tests that the embedded node starts, frees space and keeps working on a small disk that another
+//! program fills.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -13,11 +14,13 @@ const DISK_BYTES: u64 = 256 << 20;
 /// Size of each added file in bytes.
 const FILE_BYTES: usize = 8 << 20;
 
-/// A tmpfs in a private mount namespace, with a node on it that a shell loop restarts whenever it exits.
+/// A tmpfs in a private mount namespace, with a node on it that a shell loop restarts whenever it
+/// exits.
 struct Disk {
     holder: Child,
     dir: tempfile::TempDir,
-    /// A file outside the disk, to which the shell loop appends a line whenever the node has exited.
+    /// A file outside the disk, to which the shell loop appends a line whenever the node has
+    /// exited.
     exits: tempfile::NamedTempFile,
 }
 
@@ -63,7 +66,8 @@ impl Disk {
         Some(disk)
     }
 
-    /// Returns a path through which the test can reach the node's directory inside the mount namespace.
+    /// Returns a path through which the test can reach the node's directory inside the mount
+    /// namespace.
     fn path(&self) -> PathBuf {
         let dir = self.dir.path().strip_prefix("/").unwrap();
         Path::new("/proc")
@@ -96,7 +100,8 @@ impl Disk {
         }
     }
 
-    /// Restarts the node. The old process still responds for a moment after `shutdown`, so its exit is awaited first.
+    /// Restarts the node. The old process still responds for a moment after `shutdown`, so its exit
+    /// is awaited first.
     async fn restart(&self, what: &str) {
         let n_exits = || self.exits.as_file().metadata().unwrap().len();
         let n_before = n_exits();
@@ -117,14 +122,15 @@ impl Disk {
         let row: Value = serde_json::from_str(reported.lines().last().unwrap())
             .map_err(|cause| cause.to_string())?;
         let cid = row["Hash"].as_str().unwrap_or_default().to_owned();
-        // Confirm with `pin/ls` that the add succeeded, because a late error is sent in an HTTP trailer, which this
-        // client does not read.
+        // Confirm with `pin/ls` that the add succeeded, because a late error is sent in an HTTP
+        // trailer, which this client does not read.
         self.call(&format!("pin/ls?arg={cid}"), None)
             .await
             .map(|_| cid)
     }
 
-    /// Returns the repository's free space according to `repo/stat`, which is what a peer reports to its cluster.
+    /// Returns the repository's free space according to `repo/stat`, which is what a peer reports
+    /// to its cluster.
     async fn reported_free(&self) -> u64 {
         let stat: Value =
             serde_json::from_str(&self.call("repo/stat", None).await.unwrap()).unwrap();

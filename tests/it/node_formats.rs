@@ -65,7 +65,8 @@ async fn carv2_is_imported_and_its_index_ignored() {
     }
     car_v2.extend([0; 9]);
     car_v2.extend(&inner);
-    // Append a CARv2 index. An importer that failed to skip the index would misread it as another block section.
+    // Append a CARv2 index. An importer that failed to skip the index would misread it as another
+    // block section.
     car_v2.extend([0x80, 0x08, 0xff, 0x1f, 7, 7, 7]);
     import_and_pin(&node, car_v2.clone(), &file.0).await;
     let got = node
@@ -228,7 +229,8 @@ async fn directory_with_a_long_cid_can_be_pinned_after_it_was_stored_as_a_raw_bl
     node.stop().await;
 }
 
-/// Sends an RPC request whose query is already percent-encoded, and returns the body of the response.
+/// Sends an RPC request whose query is already percent-encoded, and returns the body of the
+/// response.
 async fn post(node: &LocalNode, command: &str, form: String) -> Vec<u8> {
     let api = node.node.apis()[0].to_string();
     let url = format!(

@@ -106,7 +106,8 @@ fn cids(mut car: &[u8]) -> (String, Vec<String>) {
         Some(section.to_vec())
     };
     let head = section().unwrap();
-    // In the CAR header, the root CID follows CBOR tag 42, a byte string header of one or two bytes, and a zero byte.
+    // In the CAR header, the root CID follows CBOR tag 42, a byte string header of one or two
+    // bytes, and a zero byte.
     let at = head
         .windows(2)
         .position(|bytes| bytes == [0xd8, 0x2a])
@@ -210,8 +211,8 @@ async fn car_repeats_blocks_only_with_dups() {
         get("?format=car", "*/*").await,
         (kind("n"), String::new(), 3)
     );
-    // With duplicates included, the CAR file has five blocks: the directory, and a file node and a data block for each
-    // of the two files.
+    // With duplicates included, the CAR file has five blocks: the directory, and a file node and a
+    // data block for each of the two files.
     assert_eq!(
         get("?format=car&car-dups=y", "*/*").await,
         (kind("y"), String::new(), 5)

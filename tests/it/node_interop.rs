@@ -1,8 +1,9 @@
-//! Tests the embedded node against real Kubo daemons (`KUBO_BIN`): transfers in both directions, IPNS and DHT
-//! providers. Also tests peers that send wrong blocks or stall.
+//! Tests the embedded node against real Kubo daemons (`KUBO_BIN`): transfers in both directions,
+//! IPNS and DHT providers. Also tests peers that send wrong blocks or stall.
 //!
-//! `NODE_DAGS` sets the number of random DAGs per direction and `NODE_FILE_MIB` the size of the large file. Kubo's DHT
-//! ignores loopback addresses, so the DHT tests need `PRIVATE_IP`: this machine's address in a private network.
+//! `NODE_DAGS` sets the number of random DAGs per direction and `NODE_FILE_MIB` the size of the
+//! large file. Kubo's DHT ignores loopback addresses, so the DHT tests need `PRIVATE_IP`: this
+//! machine's address in a private network.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -85,7 +86,8 @@ impl EmbeddedNode {
     }
 }
 
-/// Adds random DAGs to a node and returns their roots. They are files in all layouts, some linked from DAG-CBOR nodes.
+/// Adds random DAGs to a node and returns their roots. They are files in all layouts, some linked
+/// from DAG-CBOR nodes.
 async fn add_random_dags(to: &Rpc, n_dags: usize, random: &mut StdRng) -> Vec<String> {
     let mut roots = Vec::new();
     while roots.len() < n_dags {
@@ -355,7 +357,8 @@ async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
     lies.lies.store(true, Ordering::Relaxed);
     let block = b"asked for".to_vec();
     let cid = Cid::new_v1(0x55, Code::Sha2_256.digest(&block));
-    // Connect only to the peer that sends wrong data, so that the node has no other source for the block.
+    // Connect only to the peer that sends wrong data, so that the node has no other source for the
+    // block.
     embedded
         .rpc
         .call("swarm/connect", &[("arg", &full_addr(&liar).to_string())])
@@ -391,7 +394,8 @@ async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
         eventually("the silent peer gets the request", has_request)
             .await
             .unwrap();
-        // While the request to the stalled peer is pending, connect another peer that has the block.
+        // While the request to the stalled peer is pending, connect another peer that has the
+        // block.
         let (network, has) = bad_peer(&tasks).await;
         has.blocks
             .lock()
@@ -414,7 +418,8 @@ async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
     embedded.stop().await;
 }
 
-/// Starts a DHT of four Kubo daemons and an embedded node connected to one of them. Returns `None` if skipped.
+/// Starts a DHT of four Kubo daemons and an embedded node connected to one of them. Returns `None`
+/// if skipped.
 async fn dht() -> Option<(Vec<Kubo>, EmbeddedNode, String)> {
     let program = kubo::program_on_request()?;
     let Ok(ip) = std::env::var("PRIVATE_IP") else {

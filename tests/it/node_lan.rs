@@ -54,8 +54,8 @@ async fn ipns_name_resolves_between_nodes_and_follows_its_key() {
         .unwrap();
     }
 
-    // Move the IPNS key to another node. The first record that it publishes must supersede the earlier records for that
-    // key.
+    // Move the IPNS key to another node. The first record that it publishes must supersede the
+    // earlier records for that key.
     let dir = one.dir.path().join("ipfs/keystore");
     let file = std::fs::read_dir(dir)
         .unwrap()

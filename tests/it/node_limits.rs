@@ -1,5 +1,5 @@
-//! Tests crafted content: a request uses bounded memory, errors state the exceeded limit, and archives cannot escape
-//! their root.
+//! Tests crafted content: a request uses bounded memory, errors state the exceeded limit, and
+//! archives cannot escape their root.
 
 use std::process::{Child, Command, Stdio};
 
@@ -191,8 +191,8 @@ impl NodeProcess {
             >> 10
     }
 
-    /// Reads the first 100 kB of a response. A target with a leading slash goes to the gateway, any other to the RPC
-    /// API.
+    /// Reads the first 100 kB of a response. A target with a leading slash goes to the gateway, any
+    /// other to the RPC API.
     async fn read_start(&self, target: &str) {
         let request = if target.starts_with('/') {
             reqwest::Client::new().get(format!("{}{target}", self.gateway))
@@ -453,8 +453,8 @@ async fn no_archive_writes_outside_of_its_root() {
     let outside = dag.symlink("/tmp");
     let inner = dag.directory(&[("x", payload)]);
     let with_link = dag.directory(&[("x", outside)]);
-    // Build a file that is longer than its declared size. If the excess bytes reached a tar archive, they would be read
-    // as the next entry's header.
+    // Build a file that is longer than its declared size. If the excess bytes reached a tar
+    // archive, they would be read as the next entry's header.
     let overlong = dag.text(&format!("{}PAYLOAD", "x".repeat(512)));
     let overlong = dag.file(b"", &[(overlong, 1)]);
     let trees: [&[(&str, Cid)]; 8] = [
@@ -471,8 +471,8 @@ async fn no_archive_writes_outside_of_its_root() {
     let harmless = dag.directory(&[("a", outside), ("b", inner)]);
     dag.store(&node.rpc).await;
     let has_payload = async |root: Cid| {
-        // Use the RPC API, which ends a failed response cleanly, so that the test receives all archive bytes written
-        // before the failure.
+        // Use the RPC API, which ends a failed response cleanly, so that the test receives all
+        // archive bytes written before the failure.
         let archive = node
             .rpc
             .call_raw("get", &[("arg", &root.to_string())])

@@ -1,5 +1,5 @@
-//! Tests that writes to the embedded node's MFS give the CIDs of a full import, and the export and import of its IPNS
-//! keys. With `KUBO_BIN`, both are also compared with Kubo.
+//! Tests that writes to the embedded node's MFS give the CIDs of a full import, and the export and
+//! import of its IPNS keys. With `KUBO_BIN`, both are also compared with Kubo.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -20,7 +20,8 @@ async fn cid_at(rpc: &Rpc, path: &str) -> Value {
     rpc.call("files/stat", &[("arg", path)]).await["Hash"].take()
 }
 
-/// Returns the CID that `add --trickle` gives to `content`. A single raw leaf is its own root, as in MFS.
+/// Returns the CID that `add --trickle` gives to `content`. A single raw leaf is its own root, as
+/// in MFS.
 async fn trickle_cid(rpc: &Rpc, content: &[u8], options: &[(&str, &str)]) -> Value {
     let is_raw = content.len() <= CHUNK && options.contains(&("raw-leaves", "true"));
     let args = [

@@ -1,4 +1,5 @@
-//! Tests that the embedded node honours or refuses Kubo's options, and reports UnixFS metadata as Kubo does.
+//! Tests that the embedded node honours or refuses Kubo's options, and reports UnixFS metadata as
+//! Kubo does.
 
 use std::process::Stdio;
 

@@ -1,5 +1,5 @@
-//! Tests the embedded node on a simulated public network, in which real Kubo daemons are the DHT, the delegated router
-//! and the providers. It needs `KUBO_BIN` and network namespaces.
+//! Tests the embedded node on a simulated public network, in which real Kubo daemons are the DHT,
+//! the delegated router and the providers. It needs `KUBO_BIN` and network namespaces.
 
 mod reachability;
 
@@ -173,7 +173,8 @@ async fn content_that_only_a_router_knows_is_pinned_over_http_and_wrong_bytes_ar
     let Some((lab, file)) = lab() else { return };
     let remote = lab.host("internet", "10.1.0.1/24");
     let local = lab.host("internet", "10.1.0.2/24");
-    // The router and the providers speak libp2p only on their own loopback, where the node cannot reach them.
+    // The router and the providers speak libp2p only on their own loopback, where the node cannot
+    // reach them.
     let start = async |name: &str, port: u16| {
         Daemon::kubo(&lab, &remote, name, |config| {
             config["Addresses"]["Swarm"] = json!(["/ip4/127.0.0.1/tcp/0"]);
@@ -228,7 +229,8 @@ async fn content_that_only_a_router_knows_is_pinned_over_http_and_wrong_bytes_ar
 #[tokio::test]
 async fn kubo_finds_our_content_by_its_cid_alone() {
     let Some((lab, file)) = lab() else { return };
-    // Only public addresses take part in the WAN DHT, and Kubo limits how many servers may share a /16.
+    // Only public addresses take part in the WAN DHT, and Kubo limits how many servers may share a
+    // /16.
     let host = |n: usize| lab.host("internet", &format!("11.{n}.0.1/8"));
     let mut servers = vec![Daemon::kubo(&lab, &host(1), "server1", |_| ()).await];
     let first = servers[0].addr().await;

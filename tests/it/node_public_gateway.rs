@@ -1,4 +1,5 @@
-//! Tests the cluster-only gateway and `/routing/v1`, with real peers. One test needs Kubo (`KUBO_BIN`).
+//! Tests the cluster-only gateway and `/routing/v1`, with real peers. One test needs Kubo
+//! (`KUBO_BIN`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -180,7 +181,8 @@ impl Cluster {
             .collect()
     }
 
-    /// Adds a file that is allocated to the given members, and waits until they hold it and all members know the pin.
+    /// Adds a file that is allocated to the given members, and waits until they hold it and all
+    /// members know the pin.
     async fn add(&self, holders: &[usize], bytes: &[u8]) -> String {
         let ids: Vec<_> = holders
             .iter()
@@ -359,7 +361,8 @@ async fn cluster_only_gateway_serves_the_pinset_and_nothing_else() {
 async fn sharded_content_is_served_by_every_member() {
     let cluster = Cluster::start(true).await;
     let bytes = content(1_500_000);
-    // The response to a sharded add ends with the CID of the cluster DAG, so the file's CID is computed elsewhere.
+    // The response to a sharded add ends with the CID of the cluster DAG, so the file's CID is
+    // computed elsewhere.
     add(
         &cluster.members.peers[0],
         "shard=true&shard-size=600000&replication=1",

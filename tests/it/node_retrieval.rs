@@ -1,4 +1,5 @@
-//! Tests how the embedded node finds providers through delegated routers, and fetches from them over HTTP and Bitswap.
+//! Tests how the embedded node finds providers through delegated routers, and fetches from them
+//! over HTTP and Bitswap.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -76,8 +77,8 @@ impl Server {
         .await
     }
 
-    /// Starts a gateway that serves the blocks of `source`, after `change` has edited each response. `change` also gets
-    /// the number of earlier requests.
+    /// Starts a gateway that serves the blocks of `source`, after `change` has edited each
+    /// response. `change` also gets the number of earlier requests.
     async fn gateway(source: &LocalNode, change: fn(usize, &mut Response)) -> Self {
         let port = source.gateway_port();
         let n_requests = AtomicUsize::new(0);
@@ -134,7 +135,8 @@ async fn serve<F: Future<Output = Response>>(
     socket.write_all(&[head.as_bytes(), &body].concat()).await
 }
 
-/// Starts a node with a file of 50 different blocks, and returns the node, the file's CID and its content.
+/// Starts a node with a file of 50 different blocks, and returns the node, the file's CID and its
+/// content.
 async fn source() -> (LocalNode, String, Vec<u8>) {
     let node = LocalNode::start().await;
     let content: Vec<u8> = (0..12_500_u32).flat_map(u32::to_be_bytes).collect();
@@ -225,7 +227,8 @@ async fn provider_that_sends_wrong_bytes_is_dropped() {
     let liar = Server::gateway(&source, |_, response| response.1[0] ^= 1).await;
     let router = Server::router(&cid, &[liar.addr()]).await;
     let node = node_with(&[&router]).await;
-    // The second search starts after a backoff of ten seconds, and the third attempt starts a search of its own.
+    // The second search starts after a backoff of ten seconds, and the third attempt starts a
+    // search of its own.
     for n_searches in [2, 3] {
         tokio::select! {
             () = pin_forever(&node, &cid) => {}
@@ -279,7 +282,8 @@ async fn redirects_are_not_followed() {
 #[tokio::test]
 async fn live_provider_is_reached_behind_many_dead_ones() {
     let (source, cid, content) = source().await;
-    // Nobody accepts these connections, so each dial lasts until its timeout. Four dials at a time would need minutes.
+    // Nobody accepts these connections, so each dial lasts until its timeout. Four dials at a time
+    // would need minutes.
     let dead = join_all((0..80).map(|_| TcpListener::bind("127.0.0.1:0"))).await;
     let port = |listener: &std::io::Result<TcpListener>| {
         listener.as_ref().unwrap().local_addr().unwrap().port()
@@ -327,7 +331,8 @@ async fn holders_are_looked_up_once_for_a_pin() {
         node.connect(other).await;
     }
     assert_pins(&node, &cid, &content).await;
-    // The scheduler's own tests check the order of the requests, which here would depend on the machine's load.
+    // The scheduler's own tests check the order of the requests, which here would depend on the
+    // machine's load.
     assert_eq!(asked.load(Ordering::Relaxed), 1);
 }
 
@@ -363,7 +368,8 @@ async fn unavailable_content_does_not_block_other_pins() {
     }
 }
 
-/// Starts a provider of `source`'s blocks that responds with `status` to the first `n_failures` requests for `failing`.
+/// Starts a provider of `source`'s blocks that responds with `status` to the first `n_failures`
+/// requests for `failing`.
 async fn failing_gateway(
     source: &LocalNode,
     failing: &str,

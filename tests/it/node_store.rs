@@ -1,4 +1,5 @@
-//! Tests that a cluster notices damage to the files of an embedded node, reports it, and repairs it.
+//! Tests that a cluster notices damage to the files of an embedded node, reports it, and repairs
+//! it.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Tests what the embedded node accepts from clients of Kubo 0.43: URIs as arguments, secp256k1 keys, and its rules for
-//! the lifetime and TTL of a name.
+//! Tests what the embedded node accepts from clients of Kubo 0.43: URIs as arguments, secp256k1
+//! keys, and its rules for the lifetime and TTL of a name.
 
 use cluster_compat::types::Cid;
 

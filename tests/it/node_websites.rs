@@ -1,4 +1,5 @@
-//! Tests websites on subdomain and DNSLink gateways, including `_redirects` rules. The tests make no DNS queries.
+//! Tests websites on subdomain and DNSLink gateways, including `_redirects` rules. The tests make
+//! no DNS queries.
 
 use cluster_compat::config::PublicGateway;
 use reqwest::Method;

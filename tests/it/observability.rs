@@ -11,7 +11,8 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
 use test_support::{Peer, SECRET, cid, eventually, service};
 
-/// Prefixes of the metric families that a Go peer exports and a Rust peer does not, each with the reason.
+/// Prefixes of the metric families that a Go peer exports and a Rust peer does not, each with the
+/// reason.
 const NOT_SERVED: &[(&str, &str)] = &[
     (
         "libp2p_autonat_",
@@ -111,8 +112,8 @@ fn is_served(name: &str) -> bool {
     !NOT_SERVED.iter().any(|(start, _)| name.starts_with(start))
 }
 
-/// A fake OTLP/HTTP trace collector. It either never responds, or rejects the first batch with 503 and accepts the
-/// rest.
+/// A fake OTLP/HTTP trace collector. It either never responds, or rejects the first batch with 503
+/// and accepts the rest.
 struct Collector {
     port: u16,
     bodies: Arc<Mutex<Vec<Vec<u8>>>>,
@@ -245,7 +246,8 @@ async fn metrics_and_traces_match_those_of_a_go_peer() {
     let mut second = Peer::init_member(&daemons[1], SECRET, |_| ());
     second.start_with(&["--bootstrap", &addr]).await;
 
-    // Send a request that belongs to a client's trace; the trace id must propagate to the IPFS daemon.
+    // Send a request that belongs to a client's trace; the trace id must propagate to the IPFS
+    // daemon.
     let trace = "0af7651916cd43dd8448eb211c80319c";
     let client = first.client("rest");
     let pinned = client
@@ -415,8 +417,8 @@ async fn tracing_metrics_are_absent_without_tracing() {
     }
 }
 
-/// Runs `state export`, which logs exactly one line. Returns standard output, standard error and the log file's
-/// content.
+/// Runs `state export`, which logs exactly one line. Returns standard output, standard error and
+/// the log file's content.
 fn logged(vars: &[(&str, &str)], args: &[&str]) -> (String, String, String) {
     let dir = tempfile::tempdir().unwrap();
     let run = |args: &[&str], vars: &[(&str, &str)]| {
@@ -507,8 +509,8 @@ fn environment_controls_log_output_format_and_level() {
             "{levels}"
         );
     }
-    // `GOLOG_LOG_LEVEL` and `IPFS_LOGGING` affect only the logging subsystems for which the program sets no level
-    // itself.
+    // `GOLOG_LOG_LEVEL` and `IPFS_LOGGING` affect only the logging subsystems for which the program
+    // sets no level itself.
     for key in ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"] {
         assert!(
             logged(&[(key, "error,service=debug")], &[])

@@ -1,4 +1,5 @@
-//! Tests connections and block exchange between the embedded node's swarm and real Kubo daemons. Needs `KUBO_BIN`.
+//! Tests connections and block exchange between the embedded node's swarm and real Kubo daemons.
+//! Needs `KUBO_BIN`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! Tests operator endpoints: editing pins, daemon activity, and orphans (daemon pins that are not in the pinset).
+//! Tests operator endpoints: editing pins, daemon activity, and orphans (daemon pins that are not
+//! in the pinset).
 
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use serde_json::{Value, json};
@@ -116,8 +117,8 @@ async fn orphan_removal_spares_pins_that_the_cluster_did_not_create() {
     ];
     assert_eq!(rows, expected);
 
-    // The orphan removal endpoints must keep a pin on the IPFS daemon that the cluster did not create, even if the
-    // request names its CID.
+    // The orphan removal endpoints must keep a pin on the IPFS daemon that the cluster did not
+    // create, even if the request names its CID.
     let refused = document(&peer, "DELETE", &format!("/ipfs/orphans/{}", cid(9))).await;
     assert!(
         refused["error"]

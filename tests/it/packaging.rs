@@ -1,5 +1,5 @@
-//! Tests the container image's entrypoint script, the systemd unit and the Debian package, with stubs for the programs
-//! that they call.
+//! Tests the container image's entrypoint script, the systemd unit and the Debian package, with
+//! stubs for the programs that they call.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -7,8 +7,9 @@ use std::process::{Command, Output, Stdio};
 
 use cluster_compat::testing::skip;
 
-/// Writes an executable script through a child process. If this process wrote it, a concurrent test could fork while
-/// the file is open for writing, and executing the script would fail with `ETXTBSY`.
+/// Writes an executable script through a child process. If this process wrote it, a concurrent test
+/// could fork while the file is open for writing, and executing the script would fail with
+/// `ETXTBSY`.
 fn write_program(path: &Path, script: &str) {
     let mut child = Command::new("sh")
         .args(["-c", "cat > \"$1\" && chmod 755 \"$1\"", "sh"])
@@ -25,7 +26,8 @@ fn write_program(path: &Path, script: &str) {
     assert!(child.wait().unwrap().success());
 }
 
-/// A simulated container: a directory of stub programs that record their calls, and a data directory for a peer.
+/// A simulated container: a directory of stub programs that record their calls, and a data
+/// directory for a peer.
 struct Image {
     dir: tempfile::TempDir,
 }
@@ -133,8 +135,8 @@ fn entrypoint_initialises_a_missing_configuration_and_runs_the_service() {
             service("[daemon] [--stats] [--leave]")
         ]
     );
-    // The entrypoint script passes an empty `IPFS_CLUSTER_CONSENSUS` on to `init`, and exits with the code of the
-    // failed `init`.
+    // The entrypoint script passes an empty `IPFS_CLUSTER_CONSENSUS` on to `init`, and exits with
+    // the code of the failed `init`.
     let (output, calls) = image.run(
         &["daemon"],
         &[("IPFS_CLUSTER_CONSENSUS", ""), ("FAIL", "init")],

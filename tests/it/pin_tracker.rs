@@ -1,4 +1,5 @@
-//! Tests the pin tracker in peer processes: pending daemon operations, and the statuses reported for them.
+//! Tests the pin tracker in peer processes: pending daemon operations, and the statuses reported
+//! for them.
 
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use test_support::{Peer, cid, eventually};
@@ -7,8 +8,8 @@ const N_PINS: usize = 40;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unpins_interrupted_by_a_kill_resume_after_restart() {
-    // In each iteration, one of these commands runs after the peer is killed and before it restarts. Neither command
-    // may discard the peer's pending unpins.
+    // In each iteration, one of these commands runs after the peer is killed and before it
+    // restarts. Neither command may discard the peer's pending unpins.
     let commands: [&[&str]; 2] = [&["version"], &["state", "cleanup", "--force"]];
     for command in commands {
         let daemon = FakeKubo::start().await.unwrap();

@@ -1,4 +1,5 @@
-//! Tests the IPFS proxy of clusters whose members run embedded nodes, so that the tests can check where the blocks are.
+//! Tests the IPFS proxy of clusters whose members run embedded nodes, so that the tests can check
+//! where the blocks are.
 
 mod default_mode;
 mod kubo_mode;
@@ -16,8 +17,8 @@ pub(crate) fn use_embedded_node(config: &mut Value) {
     config["ipfs_connector"]["embedded"] = json!({ "swarm_listen_multiaddress": ["/ip4/127.0.0.1/tcp/0"], "bootstrap": [], "mdns": false });
 }
 
-/// Starts three members with one replica per pin. Their nodes are not connected to each other. Member 0 has the proxy
-/// `mode`, and keeps its fake daemon if `has_fake_daemon` is set.
+/// Starts three members with one replica per pin. Their nodes are not connected to each other.
+/// Member 0 has the proxy `mode`, and keeps its fake daemon if `has_fake_daemon` is set.
 pub(crate) async fn start(mode: &str, has_fake_daemon: bool) -> Members {
     let mut members = Members::init(3, |at, daemon| {
         Peer::init_member(daemon, SECRET, |config| {

@@ -1,10 +1,13 @@
-//! Sends the same random commands to one Kubo daemon and to the proxy of a three-peer cluster in `kubo` mode, and
-//! compares the responses. `permitted.rs` lists what may differ. Needs `KUBO_BIN`.
+//! Sends the same random commands to one Kubo daemon and to the proxy of a three-peer cluster in
+//! `kubo` mode, and compares the responses. `permitted.rs` lists what may differ. Needs `KUBO_BIN`.
 //!
-//! - `PROXY_COMMANDS` sets the number of commands, and `PROXY_SEED` chooses them. With an odd seed, the daemon of the
-//!   contacted peer has the least free space, so pins are allocated to the other two peers.
-//! - `PROXY_KEEP_GOING=1` reports all differences. One difference in state can cause many later ones.
-//! - `PROXY_CONTROL=1` replaces the cluster with a second Kubo daemon. Any difference is then a fault of this test.
+//! - `PROXY_COMMANDS` sets the number of commands, and `PROXY_SEED` chooses them. With an odd seed,
+//!   the daemon of the contacted peer has the least free space, so pins are allocated to the other
+//!   two peers.
+//! - `PROXY_KEEP_GOING=1` reports all differences. One difference in state can cause many later
+//!   ones.
+//! - `PROXY_CONTROL=1` replaces the cluster with a second Kubo daemon. Any difference is then a
+//!   fault of this test.
 
 mod exchange;
 mod generator;
@@ -30,7 +33,8 @@ use crate::proxy_cluster::{add, command};
 /// Number of preceding commands that the report of a difference shows.
 const N_SHOWN_COMMANDS: usize = 12;
 
-/// Timeout for a response after the first difference, when the proxy may wait for content that it has lost.
+/// Timeout for a response after the first difference, when the proxy may wait for content that it
+/// has lost.
 const TIMEOUT_AFTER_DIFFERENCE: Duration = Duration::from_secs(15);
 
 fn setting(name: &str) -> Option<u64> {
@@ -151,7 +155,8 @@ async fn cluster_responds_to_random_commands_like_one_kubo() {
             reference.restore_names(&names).await;
         }
         names = reference.names().await;
-        // A difference in the pins is reported at the command that causes it, even if the responses are equal.
+        // A difference in the pins is reported at the command that causes it, even if the responses
+        // are equal.
         let found_names = cluster_pins.names().await;
         assert!(
             expected != found || names == found_names,
@@ -249,7 +254,8 @@ async fn empty_file_does_not_keep_content_from_moving_between_kubo_daemons() {
     assert_eq!((read.status, read.text().as_str()), (200, ""));
 }
 
-/// How often one command was sent, how Kubo responded, and how often the proxy responded differently.
+/// How often one command was sent, how Kubo responded, and how often the proxy responded
+/// differently.
 #[derive(Default)]
 struct Counts {
     sent: usize,

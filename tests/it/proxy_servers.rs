@@ -1,4 +1,5 @@
-//! Runs the configurations in `packaging/proxy` with nginx and Caddy. Only host names, ports and certificates are replaced.
+//! Runs the configurations in `packaging/proxy` with nginx and Caddy. Only host names, ports and
+//! certificates are replaced.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +17,8 @@ use crate::web_ui::served;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// The peer's ports as the configurations name them: REST API, IPFS proxy, Pinning Service API, gateway and WebSocket.
+/// The peer's ports as the configurations name them: REST API, IPFS proxy, Pinning Service API,
+/// gateway and WebSocket.
 const PORTS: [u16; 5] = [9094, 9095, 9097, 9098, 4002];
 
 /// A child process that is killed on drop.
@@ -43,7 +45,8 @@ impl Drop for Running {
     }
 }
 
-/// A reverse proxy on a loopback port. It serves the REST API as `localhost`, and the other sites below that name.
+/// A reverse proxy on a loopback port. It serves the REST API as `localhost`, and the other sites
+/// below that name.
 pub(crate) struct Proxy {
     _process: Running,
     port: u16,
@@ -51,7 +54,8 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    /// Starts `program` in front of `ports`, which replace [`PORTS`], and waits until the REST API responds.
+    /// Starts `program` in front of `ports`, which replace [`PORTS`], and waits until the REST API
+    /// responds.
     pub(crate) async fn start(program: &str, ports: [u16; 5]) -> Self {
         let proxy = Self::launch(
             program,

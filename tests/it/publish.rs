@@ -1,4 +1,5 @@
-//! Tests ctl's `publish` and `names`, and the tokens that are limited to them, in both consensus modes.
+//! Tests ctl's `publish` and `names`, and the tokens that are limited to them, in both consensus
+//! modes.
 
 use std::fs;
 use std::process::{Command, Output, Stdio};

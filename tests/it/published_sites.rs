@@ -1,4 +1,5 @@
-//! Tests published names at the gateway and in IPNS, with real peers. One test needs Kubo (`KUBO_BIN`).
+//! Tests published names at the gateway and in IPNS, with real peers. One test needs Kubo
+//! (`KUBO_BIN`).
 
 use std::cell::Cell;
 
@@ -434,7 +435,8 @@ async fn ipns_record_of_kubo_follows_the_name_and_hosts_are_not_ignored_silently
     let Some(program) = kubo::program() else {
         return;
     };
-    // Without a router, Kubo resolves not even its own names. It has no bootstrap nodes, so its DHT stays empty.
+    // Without a router, Kubo resolves not even its own names. It has no bootstrap nodes, so its DHT
+    // stays empty.
     let kubo = Kubo::start(&program, "127.0.0.1", |config| {
         config["Routing"]["Type"] = json!("dht")
     })

@@ -31,7 +31,8 @@ pub(crate) async fn start_three() -> Members {
     start_three_with(&program()).await
 }
 
-/// Like [`start_three`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
+/// Like [`start_three`], but runs `program`, which must accept the command line of
+/// `ipfs-cluster-service`.
 pub(crate) async fn start_three_with(program: &OsStr) -> Members {
     let init = |_, daemon: &_| Peer::init_raft_program(program.to_owned(), daemon, SECRET, |_| {});
     let mut three = Members::init(3, init).await;
@@ -81,7 +82,8 @@ impl Load {
                         Ok(reply) if reply.status == 200 => {
                             acknowledged.lock().unwrap().insert(cid.to_string());
                         }
-                        // The write was rejected or the member is down, so the pin is not acknowledged.
+                        // The write was rejected or the member is down, so the pin is not
+                        // acknowledged.
                         Ok(_) | Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                     }
                 }
@@ -191,7 +193,8 @@ async fn writes_resume_within_two_election_timeouts_of_a_leader_crash() {
         let n_elections = peer.logged("stands for election").len();
         assert!(n_elections <= 3 * N_ELECTIONS, "{n_elections} elections");
     }
-    // Check only the fastest failover against the time limit, because a busy machine can delay any single election.
+    // Check only the fastest failover against the time limit, because a busy machine can delay any
+    // single election.
     assert!(
         waits.iter().min().unwrap() < &(2 * ELECTION_TIMEOUT),
         "{waits:?}"
@@ -289,7 +292,8 @@ async fn members_can_join_leave_and_be_removed_except_the_last() {
         .await
         .unwrap();
 
-    // Stop the member that has `leave_on_shutdown`. It must be ready first, or it would exit without leaving.
+    // Stop the member that has `leave_on_shutdown`. It must be ready first, or it would exit
+    // without leaving.
     eventually("the peer is ready", async || {
         !joiners[1].logged("IPFS Cluster is READY").is_empty()
     })

@@ -1,5 +1,5 @@
-//! Tests Raft members after operator mistakes: foreign, lost or damaged directories, a wrong secret, a duplicate
-//! identity.
+//! Tests Raft members after operator mistakes: foreign, lost or damaged directories, a wrong
+//! secret, a duplicate identity.
 
 use std::collections::BTreeSet;
 
@@ -134,8 +134,8 @@ async fn newcomer_that_lost_its_directory_while_joining_can_retry() {
     };
     let member = format!("{{\"peer\":\"{id}\",\"peername\"");
     for _ in 0..3 {
-        // Kill the joining peer as soon as it knows that it is a Raft member, whether it is still a learner or already
-        // a voter.
+        // Kill the joining peer as soon as it knows that it is a Raft member, whether it is still a
+        // learner or already a voter.
         eventually("the newcomer knows that it is a member", async || {
             knows(&member).await
         })
@@ -195,8 +195,8 @@ async fn corrupt_database_is_reported_in_one_line() {
     let path = peer.path("raft/data.mdb");
     let mut file = std::fs::read(&path).unwrap();
     let pages = file.chunks_mut(4096).filter(|page| {
-        // Search only the part of the LMDB page that holds live records; the page header gives its offset. The free
-        // space before it can contain stale copies.
+        // Search only the part of the LMDB page that holds live records; the page header gives its
+        // offset. The free space before it can contain stale copies.
         let rows = page
             .get(usize::from(u16::from_ne_bytes([page[14], page[15]]))..)
             .unwrap_or_default();
@@ -289,7 +289,8 @@ async fn removing_a_dead_member_forgets_its_addresses() {
     }
 }
 
-/// Limits the size of the peer's files to `n_bytes`, which simulates a full disk. `None` removes the limit.
+/// Limits the size of the peer's files to `n_bytes`, which simulates a full disk. `None` removes
+/// the limit.
 fn limit_files(peer: &Peer, n_bytes: Option<u64>) {
     let pid = rustix::process::Pid::from_raw(i32::try_from(peer.pid()).unwrap());
     let limit = rustix::process::Rlimit {

@@ -1,4 +1,5 @@
-//! Tests joining a Raft cluster with `--bootstrap`: concurrently, again after a restart, and after removal.
+//! Tests joining a Raft cluster with `--bootstrap`: concurrently, again after a restart, and after
+//! removal.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use test_support::{Members, Peer, SECRET, cid, eventually, send};

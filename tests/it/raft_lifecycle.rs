@@ -1,4 +1,5 @@
-//! A Raft cluster whose peers are always started with the same command lines, as a supervisor or a Helm chart does.
+//! A Raft cluster whose peers are always started with the same command lines, as a supervisor or a
+//! Helm chart does.
 
 mod procedures;
 mod seeded;
@@ -15,7 +16,8 @@ use test_support::{Members, Peer, SECRET, cid, eventually, send};
 /// How the members find each other at their first start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Style {
-    /// The first peer has no flags, and the others have `--bootstrap` with the first peer's address.
+    /// The first peer has no flags, and the others have `--bootstrap` with the first peer's
+    /// address.
     Bootstrap,
     /// All peers have the same `init_peerset`.
     InitPeerset,
@@ -149,12 +151,13 @@ impl Deployment {
                 .all(|id| is_voter(id) && is_remembered(id))
     }
 
-    /// Restarts the given peers whenever they exit, until they form one cluster and each accepts a write. Then checks
-    /// that each has every acknowledged pin.
+    /// Restarts the given peers whenever they exit, until they form one cluster and each accepts a
+    /// write. Then checks that each has every acknowledged pin.
     async fn heal(&mut self, which: &[usize]) {
         let is_healthy = async || {
             which.iter().for_each(|n| self.spawn(*n));
-            // Pause between health checks, because frequent polling would take CPU time from the peers.
+            // Pause between health checks, because frequent polling would take CPU time from the
+            // peers.
             tokio::time::sleep(Duration::from_millis(200)).await;
             for n in which {
                 if !self.has_voters(*n, which).await {

@@ -10,7 +10,8 @@ use crate::raft::pinned_cids;
 
 const WAIT_FOR_LEADER: Duration = Duration::from_secs(6);
 
-/// Starts three members, pins `cid(1)` with the name `a`, and kills both followers. Also returns the leader's index.
+/// Starts three members, pins `cid(1)` with the name `a`, and kills both followers. Also returns
+/// the leader's index.
 async fn leader_alone() -> (Members, usize) {
     let mut three = Members::init(3, |_, daemon| Peer::init_raft(daemon, SECRET, |_| {})).await;
     three.exchange_addresses();
@@ -129,15 +130,16 @@ async fn failed_add_keeps_its_content_only_if_its_pin_commits() {
         .text()
         .await
         .unwrap();
-    // Accept either error message: on a slow machine, the leader notices the loss of quorum before the upload tries to
-    // commit its pin.
+    // Accept either error message: on a slow machine, the leader notices the loss of quorum before
+    // the upload tries to commit its pin.
     let is_in_doubt = text.contains("the write may still take effect");
     assert!(
         is_in_doubt || text.contains("the write was not applied"),
         "{text}"
     );
 
-    // The old leader has the longest log, so it is elected again and commits its uncommitted entries.
+    // The old leader has the longest log, so it is elected again and commits its uncommitted
+    // entries.
     let follower = &mut three.peers[(leader + 1) % 3];
     std::fs::remove_file(follower.path("pinsvc")).unwrap();
     follower.start().await;

@@ -1,4 +1,5 @@
-//! A raw HTTP/1.1 client for a peer's Unix sockets. It can send malformed requests and reads response trailers.
+//! A raw HTTP/1.1 client for a peer's Unix sockets. It can send malformed requests and reads
+//! response trailers.
 
 use std::path::Path;
 use std::time::Duration;
@@ -77,7 +78,8 @@ impl RawResponse {
         response
     }
 
-    /// Returns the error from the body of a failed response or from the trailer, or `None` on success.
+    /// Returns the error from the body of a failed response or from the trailer, or `None` on
+    /// success.
     pub(crate) fn failure(&self) -> Option<&str> {
         match (self.status, &self.trailer_error) {
             (400.., _) => Some(&self.body),
@@ -98,7 +100,8 @@ pub(crate) enum Body {
     Fixed(Vec<u8>),
     /// Bytes sent in chunks of the given size.
     Chunks(Vec<u8>, usize),
-    /// A chunked body generated while it is sent: `start`, then `piece(n)` for each `n` below `times`, then `end`.
+    /// A chunked body generated while it is sent: `start`, then `piece(n)` for each `n` below
+    /// `times`, then `end`.
     Repeated {
         start: Vec<u8>,
         piece: fn(usize) -> Vec<u8>,
@@ -156,7 +159,8 @@ pub(crate) async fn exchange(
             }
         }
         if let Body::Framed { .. } = body {
-            // Close the write side, so that the server does not wait for the rest of a truncated body.
+            // Close the write side, so that the server does not wait for the rest of a truncated
+            // body.
             write.shutdown().await?;
         }
         std::io::Result::Ok(())
@@ -166,7 +170,8 @@ pub(crate) async fn exchange(
         let _ = read.read_to_end(&mut bytes).await;
         bytes
     };
-    // Sending and receiving run concurrently, because a server may respond before it has read the whole request.
+    // Sending and receiving run concurrently, because a server may respond before it has read the
+    // whole request.
     let both = async {
         let (_, bytes) = tokio::join!(send, receive);
         bytes

@@ -1,5 +1,5 @@
-//! Tests the recovery procedures for a corrupt database in `docs/how-to/backup.md`, and what the offline commands must
-//! not touch.
+//! Tests the recovery procedures for a corrupt database in `docs/how-to/backup.md`, and what the
+//! offline commands must not touch.
 
 mod faults;
 
@@ -129,8 +129,8 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
                 patch_meta_pages(file, 20, &2u32.to_ne_bytes())
             }))
         },
-        // Replace the database file with a directory. Unlike removing permissions, this makes opening it fail for root
-        // too.
+        // Replace the database file with a directory. Unlike removing permissions, this makes
+        // opening it fail for root too.
         |peer, mode| {
             fs::remove_file(peer.path(mode).join("data.mdb")).unwrap();
             fs::create_dir(peer.path(mode).join("data.mdb")).unwrap();
@@ -166,7 +166,8 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
     }
 }
 
-/// Leaves the database as a crash during a burst of writes would: `data.mdb` is incomplete without `wal`.
+/// Leaves the database as a crash during a burst of writes would: `data.mdb` is incomplete without
+/// `wal`.
 fn interrupt_burst(peer: &Peer, directory: &str) {
     let db = open(peer, directory);
     let path = peer.path(directory).join("data.mdb");
@@ -215,8 +216,8 @@ async fn single_peer_exports_its_pins_if_only_a_log_is_corrupt() {
     }
 }
 
-/// Corrupts the last member's database by zeroing its LMDB meta pages. That member then recovers its pins from the
-/// first member.
+/// Corrupts the last member's database by zeroing its LMDB meta pages. That member then recovers
+/// its pins from the first member.
 async fn recover_from_others(mut members: Members, mode: &str, cleans_up: bool) {
     let first = members.peers[0].addr();
     assert_eq!(

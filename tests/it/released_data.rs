@@ -1,6 +1,8 @@
-//! Opens the data directories that released versions wrote, and checks their content. `fixtures/README.md` lists them.
+//! Opens the data directories that released versions wrote, and checks their content.
+//! `fixtures/README.md` lists them.
 //!
-//! LMDB's files depend on the word size and the byte order, so these tests run only on 64-bit little-endian machines.
+//! LMDB's files depend on the word size and the byte order, so these tests run only on 64-bit
+//! little-endian machines.
 
 use std::path::Path;
 use std::process::Command;
@@ -58,7 +60,8 @@ async fn node(peer: &Peer, line: &str) -> String {
     reply.text()
 }
 
-/// Checks that the peer lists the pins that the release listed, with every field that the release showed.
+/// Checks that the peer lists the pins that the release listed, with every field that the release
+/// showed.
 async fn assert_same_pins(peer: &Peer) {
     let recorded = read(peer, "pins.json");
     let found = get(peer, "/allocations").await;
@@ -143,7 +146,8 @@ async fn assert_events(peer: &Peer, pins: &[&str]) {
     }
 }
 
-/// Checks that the token "reader" still has its scope, and that the token "revoked" is still refused.
+/// Checks that the token "reader" still has its scope, and that the token "revoked" is still
+/// refused.
 async fn assert_tokens(peer: &Peer) {
     let tokens = parse(&read(peer, "tokens.json"));
     for (name, method, status) in [
@@ -284,7 +288,8 @@ async fn tokens_directives_and_owners_are_read() {
     assert_beta_is_drained(&peer).await;
     assert!(get(&peer, "/peers/maintenance").await.contains(&peer.id()));
 
-    // An upper cluster and the users both own this pin, so it stays when the upper cluster releases it.
+    // An upper cluster and the users both own this pin, so it stays when the upper cluster releases
+    // it.
     let shared = parse(&get(&peer, "/allocations?name=shared").await)["cid"]
         .as_str()
         .unwrap()

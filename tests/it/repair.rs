@@ -1,4 +1,5 @@
-//! Tests repair across a restart of all processes, and with Raft. The other scenarios are in `tests/simulation`.
+//! Tests repair across a restart of all processes, and with Raft. The other scenarios are in
+//! `tests/simulation`.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -6,8 +7,8 @@ use std::process::Command;
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually};
 
-/// Sets a replication factor of 2 to 3 and short intervals, so that member `n` detects failures within seconds. A peer
-/// that stalls for less than two seconds still counts as online.
+/// Sets a replication factor of 2 to 3 and short intervals, so that member `n` detects failures
+/// within seconds. A peer that stalls for less than two seconds still counts as online.
 fn configure(config: &mut Value, n: usize, disable_repinning: bool) {
     let cluster = &mut config["cluster"];
     cluster["peername"] = format!("n{n}").into();
@@ -48,7 +49,8 @@ pub(crate) async fn start_connected(n: usize) -> Members {
     members
 }
 
-/// Waits until each of the given members has `n_pins` pins, each allocated to three of those members.
+/// Waits until each of the given members has `n_pins` pins, each allocated to three of those
+/// members.
 async fn wait_for_three_replicas(members: &Members, which: &[usize], n_pins: usize) {
     let ids: BTreeSet<&str> = which.iter().map(|n| members.ids[*n].as_str()).collect();
     for at in which {
@@ -88,8 +90,8 @@ async fn member_missing_after_a_full_restart_is_detected_and_replaced() {
     members.start_and_wait_for_metrics(&[0, 1, 2]).await;
     wait_for_three_replicas(&members, &[0, 1, 2], 40).await;
 
-    // Look up the offline member by id, because a late ping can briefly put a healthy member on the list of missing
-    // peers too.
+    // Look up the offline member by id, because a late ping can briefly put a healthy member on the
+    // list of missing peers too.
     let row_of_absent = async |at: usize| {
         let missing = members.peers[at]
             .rest("GET", "/peers/missing")
@@ -137,7 +139,8 @@ async fn member_missing_after_a_full_restart_is_detected_and_replaced() {
     assert_eq!(refused.status, 500, "{}", refused.text());
 }
 
-/// Waits until each of the given members reports a healthy cluster that consists of exactly those members.
+/// Waits until each of the given members reports a healthy cluster that consists of exactly those
+/// members.
 async fn wait_until_healthy(members: &Members, which: &[usize]) {
     let ids: BTreeSet<&str> = which.iter().map(|n| members.ids[*n].as_str()).collect();
     for at in which {
@@ -157,7 +160,8 @@ async fn wait_until_healthy(members: &Members, which: &[usize]) {
     }
 }
 
-/// Starts three of four members and removes one that has died. Then the fourth joins, and the removed one returns.
+/// Starts three of four members and removes one that has died. Then the fourth joins, and the
+/// removed one returns.
 #[tokio::test(flavor = "multi_thread")]
 async fn raft_cluster_is_healthy_and_refills_pins_after_a_removal() {
     let make =

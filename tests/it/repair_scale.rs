@@ -1,5 +1,6 @@
-//! Measures the time and cost of repair: five peers hold many pins with three replicas each, and one peer dies. Skipped
-//! unless `REPAIR_PINS` is set. If `IPFS_CLUSTER_GO` is set, the measurement is repeated with Go peers.
+//! Measures the time and cost of repair: five peers hold many pins with three replicas each, and
+//! one peer dies. Skipped unless `REPAIR_PINS` is set. If `IPFS_CLUSTER_GO` is set, the measurement
+//! is repeated with Go peers.
 //!
 //! ```text
 //! REPAIR_PINS=100000 cargo test --test it repair_scale -- --nocapture
@@ -31,7 +32,8 @@ fn cpu(peer: &Peer) -> f64 {
     (fields[11] + fields[12]) / 100.0
 }
 
-/// Returns a histogram of pins by their number of replicas, not counting replicas on the peer `lost`.
+/// Returns a histogram of pins by their number of replicas, not counting replicas on the peer
+/// `lost`.
 async fn replica_histogram(peer: &Peer, lost: &str) -> BTreeMap<usize, usize> {
     let mut n_pins = BTreeMap::new();
     for pin in peer.rest("GET", "/allocations").await.documents() {

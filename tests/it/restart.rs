@@ -104,7 +104,8 @@ async fn every_pin_acknowledged_before_a_kill_is_listed_and_gets_pinned() {
         missing.len(),
         acknowledged.len()
     );
-    // Pinning them all can take a slow machine longer than one timeout, so it applies to each step of progress.
+    // Pinning them all can take a slow machine longer than one timeout, so it applies to each step
+    // of progress.
     let mut unpinned = acknowledged;
     while !unpinned.is_empty() {
         let n_before = unpinned.len();

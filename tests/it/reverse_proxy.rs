@@ -1,4 +1,5 @@
-//! Tests the web UI, ctl and the shell behind a reverse proxy that strips a path prefix and asks for a password.
+//! Tests the web UI, ctl and the shell behind a reverse proxy that strips a path prefix and asks
+//! for a password.
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;

@@ -1,12 +1,13 @@
-//! Replaces three Go peers with Rust peers one by one, in their existing directories, while clients pin and unpin.
-//! Skipped unless `IPFS_CLUSTER_GO` is set.
+//! Replaces three Go peers with Rust peers one by one, in their existing directories, while clients
+//! pin and unpin. Skipped unless `IPFS_CLUSTER_GO` is set.
 //!
 //! ```text
 //! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo test --test it rolling_migration -- --nocapture
 //! ```
 //!
-//! The test follows the operator's procedure for each peer: stop sending requests to it, wait until the others have its
-//! writes, stop it, start the Rust peer in its place, and wait until that has caught up.
+//! The test follows the operator's procedure for each peer: stop sending requests to it, wait until
+//! the others have its writes, stop it, start the Rust peer in its place, and wait until that has
+//! caught up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::OsString;
@@ -28,7 +29,8 @@ const N_PEERS: usize = 3;
 /// Number of concurrent clients; each sends its requests sequentially.
 const N_CLIENTS: usize = 3;
 
-/// Pause between a client's requests. This gives about 25 requests per second in total, which Go peers can sustain.
+/// Pause between a client's requests. This gives about 25 requests per second in total, which Go
+/// peers can sustain.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Number of requests that each peer must acknowledge before the next peer is replaced.
@@ -50,14 +52,16 @@ struct Ledger {
     unpinned: BTreeSet<String>,
     /// Number of acknowledged requests per peer.
     n_by_peer: [usize; N_PEERS],
-    /// The error of each unacknowledged request, by CID. Such a request may or may not have taken effect.
+    /// The error of each unacknowledged request, by CID. Such a request may or may not have taken
+    /// effect.
     refused: BTreeMap<String, String>,
 }
 
 /// The clients that generate the load, and their shared state.
 struct Load {
     clients: Vec<reqwest::Client>,
-    /// Whether each peer receives requests. Requests hold the read lock, so a writer waits for those in flight.
+    /// Whether each peer receives requests. Requests hold the read lock, so a writer waits for
+    /// those in flight.
     in_rotation: [RwLock<bool>; N_PEERS],
     ledger: Mutex<Ledger>,
     next: AtomicUsize,
@@ -82,7 +86,8 @@ impl Load {
         .await;
     }
 
-    /// Sends one request: a pin (alternately on all peers or on two) or, every fourth time, the unpin of an older pin.
+    /// Sends one request: a pin (alternately on all peers or on two) or, every fourth time, the
+    /// unpin of an older pin.
     async fn request(&self) {
         let n = self.next.fetch_add(1, Ordering::Relaxed);
         if n % 4 == 3 {
@@ -91,7 +96,8 @@ impl Load {
             if self.send_to_available_peer(n / 4, "DELETE", &cid, "").await {
                 self.ledger.lock().await.unpinned.insert(cid);
             } else {
-                // A peer that has not yet received the pin rejects the unpin, so it is retried later.
+                // A peer that has not yet received the pin rejects the unpin, so it is retried
+                // later.
                 self.ledger.lock().await.temporary.push_back((cid, name));
             }
             return;
@@ -116,11 +122,12 @@ impl Load {
         }
     }
 
-    /// Sends a request to peer `n` or, if that peer is being replaced, to the next one. Returns whether the request was
-    /// acknowledged.
+    /// Sends a request to peer `n` or, if that peer is being replaced, to the next one. Returns
+    /// whether the request was acknowledged.
     async fn send_to_available_peer(&self, n: usize, method: &str, cid: &str, query: &str) -> bool {
         for at in (n..n + N_PEERS).map(|n| n % N_PEERS) {
-            // Skip a peer that is being replaced; its `in_rotation` flag is then write-locked or false.
+            // Skip a peer that is being replaced; its `in_rotation` flag is then write-locked or
+            // false.
             let Ok(in_rotation) = self.in_rotation[at].try_read() else {
                 continue;
             };
@@ -163,7 +170,8 @@ async fn start_go_peers(go: &OsString) -> Members {
     go_peers
 }
 
-/// Waits until `holds` succeeds and returns the time taken. On timeout, panics with the last error and the peer's log.
+/// Waits until `holds` succeeds and returns the time taken. On timeout, panics with the last error
+/// and the peer's log.
 async fn wait(
     what: &str,
     peer: &Peer,
@@ -210,7 +218,8 @@ async fn has_all(
     }
 }
 
-/// Waits until a peer has the `ping` and `freespace` metrics of every peer, which it needs to allocate pins.
+/// Waits until a peer has the `ping` and `freespace` metrics of every peer, which it needs to
+/// allocate pins.
 async fn wait_for_metrics(peer: &Peer, ids: &[String]) {
     for metric in ["ping", "freespace"] {
         wait(
@@ -310,8 +319,8 @@ async fn full_pinset(peer: &Peer) -> BTreeMap<String, Value> {
         .collect()
 }
 
-/// Checks that all pinsets equal each other and the acknowledged writes, that each daemon has its allocated pins, and
-/// that every peer reports them as pinned.
+/// Checks that all pinsets equal each other and the acknowledged writes, that each daemon has its
+/// allocated pins, and that every peer reports them as pinned.
 async fn check_all(ledger: &Ledger, daemons: &[FakeKubo], peers: &[Peer], ids: &[String]) {
     let mut expected = ledger.permanent.clone();
     expected.extend(ledger.temporary.iter().cloned());
@@ -372,7 +381,8 @@ async fn check_all(ledger: &Ledger, daemons: &[FakeKubo], peers: &[Peer], ids: &
         let took = wait(&what, &peers[at], async || {
             let pinned = daemon.pins();
             let n_missing = due.iter().filter(|cid| !pinned.contains_key(**cid)).count();
-            // A CID that was unpinned while the peer was being replaced must also be removed from its daemon.
+            // A CID that was unpinned while the peer was being replaced must also be removed from
+            // its daemon.
             let n_stale = pinned
                 .keys()
                 .filter(|cid| !first.contains_key(*cid))
@@ -452,7 +462,8 @@ async fn rolling_migration_under_load_loses_no_acknowledged_write() {
     for peer in &mut peers {
         assert!(peer.stop().await.success(), "{}", peer.log());
     }
-    // On an overloaded machine, metrics expire and allocation fails. No other failure is acceptable.
+    // On an overloaded machine, metrics expire and allocation fails. No other failure is
+    // acceptable.
     let unexpected = ledger
         .refused
         .values()

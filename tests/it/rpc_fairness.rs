@@ -53,7 +53,8 @@ async fn call(client: &Client, peer: PeerId, call: Call) {
 async fn rpc_flood_from_one_peer_does_not_delay_another() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init_member(&daemon, &hex::encode(SECRET), |config| {
-        // The peer measures its free space only at its start, so all later `repo/stat` requests belong to RPC calls.
+        // The peer measures its free space only at its start, so all later `repo/stat` requests
+        // belong to RPC calls.
         config["informer"]["disk"]["metric_ttl"] = "1h".into();
     });
     peer.start().await;
@@ -63,8 +64,8 @@ async fn rpc_flood_from_one_peer_does_not_delay_another() {
     let tasks = Tasks::new();
     let flooder = caller(&addr, id, &tasks).await;
     let other = caller(&addr, id, &tasks).await;
-    // The daemon never responds to the first calls of the flood, so they use up the flooding peer's quota and the other
-    // calls of the flood wait behind them.
+    // The daemon never responds to the first calls of the flood, so they use up the flooding peer's
+    // quota and the other calls of the flood wait behind them.
     let n_before = daemon.wait_for("repo/stat", 1).await.len();
     daemon.set_rules(vec![Rule::new("repo/stat", vec![Part::Hang])]);
     let mut flood: FuturesUnordered<_> = (0..N_CALLS)

@@ -1,7 +1,9 @@
-//! Checks that every option that the embedded node or the IPFS proxy declares as handled has an effect.
+//! Checks that every option that the embedded node or the IPFS proxy declares as handled has an
+//! effect.
 //!
-//! A probe sends one request with the option and without it, from the same state. The response or the resulting state
-//! must differ. The probes are in `fixtures/kubo/option-probes.txt`, which describes their syntax.
+//! A probe sends one request with the option and without it, from the same state. The response or
+//! the resulting state must differ. The probes are in `fixtures/kubo/option-probes.txt`, which
+//! describes their syntax.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -31,7 +33,8 @@ struct Probe<'a> {
     before: Vec<&'a str>,
     request: &'a str,
     options: Vec<&'a str>,
-    /// Selects the parts of the response that are compared, if others vary by themselves or if both requests fail.
+    /// Selects the parts of the response that are compared, if others vary by themselves or if both
+    /// requests fail.
     filter: Option<Regex>,
 }
 
@@ -164,7 +167,8 @@ impl Server {
         self.pins().await + &self.text(&self.node, "files/stat?arg=/").await
     }
 
-    /// Makes `$TREE` the only pin. MFS keeps the blocks of `$TREE` and `$FILE` in `/kept`, and has the tree as `/t`.
+    /// Makes `$TREE` the only pin. MFS keeps the blocks of `$TREE` and `$FILE` in `/kept`, and has
+    /// the tree as `/t`.
     async fn reset(&self) {
         let pins = self.pins().await;
         if !self.initial_state.starts_with(&format!("{pins}{{\"Hash\"")) {

@@ -1,4 +1,5 @@
-//! Drives the Go peer in `tests/interop` through line commands. The peer is built on first use, without network access.
+//! Drives the Go peer in `tests/interop` through line commands. The peer is built on first use,
+//! without network access.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -30,7 +31,8 @@ fn find_program() -> Result<PathBuf, String> {
         .arg(&path)
         .arg(".")
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop"))
-        // These settings make `go build` fail at once if a module is missing, and keep `go.mod` unchanged.
+        // These settings make `go build` fail at once if a module is missing, and keep `go.mod`
+        // unchanged.
         .envs([
             ("GOPROXY", "off"),
             ("GOFLAGS", "-mod=readonly"),
@@ -68,7 +70,8 @@ impl Drop for ScriptedPeer {
 }
 
 impl ScriptedPeer {
-    /// Starts a peer with extra flags. If it cannot be built, records the test as skipped and returns `None`.
+    /// Starts a peer with extra flags. If it cannot be built, records the test as skipped and
+    /// returns `None`.
     pub(crate) async fn start(flags: &[&str]) -> Option<Self> {
         Self::start_on("/ip4/127.0.0.1/tcp/0", SECRET, flags).await
     }
@@ -162,8 +165,8 @@ impl ScriptedPeer {
         last.map(|event| format!("{event}\n")).collect()
     }
 
-    /// Waits until `peer` is in the Go peer's gossip mesh for the CRDT topic, so that their announcements reach each
-    /// other.
+    /// Waits until `peer` is in the Go peer's gossip mesh for the CRDT topic, so that their
+    /// announcements reach each other.
     pub(crate) async fn grafted(&self, peer: &str) {
         self.event(&format!("its mesh holds {peer}"), |event| {
             event["event"] == "graft"

@@ -1,4 +1,5 @@
-//! Tests commands that root runs on the directory of another user's peer, and the database check of `doctor`.
+//! Tests commands that root runs on the directory of another user's peer, and the database check of
+//! `doctor`.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -20,7 +21,8 @@ fn run(peer: &Path, args: &[&str]) -> (bool, String) {
     )
 }
 
-/// Creates a peer in `dir/peer`, and imports one pin from the file `dir/pins`, which only the caller can read.
+/// Creates a peer in `dir/peer`, and imports one pin from the file `dir/pins`, which only the
+/// caller can read.
 fn import_into_new_peer(dir: &Path, consensus: &str) -> (PathBuf, String) {
     let peer = dir.join("peer");
     let pins = dir.join("pins").display().to_string();

@@ -1,4 +1,5 @@
-//! Tests sharded adds through a peer process: which pins are created, and which remain after an unpin.
+//! Tests sharded adds through a peer process: which pins are created, and which remain after an
+//! unpin.
 
 use std::collections::BTreeMap;
 

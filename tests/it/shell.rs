@@ -1,4 +1,5 @@
-//! Tests the interactive shell against a three-peer cluster with embedded nodes, as a library and through the binaries.
+//! Tests the interactive shell against a three-peer cluster with embedded nodes, as a library and
+//! through the binaries.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -83,8 +84,8 @@ async fn shell_queries_three_peers_and_explains_a_pin() {
         );
     }
 
-    // Check the details that only Rust peers report: the metrics that decided the allocation, which daemons hold the
-    // content, and when a failed pin is next retried.
+    // Check the details that only Rust peers report: the metrics that decided the allocation, which
+    // daemons hold the content, and when a failed pin is next retried.
     let cid = parse_cid("QmbrCtydGyPeHiLURSPMqrvE5mCgMCwFYq3UD4XLCeAYw6").unwrap();
     let why = client.why(cid).await.unwrap();
     let choice = why.choice.unwrap();
@@ -212,7 +213,8 @@ async fn daemon_with_shell_flag_stops_when_the_shell_exits() {
     service.wait_for_text("cluster> ").await;
     service.send_keys("version\r");
     service.wait_for_text("1.1.6\r\n").await;
-    // The shell calls its peer in-process, and Ctrl-C must interrupt only the shell's command, not the peer.
+    // The shell calls its peer in-process, and Ctrl-C must interrupt only the shell's command, not
+    // the peer.
     service.send_keys("watch version\r");
     let is_watching = async || {
         service

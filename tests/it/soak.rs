@@ -1,5 +1,6 @@
-//! Soak test: three peers handle pins and unpins while one restarts every minute, alternately killed and stopped. The
-//! resource usage of the other two must not grow. Skipped unless `SOAK_MINUTES` is set; prints its measurements.
+//! Soak test: three peers handle pins and unpins while one restarts every minute, alternately
+//! killed and stopped. The resource usage of the other two must not grow. Skipped unless
+//! `SOAK_MINUTES` is set; prints its measurements.
 //!
 //! ```text
 //! SOAK_MINUTES=20 IPFS_CLUSTER_SERVICE=target/release/ipfs-cluster-service cargo test --test it soak -- --nocapture
@@ -117,8 +118,8 @@ impl Load {
                 self.pins.lock().await.push_back(cid)
             }
             Ok(reply) if reply.status == 200 => {}
-            // Tolerate failed requests to the peer that is restarted regularly: it may be offline, or may not yet have
-            // the pin that is being unpinned.
+            // Tolerate failed requests to the peer that is restarted regularly: it may be offline,
+            // or may not yet have the pin that is being unpinned.
             reply if at + 1 == N_PEERS => {
                 drop(reply);
                 self.n_lost.fetch_add(1, Ordering::Relaxed);
@@ -152,10 +153,12 @@ fn median(samples: &[Sample], read: fn(&Sample) -> usize) -> usize {
     values[values.len() / 2]
 }
 
-/// Compares a peer's resource usage after warm-up with that at the end, and describes each resource that grew.
+/// Compares a peer's resource usage after warm-up with that at the end, and describes each resource
+/// that grew.
 fn check(at: usize, samples: &[Sample]) -> Vec<String> {
     let n = samples.len();
-    // Discard the first fifth of the resource samples as warm-up, and compare the first and last quarters of the rest.
+    // Discard the first fifth of the resource samples as warm-up, and compare the first and last
+    // quarters of the rest.
     let measured = &samples[n / 5..];
     let quarter = measured.len() / 4;
     let early = &measured[..quarter];

@@ -1,4 +1,5 @@
-//! Tests `state export`, `state import` and `state cleanup`, including interrupted and failing runs.
+//! Tests `state export`, `state import` and `state cleanup`, including interrupted and failing
+//! runs.
 
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;

@@ -10,7 +10,8 @@ const SECRET: &str = "5151515151515151515151515151515151515151515151515151515151
 /// Number of pins that have the same status on both peers.
 const N_IDENTICAL: usize = 30;
 
-/// Returns, for each CID that differs between the peers `here` and `there`, its status on each of them.
+/// Returns, for each CID that differs between the peers `here` and `there`, its status on each of
+/// them.
 async fn status_diff(peer: &Peer, here: &str, there: &str) -> BTreeMap<String, [String; 2]> {
     let rows = peer
         .rest("GET", &format!("/pins?differ={there}"))

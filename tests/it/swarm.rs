@@ -119,7 +119,8 @@ async fn gossip_flows_both_ways_between_peers_with_the_same_secret() {
     b.network.publish(TOPIC, b"from b".to_vec());
     assert_eq!(next(&mut to_a).await.data, b"from b");
 
-    // The dialled peer learns the dialler's address through identify, so both can save the other's address.
+    // The dialled peer learns the dialler's address through identify, so both can save the other's
+    // address.
     assert_eq!(
         a.network
             .addrs_of(&[b.network.local_peer(), a.network.local_peer()]),
@@ -309,7 +310,8 @@ async fn announced_addresses_replace_the_detected_ones() {
 
 #[tokio::test]
 async fn peer_without_known_address_is_found_through_the_dht() {
-    // Listen on all interfaces, because loopback addresses are never added to the DHT routing table.
+    // Listen on all interfaces, because loopback addresses are never added to the DHT routing
+    // table.
     let listen = ["/ip4/0.0.0.0/tcp/0", "/ip6/::/tcp/0"].map(|text| text.parse().unwrap());
     let config = Cluster {
         listen_multiaddress: listen.to_vec(),
@@ -335,8 +337,8 @@ async fn peer_without_known_address_is_found_through_the_dht() {
         peer.network.add_addr(&hub_addr).unwrap();
         peer.network.dial(hub.network.local_peer()).await.unwrap();
     }
-    // Retry the dial, because the hub peer can supply the target's address only after libp2p identify has completed
-    // with both peers.
+    // Retry the dial, because the hub peer can supply the target's address only after libp2p
+    // identify has completed with both peers.
     let is_dialled = async || leaf.network.dial(other.network.local_peer()).await.is_ok();
     eventually("the hub gives one the address of the other", is_dialled)
         .await

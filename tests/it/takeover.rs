@@ -1,5 +1,5 @@
-//! Starts the program on directories that Go peers wrote: those in `fixtures/go`, and fresh ones if `IPFS_CLUSTER_GO` is
-//! set.
+//! Starts the program on directories that Go peers wrote: those in `fixtures/go`, and fresh ones if
+//! `IPFS_CLUSTER_GO` is set.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -219,7 +219,8 @@ async fn random_history_of_a_go_peer_gives_the_same_pinset_on_each_store() {
                 }
             }
             expect_pins(&peer, &pins).await;
-            // Pebble loses acknowledged writes when it is killed, and Badger 1 may refuse to start afterwards.
+            // Pebble loses acknowledged writes when it is killed, and Badger 1 may refuse to start
+            // afterwards.
             if matches!(store, "leveldb" | "raft") && chance.one_in(2) {
                 peer.kill();
             } else {

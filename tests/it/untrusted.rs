@@ -1,5 +1,5 @@
-//! Tests collaborative clusters: an untrusted member cannot harm a trusted one, and a follower does not reveal the
-//! private pins of its daemon.
+//! Tests collaborative clusters: an untrusted member cannot harm a trusted one, and a follower does
+//! not reveal the private pins of its daemon.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, cid, eventually, tolerate_stalls};
 
-/// Initialises three peers that all trust only the first two. `change` edits the configuration of the third.
+/// Initialises three peers that all trust only the first two. `change` edits the configuration of
+/// the third.
 async fn cluster(change: impl FnOnce(&mut Value)) -> Members {
     let members = Members::init(3, |n, daemon| {
         Peer::init_member(daemon, SECRET, |config| {
@@ -54,8 +55,8 @@ async fn untrusted_member_with_a_frozen_daemon_affects_only_its_own_rows() {
     })
     .await
     .unwrap();
-    // Make the untrusted member's daemon hang on `pin/ls` and `repo/gc`. It still responds to `id`, so the member
-    // continues to send pings.
+    // Make the untrusted member's daemon hang on `pin/ls` and `repo/gc`. It still responds to `id`,
+    // so the member continues to send pings.
     let rules = ["pin/ls", "repo/gc"].map(|path| Rule::new(path, vec![Part::Hang]));
     members.daemons[2].set_rules(rules.into());
     let requests = async {

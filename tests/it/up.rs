@@ -1,4 +1,5 @@
-//! Tests `up`, `invite` and `doctor`. Every IPFS node is private, so nothing dials the public network.
+//! Tests `up`, `invite` and `doctor`. Every IPFS node is private, so nothing dials the public
+//! network.
 
 use std::net::TcpListener;
 use std::process::{Child, Command, Output};
@@ -81,7 +82,8 @@ impl Machine {
         printed(&self.command(args).output().unwrap(), code)
     }
 
-    /// Runs `up`, and waits until the peer is ready. A peer that is already running is killed first.
+    /// Runs `up`, and waits until the peer is ready. A peer that is already running is killed
+    /// first.
     async fn up(&mut self, args: &[&str], env: &[(&str, &str)]) {
         self.kill();
         let log = std::fs::File::create(self.dir.path().join("log")).unwrap();
@@ -104,7 +106,8 @@ impl Machine {
         }
     }
 
-    /// Repeats `doctor` until it exits with `code` and prints `expected`. Returns all that it printed.
+    /// Repeats `doctor` until it exits with `code` and prints `expected`. Returns all that it
+    /// printed.
     async fn wait_for_doctor(&self, code: i32, expected: &str) -> String {
         let mut report = String::new();
         self.wait_until(&format!("doctor reports {expected:?}"), async || {
@@ -499,7 +502,8 @@ async fn contradictions_are_refused_without_writing_or_quoting_the_token() {
     let public_token = public.invite();
     let kubo = on_loopback(1);
     let before = private.read("service.json");
-    // If a command is accepted by mistake, the occupied ports make it fail instead of running forever.
+    // If a command is accepted by mistake, the occupied ports make it fail instead of running
+    // forever.
     let _occupied = [&private, &public, &new]
         .map(|machine| TcpListener::bind(("127.0.0.1", machine.rest_port)).unwrap());
     let refused = |machine: &Machine, args: &[&str], expected: &str| {

@@ -1,5 +1,5 @@
-//! Tests the web UI in Chromium, against three peers with embedded nodes and against an in-memory fake cluster.
-//! `BLESS=1` regenerates the screenshots in the manual.
+//! Tests the web UI in Chromium, against three peers with embedded nodes and against an in-memory
+//! fake cluster. `BLESS=1` regenerates the screenshots in the manual.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -181,7 +181,8 @@ async fn user_can_view_peers_upload_search_and_unpin() {
         "the pin is allocated to all peers"
     );
 
-    // A peer that is still fetching a file would stay allocated when the replication factor is lowered below.
+    // A peer that is still fetching a file would stay allocated when the replication factor is
+    // lowered below.
     for pin in client.allocations("all").collect::<Vec<_>>().await {
         let cid = pin.unwrap().cid;
         let is_pinned_everywhere = async || {
@@ -317,7 +318,8 @@ pub(crate) async fn served(fake: &FakeCluster, config: HttpApi) -> (String, Join
     served_behind(fake, config, |handler| handler).await
 }
 
-/// Middleware that lists pins for a search of files, because the fake cluster knows nothing about files.
+/// Middleware that lists pins for a search of files, because the fake cluster knows nothing about
+/// files.
 fn files_as_pins(handler: Handler) -> Handler {
     Arc::new(move |mut request, peer| {
         if let Some(query) = request.uri().to_string().strip_prefix("/files?filter=") {
@@ -373,7 +375,8 @@ async fn errors_are_grouped_and_retried_after_sign_in() {
     let (address, _serving) = served(&fake, config).await;
     browser.open(&format!("{address}/ui/#/errors"));
     browser.wait_for("Sign in");
-    // `/about` cannot be answered before the sign-in. A view that appeared meanwhile would be replaced when it arrives.
+    // `/about` cannot be answered before the sign-in. A view that appeared meanwhile would be
+    // replaced when it arrives.
     browser.eval("new Promise((resolve) => setTimeout(resolve, 1000))");
     assert_eq!(
         browser.eval("document.querySelector('main h1') === null"),

@@ -1,4 +1,5 @@
-//! Tests in Chromium that the web UI fits the user's token, links to published names, and previews media files.
+//! Tests in Chromium that the web UI fits the user's token, links to published names, and previews
+//! media files.
 
 use cluster_compat::config::HttpApi;
 use cluster_compat::testing::cluster::FakeCluster;

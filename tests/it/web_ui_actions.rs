@@ -1,5 +1,5 @@
-//! Tests the actions of the web UI in Chromium. Each action has its own function, and they share a browser and a
-//! cluster, because starting those takes most of the time.
+//! Tests the actions of the web UI in Chromium. Each action has its own function, and they share a
+//! browser and a cluster, because starting those takes most of the time.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -187,8 +187,8 @@ fn reload_activity(browser: &mut Browser) {
     browser.wait_after_reload("document.body.innerText.includes('was unpinned')");
 }
 
-/// Middleware that reports an unbalanced cluster with a running move, an unavailable pin, an orphan and a pin that was
-/// made outside the cluster.
+/// Middleware that reports an unbalanced cluster with a running move, an unavailable pin, an orphan
+/// and a pin that was made outside the cluster.
 fn unbalanced(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         let text = match request.uri().path() {
@@ -399,7 +399,8 @@ async fn removed_pins_are_restored_and_forgotten() {
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
-/// Uploads a file with a name, which may be empty, and returns the options of its pin. `nth` counts the tab's uploads.
+/// Uploads a file with a name, which may be empty, and returns the options of its pin. `nth` counts
+/// the tab's uploads.
 fn upload(browser: &mut Browser, file: &Path, name: &str, nth: usize) -> Value {
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");

@@ -1,5 +1,5 @@
-//! Tests the web UI against an in-memory cluster with thousands of errors, unusual names and malformed responses, and
-//! tests keyboard-only use.
+//! Tests the web UI against an in-memory cluster with thousands of errors, unusual names and
+//! malformed responses, and tests keyboard-only use.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,7 +17,8 @@ use crate::web_ui::{check_accessible_names, check_width, served, served_behind};
 
 const N_ERRORS: usize = 10_000;
 
-/// Pin names that are hard to display: markup, right-to-left text, control characters and combining characters.
+/// Pin names that are hard to display: markup, right-to-left text, control characters and combining
+/// characters.
 const NAMES: [&str; 7] = [
     "<script>document.title = 'taken'</script>",
     "قائمة الملفات 2026.pdf",
@@ -172,7 +173,8 @@ async fn unusual_names_and_errors_render_safely_on_a_small_screen() {
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
-/// Middleware that replaces every API response with malformed data, but still serves the UI's own files.
+/// Middleware that replaces every API response with malformed data, but still serves the UI's own
+/// files.
 fn garble(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         let text = match request.uri().path() {

@@ -251,7 +251,8 @@ async fn file_name_is_searched_and_shown_in_events_and_after_an_unpin() {
     demo.stop().await;
 }
 
-/// Drops a file on the list with each import option, and compares its CIDs with those that ctl gives it.
+/// Drops a file on the list with each import option, and compares its CIDs with those that ctl
+/// gives it.
 fn upload_with_both_import_options(browser: &mut Browser, demo: &Demo, file: &Path) {
     for (version, flags) in [(1, &["--cid-version", "1"][..]), (0, &[])] {
         browser.go("#/add");

@@ -1,5 +1,5 @@
-//! Tests the web UI against peer processes: a three-peer cluster in which a peer is killed, a follower, and a peer with
-//! a large pinset.
+//! Tests the web UI against peer processes: a three-peer cluster in which a peer is killed, a
+//! follower, and a peer with a large pinset.
 
 use std::io::Write as _;
 use std::time::Instant;
@@ -19,7 +19,8 @@ const N_PINS: usize = 50_000;
 /// Maximum size of the page's JavaScript heap, in bytes.
 const MAX_HEAP: f64 = 100e6;
 
-/// The id of a peer outside the cluster. Pins allocated to this id cause no work for the peer under test.
+/// The id of a peer outside the cluster. Pins allocated to this id cause no work for the peer under
+/// test.
 const FOREIGN_PEER_ID: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 
 /// Adds a TCP listener for the browser to the REST API, alongside its Unix socket.
@@ -77,7 +78,8 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.wait(&format!("{states} === '! offline,✓ online,✓ online'"));
     browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*! offline[^]*last seen/.test(row.innerText))");
 
-    // Drag a file and a directory onto the upload page. The upload must continue while the user visits another page.
+    // Drag a file and a directory onto the upload page. The upload must continue while the user
+    // visits another page.
     let dir = tempfile::tempdir().unwrap();
     let photos = dir.path().join("photos");
     std::fs::create_dir_all(photos.join("café")).unwrap();

@@ -1,7 +1,9 @@
-//! Runs shell commands on simulated machines, each with its own home directory, host name and network interfaces.
+//! Runs shell commands on simulated machines, each with its own home directory, host name and
+//! network interfaces.
 //!
-//! All processes of a lab are in one PID namespace. Its first process is a shell that reads a pipe from the test, so
-//! the kernel kills them all when the lab is dropped or the test dies. `functions.sh` creates the machines.
+//! All processes of a lab are in one PID namespace. Its first process is a shell that reads a pipe
+//! from the test, so the kernel kills them all when the lab is dropped or the test dies.
+//! `functions.sh` creates the machines.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -15,7 +17,8 @@ use std::time::{Duration, Instant};
 use regex::Regex;
 use tempfile::TempDir;
 
-/// The time after which a command is considered to hang. It exceeds the 90 seconds of `retry` in `functions.sh`.
+/// The time after which a command is considered to hang. It exceeds the 90 seconds of `retry` in
+/// `functions.sh`.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Prepares the namespaces, and uses every kernel feature that a lab needs.
@@ -101,7 +104,8 @@ impl Lab {
         }
     }
 
-    /// Runs a script in the shell of a machine, which keeps its variables, directory and jobs between calls.
+    /// Runs a script in the shell of a machine, which keeps its variables, directory and jobs
+    /// between calls.
     pub(crate) fn run(&mut self, machine: &str, script: &str) -> Result<Finished, String> {
         self.n_commands += 1;
         let path = self

@@ -1,6 +1,7 @@
 //! Compares the output that a page shows with the output of a command.
 //!
-//! Blank lines and the amount of space between words are ignored, because column widths depend on variable values.
+//! Blank lines and the amount of space between words are ignored, because column widths depend on
+//! variable values.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -10,8 +11,8 @@ use regex::Regex;
 /// Matches any text within a line, or any lines if it stands alone.
 pub(crate) const ELLIPSIS: &str = "...";
 
-/// Values that differ between runs and that a reader copies into later commands: peer IDs, invitations, access tokens,
-/// secrets and request IDs.
+/// Values that differ between runs and that a reader copies into later commands: peer IDs,
+/// invitations, access tokens, secrets and request IDs.
 const COPIED: [&str; 6] = [
     r"ipfsc_\w*…?",
     r"12D3Koo\w*(?:…\w*)?",
@@ -21,7 +22,8 @@ const COPIED: [&str; 6] = [
     r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b",
 ];
 
-/// Other values that differ between runs: dates, times, durations, free space, log locations and the home directory.
+/// Other values that differ between runs: dates, times, durations, free space, log locations and
+/// the home directory.
 const VARIABLE: [&str; 7] = [
     r"\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)?)?",
     r"\b\d\d:\d\d:\d\d(?:\.\d+)?",
@@ -177,7 +179,8 @@ impl Expected {
     }
 }
 
-/// Returns the position in `actual` of each shown line. After a mismatch, the last ellipsis takes one more line.
+/// Returns the position in `actual` of each shown line. After a mismatch, the last ellipsis takes
+/// one more line.
 fn in_order(shown: &[Option<Line>], actual: &[String]) -> Option<Vec<usize>> {
     let mut next = 0;
     let mut position = 0;

@@ -1,4 +1,5 @@
-//! Reads the steps of a page: the commands of its `console` blocks, and the `<!-- test: … -->` directives.
+//! Reads the steps of a page: the commands of its `console` blocks, and the `<!-- test: … -->`
+//! directives.
 
 /// Code blocks in these languages contain commands that the test would not run.
 const UNTESTED_LANGUAGES: [&str; 4] = ["", "sh", "bash", "shell"];
@@ -128,8 +129,8 @@ fn first_word(text: &str) -> (&str, &str) {
         .map_or((text, ""), |(word, rest)| (word, rest.trim()))
 }
 
-/// Splits a `console` block into commands and their output. Only the last command of a block can be in the background
-/// without ending in `&`.
+/// Splits a `console` block into commands and their output. Only the last command of a block can be
+/// in the background without ending in `&`.
 fn commands(block: &[(usize, &str)], mode: Mode) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     let mut lines = block.iter().peekable();

@@ -1,6 +1,8 @@
-//! Generates deterministic test uploads. Each line of `fixtures/add/*.jsonl` is a test case that describes one upload.
+//! Generates deterministic test uploads. Each line of `fixtures/add/*.jsonl` is a test case that
+//! describes one upload.
 //!
-//! This is a crate of its own because it is optimised in debug builds, which would be slow for all of `test_support`.
+//! This is a crate of its own because it is optimised in debug builds, which would be slow for all
+//! of `test_support`.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -20,7 +22,8 @@ use cluster_compat::types::{AddParams, Layout, PinOptions};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-/// A generated test upload: its files, directories and symbolic links, and the parameters to add them with.
+/// A generated test upload: its files, directories and symbolic links, and the parameters to add
+/// them with.
 pub struct Recipe {
     pub params: AddParams,
     pub entries: Vec<(Entry, Bytes)>,
@@ -52,8 +55,8 @@ pub struct GoRand {
     n_left: u32,
 }
 
-/// Number of words in the state of Go's random number generator. Each output is the sum of two state words that are
-/// `SHORT` positions apart.
+/// Number of words in the state of Go's random number generator. Each output is the sum of two
+/// state words that are `SHORT` positions apart.
 const N_WORDS: usize = 607;
 const SHORT: usize = 334;
 
@@ -103,8 +106,8 @@ impl GoRand {
     }
 }
 
-/// Expands a random seed into the initial state of Go's random number generator, using three steps of a Lehmer
-/// generator per state word.
+/// Expands a random seed into the initial state of Go's random number generator, using three steps
+/// of a Lehmer generator per state word.
 fn expand_seed(seed: u64, high: u32, middle: u32) -> Vec<u64> {
     let modulus = (1 << 31) - 1;
     let mut x = match seed % modulus {
@@ -123,14 +126,15 @@ fn expand_seed(seed: u64, high: u32, middle: u32) -> Vec<u64> {
         .collect()
 }
 
-/// Computes Go's `rngCooked` table, which is XORed into every seeded state: the generator's state after 7.8e12 draws.
-/// The draws follow a linear recurrence, so the jump is computed as a power of x modulo x^607 - x^334 - 1.
+/// Computes Go's `rngCooked` table, which is XORed into every seeded state: the generator's state
+/// after 7.8e12 draws. The draws follow a linear recurrence, so the jump is computed as a power of
+/// x modulo x^607 - x^334 - 1.
 fn cooked() -> &'static [u64] {
     static COOKED: OnceLock<Vec<u64>> = OnceLock::new();
     COOKED.get_or_init(|| {
         const N_DRAWS: u64 = 7_800_000_000_000;
-        // Maps the sequence number of a generated value to its index in the generator's state. The initial state holds
-        // the values that precede the first generated one.
+        // Maps the sequence number of a generated value to its index in the generator's state. The
+        // initial state holds the values that precede the first generated one.
         let place =
             |draw: u64| (SHORT as u64 - 1 + N_DRAWS * N_WORDS as u64 - draw) as usize % N_WORDS;
         let words = expand_seed(1, 20, 10);
@@ -151,8 +155,8 @@ fn cooked() -> &'static [u64] {
     })
 }
 
-/// Returns the coefficients of x^n modulo x^607 - x^334 - 1, which are used to advance Go's random number generator by
-/// `n` steps at once.
+/// Returns the coefficients of x^n modulo x^607 - x^334 - 1, which are used to advance Go's random
+/// number generator by `n` steps at once.
 fn power_of_x(n: u64) -> Vec<u64> {
     let mut power = vec![0u64; N_WORDS];
     power[0] = 1;
@@ -178,8 +182,8 @@ fn power_of_x(n: u64) -> Vec<u64> {
     power
 }
 
-/// A cache of pseudo-random file content, keyed by random seed. Most test uploads use the same seed, so the content
-/// need not be generated again.
+/// A cache of pseudo-random file content, keyed by random seed. Most test uploads use the same
+/// seed, so the content need not be generated again.
 #[derive(Default)]
 pub struct Data {
     chacha: HashMap<String, Bytes>,
@@ -189,7 +193,8 @@ pub struct Data {
 impl Data {
     fn chacha(&mut self, len: usize, seed: &str) -> Bytes {
         if self.chacha.get(seed).is_none_or(|bytes| bytes.len() < len) {
-            // Generate one extra byte, because test cases often need the same content at lengths n and n + 1.
+            // Generate one extra byte, because test cases often need the same content at lengths n
+            // and n + 1.
             self.chacha
                 .insert(seed.to_owned(), ChaCha::new(seed).take(len + 1).into());
         }
@@ -235,8 +240,8 @@ pub fn names(count: usize, len: usize, last_len: usize, seed: &str) -> Vec<Strin
         .collect()
 }
 
-/// Reads a file from the directory named by `JS_UNIXFS_FIXTURES` and verifies its checksum. If the variable is unset,
-/// records the test as skipped and returns `None`.
+/// Reads a file from the directory named by `JS_UNIXFS_FIXTURES` and verifies its checksum. If the
+/// variable is unset, records the test as skipped and returns `None`.
 fn read_external_file(name: &str, sha256: &str) -> Option<Bytes> {
     let Some(dir) = std::env::var_os("JS_UNIXFS_FIXTURES") else {
         skip(format_args!(
@@ -249,8 +254,8 @@ fn read_external_file(name: &str, sha256: &str) -> Option<Bytes> {
     Some(bytes.into())
 }
 
-/// Generates the content of one file of a test upload from its JSON description. Returns `None` if the content must be
-/// read from an external file that is unavailable.
+/// Generates the content of one file of a test upload from its JSON description. Returns `None` if
+/// the content must be read from an external file that is unavailable.
 fn content(kind: &str, value: &Value, data: &mut Data) -> Option<Bytes> {
     let number = |n: usize| value[n].as_u64().unwrap() as usize;
     let text = |value: &Value| value.as_str().unwrap().to_owned();
@@ -265,7 +270,8 @@ fn content(kind: &str, value: &Value, data: &mut Data) -> Option<Bytes> {
     })
 }
 
-/// Generates the files, directories or symbolic links that a test case describes for one path of its upload.
+/// Generates the files, directories or symbolic links that a test case describes for one path of
+/// its upload.
 fn entries(path: &str, recipe: &Value, data: &mut Data) -> Option<Vec<(Entry, Bytes)>> {
     let number = |value: &Value, key: &str| value[key].as_u64().unwrap() as usize;
     let file = |name: String, content: Bytes| {
@@ -320,8 +326,8 @@ fn entries(path: &str, recipe: &Value, data: &mut Data) -> Option<Vec<(Entry, By
     })
 }
 
-/// Builds the upload for a test case, which is one line of `fixtures/add/*.jsonl`. Returns `None` if the upload needs
-/// an external file that is unavailable.
+/// Builds the upload for a test case, which is one line of `fixtures/add/*.jsonl`. Returns `None`
+/// if the upload needs an external file that is unavailable.
 pub fn read(line: &Value, data: &mut Data) -> Option<Recipe> {
     let given = &line["params"];
     let mut params = AddParams {

@@ -1,4 +1,5 @@
-//! Generic methods, which can only be named by calling them. These functions are compiled but never run.
+//! Generic methods, which can only be named by calling them. These functions are compiled but never
+//! run.
 #![allow(
     unused_must_use,
     clippy::let_underscore_future,

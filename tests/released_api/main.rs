@@ -1,11 +1,12 @@
-//! Names every public Rust path of the releases 5df4f1c and c789ec4, so that removing one fails to compile.
+//! Names every public Rust path of the releases 5df4f1c and c789ec4, so that removing one fails to
+//! compile.
 //!
-//! The lists were taken from the rustdoc output of those commits. They check names, not signatures. Never remove an
-//! entry: keep the old name in the package's `released.rs` instead.
+//! The lists were taken from the rustdoc output of those commits. They check names, not signatures.
+//! Never remove an entry: keep the old name in the package's `released.rs` instead.
 //!
-//! Five error variants of 5df4f1c are missing: `daemon::Error::Unserved`, and `CidVersion`, `UnknownHash`,
-//! `UnregisteredHash` and `HamtTooDeep` of `adder::Error`. c789ec4 removed them, and adding them again would break
-//! exhaustive matches that were written against c789ec4.
+//! Five error variants of 5df4f1c are missing: `daemon::Error::Unserved`, and `CidVersion`,
+//! `UnknownHash`, `UnregisteredHash` and `HamtTooDeep` of `adder::Error`. c789ec4 removed them, and
+//! adding them again would break exhaustive matches that were written against c789ec4.
 #![allow(
     deprecated,
     unused_imports,

@@ -1,7 +1,9 @@
-//! Simulates several machines with Linux network namespaces: bridges, hosts, NAT routers and host names.
+//! Simulates several machines with Linux network namespaces: bridges, hosts, NAT routers and host
+//! names.
 //!
-//! The bridges of a lab are in a namespace of their own, so no address has a route out of the lab, and labs can run in
-//! parallel. Each namespace is held by a `cat` process that reads a pipe, and so exits with the test process.
+//! The bridges of a lab are in a namespace of their own, so no address has a route out of the lab,
+//! and labs can run in parallel. Each namespace is held by a `cat` process that reads a pipe, and
+//! so exits with the test process.
 
 use std::ffi::OsStr;
 use std::io::Read as _;
@@ -12,7 +14,8 @@ use std::sync::{Arc, Mutex};
 use cluster_compat::testing::skip;
 use tempfile::TempDir;
 
-/// Covers the resolver's files with those in the directory `$0`, and then replaces the shell with the program.
+/// Covers the resolver's files with those in the directory `$0`, and then replaces the shell with
+/// the program.
 const MOUNT_AND_EXEC: &str = r#"(PATH=/usr/bin:/bin; mount --bind "$0/hosts" /etc/hosts &&
     mount --bind "$0/resolv.conf" /etc/resolv.conf) && exec "$@""#;
 
@@ -33,7 +36,8 @@ impl Namespace {
             .stderr(Stdio::piped())
             .spawn();
         let mut namespace = Self(holder.map_err(|cause| format!("cannot run unshare: {cause}"))?);
-        // Until the holder has printed its line, its process id may still stand for the machine's own namespace.
+        // Until the holder has printed its line, its process id may still stand for the machine's
+        // own namespace.
         if namespace
             .0
             .stdout
@@ -79,7 +83,8 @@ struct Resources {
 }
 
 impl Lab {
-    /// Creates an empty lab. If this machine cannot run one, records the current test as skipped and returns `None`.
+    /// Creates an empty lab. If this machine cannot run one, records the current test as skipped
+    /// and returns `None`.
     pub fn new() -> Option<Self> {
         let lab = Namespace::new().and_then(|switch| {
             let dir = tempfile::tempdir().unwrap();
@@ -90,7 +95,8 @@ impl Lab {
             }));
             lab.set_names(&[]);
             lab.set_resolv_conf("nameserver 127.0.0.1\n");
-            // The probe needs a namespace of its own, because its NAT rule would apply to bridged packets too.
+            // The probe needs a namespace of its own, because its NAT rule would apply to bridged
+            // packets too.
             let probed = Namespace::new()?;
             lab.try_run(probed.pid(), PROBE)?;
             Ok(lab)
@@ -104,7 +110,8 @@ impl Lab {
         lab.ok()
     }
 
-    /// Returns a temporary directory that all hosts share. The names `hosts` and `resolv.conf` are taken.
+    /// Returns a temporary directory that all hosts share. The names `hosts` and `resolv.conf` are
+    /// taken.
     pub fn dir(&self) -> &Path {
         self.0.dir.path()
     }
@@ -133,9 +140,9 @@ impl Lab {
 
     /// Creates a host behind a NAT router of its own, which has the address `outer` on `bridge`.
     ///
-    /// Every such host has the address 172.17.0.2, like the first container on a machine. The router forwards the TCP
-    /// and UDP ports in `published`, and drops other inbound connections. It gives each outbound connection a random
-    /// source port, so hole punching fails.
+    /// Every such host has the address 172.17.0.2, like the first container on a machine. The
+    /// router forwards the TCP and UDP ports in `published`, and drops other inbound connections.
+    /// It gives each outbound connection a random source port, so hole punching fails.
     pub fn host_behind_nat(&self, bridge: &str, outer: &str, published: &[u16]) -> Host {
         let router = self.host(bridge, outer);
         let inner_bridge = format!("nat{}", router.pid);
@@ -166,13 +173,15 @@ impl Lab {
         }
     }
 
-    /// Replaces the `/etc/hosts` of all hosts with pairs of a name and an IP address. Running programs see the change.
+    /// Replaces the `/etc/hosts` of all hosts with pairs of a name and an IP address. Running
+    /// programs see the change.
     pub fn set_names(&self, names: &[(&str, &str)]) {
         let lines: Vec<String> = names
             .iter()
             .map(|(name, ip)| format!("{ip} {name}\n"))
             .collect();
-        // The file is written in place, because a bind mount would keep showing a file that was renamed over.
+        // The file is written in place, because a bind mount would keep showing a file that was
+        // renamed over.
         std::fs::write(
             self.dir().join("hosts"),
             format!("127.0.0.1 localhost\n{}", lines.concat()),
@@ -180,7 +189,8 @@ impl Lab {
         .unwrap();
     }
 
-    /// Replaces the `/etc/resolv.conf` of all hosts. At first it names a server on loopback that does not exist.
+    /// Replaces the `/etc/resolv.conf` of all hosts. At first it names a server on loopback that
+    /// does not exist.
     pub fn set_resolv_conf(&self, text: &str) {
         std::fs::write(self.dir().join("resolv.conf"), text).unwrap();
     }
@@ -232,7 +242,8 @@ impl Lab {
     }
 }
 
-/// A simulated machine. It has its own network interfaces and ports, and shares the file system with the test.
+/// A simulated machine. It has its own network interfaces and ports, and shares the file system
+/// with the test.
 #[derive(Clone)]
 pub struct Host {
     lab: Lab,
@@ -249,7 +260,8 @@ impl Host {
         &self.ip
     }
 
-    /// Builds a command that runs `program` on this host, with the lab's `/etc/hosts` and `/etc/resolv.conf`.
+    /// Builds a command that runs `program` on this host, with the lab's `/etc/hosts` and
+    /// `/etc/resolv.conf`.
     ///
     /// The child process becomes the program, so signals reach it. The caller must stop it.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
@@ -262,9 +274,11 @@ impl Host {
             .run(self.pid, &format!("ip address add {address} dev eth0"));
     }
 
-    /// Replaces the public address of the host's NAT router, as an internet provider may do at any time.
+    /// Replaces the public address of the host's NAT router, as an internet provider may do at any
+    /// time.
     pub fn renumber_router(&self, outer: &str) {
-        // Neighbours still have the old address in their ARP caches, and the forwarding rules would accept it.
+        // Neighbours still have the old address in their ARP caches, and the forwarding rules would
+        // accept it.
         let ip = outer.split('/').next().unwrap();
         let script = format!(
             "ip address flush dev eth0 && ip address add {outer} dev eth0 && \
@@ -273,7 +287,8 @@ impl Host {
         self.lab.run(self.router_pid.unwrap(), &script);
     }
 
-    /// Disconnects the host permanently. Other hosts are not notified, so their connections to it stay open.
+    /// Disconnects the host permanently. Other hosts are not notified, so their connections to it
+    /// stay open.
     pub fn unplug(&self) {
         self.lab.run(self.pid, "ip link delete eth0");
     }

@@ -29,8 +29,8 @@ pub struct Rpc {
     api: String,
 }
 
-/// Returns the Kubo binary named by `KUBO_BIN`. If the variable is unset, records the test as skipped and returns
-/// `None`.
+/// Returns the Kubo binary named by `KUBO_BIN`. If the variable is unset, records the test as
+/// skipped and returns `None`.
 pub fn program() -> Option<PathBuf> {
     program_of("KUBO_BIN").map(PathBuf::from)
 }
@@ -73,7 +73,8 @@ pub fn isolate(config: &mut Value, ip: &str) {
 }
 
 impl Kubo {
-    /// Starts a daemon that listens on `ip` with TCP and QUIC. `change` edits its configuration before the start.
+    /// Starts a daemon that listens on `ip` with TCP and QUIC. `change` edits its configuration
+    /// before the start.
     pub async fn start(program: &Path, ip: &str, change: impl FnOnce(&mut Value)) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let init = Command::new(program)
@@ -134,7 +135,8 @@ impl Kubo {
         tokio::time::timeout(START_TIMEOUT, ready)
             .await
             .expect("a daemon that is ready");
-        // Keep the pipe for Kubo's standard output open, because Kubo dies if it prints to a closed pipe.
+        // Keep the pipe for Kubo's standard output open, because Kubo dies if it prints to a closed
+        // pipe.
         child.stdout = Some(lines.into_inner().into_inner());
         child
     }
@@ -152,8 +154,8 @@ impl Kubo {
         self.child.kill().await.unwrap();
     }
 
-    /// Restarts the daemon after [`Kubo::kill`]. The RPC address stays valid only if the configuration has a fixed
-    /// port.
+    /// Restarts the daemon after [`Kubo::kill`]. The RPC address stays valid only if the
+    /// configuration has a fixed port.
     pub async fn restart(&mut self, program: &Path) {
         self.child = Self::run(program, self.dir.path()).await;
     }
@@ -203,8 +205,8 @@ impl Rpc {
         Self::body(request.send().await.unwrap()).await
     }
 
-    /// Calls an endpoint and parses the response as one JSON value (`Null` if it is not JSON). Panics if the call
-    /// fails.
+    /// Calls an endpoint and parses the response as one JSON value (`Null` if it is not JSON).
+    /// Panics if the call fails.
     pub async fn call(&self, endpoint: &str, args: &[(&str, &str)]) -> Value {
         let body = self
             .call_raw(endpoint, args)
@@ -213,7 +215,8 @@ impl Rpc {
         serde_json::from_slice(&body).unwrap_or(Value::Null)
     }
 
-    /// Uploads files in one multipart request and returns the JSON values of the response. Panics if the call fails.
+    /// Uploads files in one multipart request and returns the JSON values of the response. Panics
+    /// if the call fails.
     pub async fn send(
         &self,
         endpoint: &str,

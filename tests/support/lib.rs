@@ -1,7 +1,7 @@
 //! Helpers shared by the tests and benchmarks of the workspace.
 //!
-//! This crate must not depend on the root package or on a crate under `src/`: those crates use it in their own tests.
-//! Fakes that need no child process are in `cluster_compat::testing`.
+//! This crate must not depend on the root package or on a crate under `src/`: those crates use it
+//! in their own tests. Fakes that need no child process are in `cluster_compat::testing`.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::{Peer, eventually, free_port, send};
 
-/// The peers of one cluster, each with its own fake IPFS daemon. Each peer has a fixed swarm port, so the others can
-/// reconnect to it after a restart.
+/// The peers of one cluster, each with its own fake IPFS daemon. Each peer has a fixed swarm port,
+/// so the others can reconnect to it after a restart.
 pub struct Members {
     pub daemons: Vec<FakeKubo>,
     pub peers: Vec<Peer>,
@@ -54,7 +54,8 @@ impl Members {
         }
     }
 
-    /// Starts the given peers as in [`Members::join`], then waits until each can allocate pins to all of them.
+    /// Starts the given peers as in [`Members::join`], then waits until each can allocate pins to
+    /// all of them.
     pub async fn start_and_wait_for_metrics(&mut self, which: &[usize]) {
         self.join(which).await;
         for n in which {
@@ -75,8 +76,8 @@ impl Members {
         }
     }
 
-    /// Waits until peer `at` has every metric that it needs to allocate pins to the peers in `of`. The metrics are
-    /// published separately, so each one is awaited.
+    /// Waits until peer `at` has every metric that it needs to allocate pins to the peers in `of`.
+    /// The metrics are published separately, so each one is awaited.
     pub async fn wait_for_metrics(&self, at: usize, of: &[usize]) {
         for name in ["ping", "freespace", "tag:group"] {
             eventually("the peer has all metrics of the given peers", async || {
@@ -91,7 +92,8 @@ impl Members {
         }
     }
 
-    /// Waits until every peer lists all members without errors and knows the ids of their IPFS daemons.
+    /// Waits until every peer lists all members without errors and knows the ids of their IPFS
+    /// daemons.
     pub async fn wait_until_connected(&self) {
         let n = self.peers.len();
         for peer in &self.peers {
@@ -106,7 +108,8 @@ impl Members {
         }
     }
 
-    /// Waits until all members of a Raft cluster respond and agree on a leader, and returns the leader's index.
+    /// Waits until all members of a Raft cluster respond and agree on a leader, and returns the
+    /// leader's index.
     pub async fn wait_for_leader(&self) -> usize {
         let mut leader = None;
         let agreed = async || {

@@ -1,4 +1,5 @@
-//! Runs a cluster peer as a child process. The peer's APIs listen on Unix sockets, so tests need no free TCP port.
+//! Runs a cluster peer as a child process. The peer's APIs listen on Unix sockets, so tests need no
+//! free TCP port.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -17,7 +18,8 @@ use tempfile::TempDir;
 
 use crate::hosts::Host;
 
-/// Environment variables that restrict a peer with an embedded IPFS node to loopback ports chosen by the system.
+/// Environment variables that restrict a peer with an embedded IPFS node to loopback ports chosen
+/// by the system.
 pub const ON_LOOPBACK: [(&str, &str); 7] = [
     ("CLUSTER_LISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
     (
@@ -37,9 +39,11 @@ pub const ON_LOOPBACK: [(&str, &str); 7] = [
     ("CLUSTER_EMBEDDED_MDNS", "false"),
 ];
 
-/// Finds the `ipfs-cluster-service` that Cargo built in `target/<profile>/`, above the running test or benchmark.
+/// Finds the `ipfs-cluster-service` that Cargo built in `target/<profile>/`, above the running test
+/// or benchmark.
 ///
-/// `CARGO_BIN_EXE_*` is not an option here, because Cargo sets it only when compiling the root package's own tests.
+/// `CARGO_BIN_EXE_*` is not an option here, because Cargo sets it only when compiling the root
+/// package's own tests.
 fn built_service() -> PathBuf {
     let executable = std::env::current_exe().unwrap();
     let mut candidates = executable
@@ -51,8 +55,8 @@ fn built_service() -> PathBuf {
         .expect("ipfs-cluster-service is not built; run `cargo build`")
 }
 
-/// Returns the service binary under test. Set `IPFS_CLUSTER_SERVICE` to run the tests against another binary, such as
-/// the Go implementation.
+/// Returns the service binary under test. Set `IPFS_CLUSTER_SERVICE` to run the tests against
+/// another binary, such as the Go implementation.
 pub fn program() -> OsString {
     std::env::var_os("IPFS_CLUSTER_SERVICE").unwrap_or_else(|| built_service().into())
 }
@@ -66,7 +70,8 @@ fn in_config_dir(mut command: Command, dir: &Path, args: &[&str]) -> Command {
     command
 }
 
-/// Builds a command that runs this workspace's `ipfs-cluster-service` with `args` on a configuration directory.
+/// Builds a command that runs this workspace's `ipfs-cluster-service` with `args` on a
+/// configuration directory.
 pub fn service(dir: &Path, args: &[&str]) -> Command {
     in_config_dir(Command::new(built_service()), dir, args)
 }
@@ -83,8 +88,8 @@ pub fn spawn_quiet(command: &mut Command) -> Child {
 /// The cluster secret used by the tests.
 pub const SECRET: &str = "5f0a3c9d1e7b24680f1e2d3c4b5a69788796a5b4c3d2e1f00123456789abcdef";
 
-/// Returns a free TCP port for a peer that must keep its address across restarts. The port is below the system's range
-/// of ephemeral ports, and successive calls return different ports.
+/// Returns a free TCP port for a peer that must keep its address across restarts. The port is below
+/// the system's range of ephemeral ports, and successive calls return different ports.
 pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
@@ -103,16 +108,16 @@ pub fn set_member(config: &mut Value, secret: &str) {
     config["cluster"]["pubsub"]["heartbeat_interval"] = "500ms".into();
 }
 
-/// Lengthens the ping interval, for tests in which a running peer must never count as offline. A ping is valid for two
-/// intervals, so a peer may stall for one interval.
+/// Lengthens the ping interval, for tests in which a running peer must never count as offline. A
+/// ping is valid for two intervals, so a peer may stall for one interval.
 pub fn tolerate_stalls(config: &mut Value) {
     config["cluster"]["monitor_ping_interval"] = "4s".into();
 }
 
 /// Creates an executable shell script.
 ///
-/// A child process writes the file. If the test process did, a process that another test forks meanwhile would inherit
-/// the open file, and running the script would fail with `ETXTBSY`.
+/// A child process writes the file. If the test process did, a process that another test forks
+/// meanwhile would inherit the open file, and running the script would fail with `ETXTBSY`.
 pub fn write_script(path: &Path, commands: &str) {
     let write = r#"printf '#!/bin/sh\n%s\n' "$1" > "$0" && chmod 700 "$0""#;
     assert!(
@@ -136,7 +141,8 @@ pub struct Peer {
     host: Option<Host>,
 }
 
-/// Runs `n_clients` concurrent loops that each call `request` and then sleep for `pause`, until the flag is set.
+/// Runs `n_clients` concurrent loops that each call `request` and then sleep for `pause`, until the
+/// flag is set.
 pub async fn keep_requesting(
     n_clients: usize,
     pause: Duration,
@@ -174,12 +180,14 @@ impl Reply {
 }
 
 impl Peer {
-    /// Creates a peer's configuration with `ipfs-cluster-service init`, then adapts it with [`Peer::configure`].
+    /// Creates a peer's configuration with `ipfs-cluster-service init`, then adapts it with
+    /// [`Peer::configure`].
     pub fn init(daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Self {
         Self::init_program(program(), daemon, change)
     }
 
-    /// Like [`Peer::init`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
+    /// Like [`Peer::init`], but runs `program`, which must accept the command line of
+    /// `ipfs-cluster-service`.
     pub fn init_program(
         program: OsString,
         daemon: &FakeKubo,
@@ -207,8 +215,8 @@ impl Peer {
         peer
     }
 
-    /// Initialises a member with an embedded node on a simulated machine. Both swarms keep their default listen
-    /// addresses, and neither uses mDNS or public bootstrap nodes.
+    /// Initialises a member with an embedded node on a simulated machine. Both swarms keep their
+    /// default listen addresses, and neither uses mDNS or public bootstrap nodes.
     pub fn init_on(host: &Host, consensus: &str) -> Self {
         let mut peer = Self::init_with(program(), &["--embedded", "--consensus", consensus]);
         peer.set_host(host);
@@ -220,14 +228,16 @@ impl Peer {
             config["ipfs_connector"]["embedded"]["bootstrap"] = Value::Array(Vec::new());
             config["ipfs_connector"]["embedded"]["mdns"] = false.into();
             if consensus == "raft" {
-                // A peer exits if it finds no leader in time, and tests keep the leader out of reach for a while.
+                // A peer exits if it finds no leader in time, and tests keep the leader out of
+                // reach for a while.
                 config["consensus"]["raft"]["wait_for_leader_timeout"] = "2m".into();
             }
         });
         peer
     }
 
-    /// Makes the peer run on `host` from its next start. It cannot reach TCP ports of the test process from there.
+    /// Makes the peer run on `host` from its next start. It cannot reach TCP ports of the test
+    /// process from there.
     pub fn set_host(&mut self, host: &Host) {
         self.host = Some(host.clone());
     }
@@ -248,7 +258,8 @@ impl Peer {
         Self::init_raft_program(program(), daemon, secret, change)
     }
 
-    /// Like [`Peer::init_raft`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
+    /// Like [`Peer::init_raft`], but runs `program`, which must accept the command line of
+    /// `ipfs-cluster-service`.
     pub fn init_raft_program(
         program: OsString,
         daemon: &FakeKubo,
@@ -273,8 +284,8 @@ impl Peer {
         std::fs::write(&path, config.to_string()).unwrap();
     }
 
-    /// Configures the peer to use `daemon` and to serve its APIs on Unix sockets in its directory, then applies
-    /// `change`.
+    /// Configures the peer to use `daemon` and to serve its APIs on Unix sockets in its directory,
+    /// then applies `change`.
     pub fn configure(&self, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) {
         let path = self.path("service.json");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
@@ -446,9 +457,11 @@ impl Peer {
         std::fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
-    /// Returns an HTTP client that sends every request to the named Unix socket of the peer, ignoring the URL's host.
+    /// Returns an HTTP client that sends every request to the named Unix socket of the peer,
+    /// ignoring the URL's host.
     pub fn client(&self, socket: &str) -> reqwest::Client {
-        // Use no root certificates, because loading the system's for every request would take most of a test's time.
+        // Use no root certificates, because loading the system's for every request would take most
+        // of a test's time.
         reqwest::Client::builder()
             .tls_certs_only([])
             .unix_socket(self.path(socket))

@@ -1,4 +1,5 @@
-//! Replays shell transcripts. A transcript has a header, then input lines (`> `), each followed by its output.
+//! Replays shell transcripts. A transcript has a header, then input lines (`> `), each followed by
+//! its output.
 
 use std::fmt::Write as _;
 use std::path::Path;

@@ -2,7 +2,8 @@
 
 use http::StatusCode;
 
-/// Error message for a CID that is not in the pinset. The HTTP APIs return it with 404. Go: `state/interface.go`.
+/// Error message for a CID that is not in the pinset. The HTTP APIs return it with 404. Go:
+/// `state/interface.go`.
 pub const PIN_NOT_FOUND: &str = "pin is not part of the pinset";
 
 /// Error message for content that a denylist withholds. The REST API returns it with 410.
@@ -18,7 +19,8 @@ pub enum ErrorKind {
     BadRequest,
     /// The caller is not authenticated or lacks permission (401).
     Unauthorized,
-    /// The pin does not exist ([`PIN_NOT_FOUND`]), or the request does not apply to this cluster (404).
+    /// The pin does not exist ([`PIN_NOT_FOUND`]), or the request does not apply to this cluster
+    /// (404).
     NotFound,
     /// The peer failed to carry out the request (500).
     Internal,
@@ -36,7 +38,8 @@ impl ErrorKind {
     }
 }
 
-/// The error of a [`ClusterApi`](super::ClusterApi) call. Messages that clients can see match those of the Go implementation.
+/// The error of a [`ClusterApi`](super::ClusterApi) call. Messages that clients can see match those
+/// of the Go implementation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
@@ -90,14 +93,16 @@ impl Error {
 
     /// Creates the error for a peer that does not compute a health summary, such as a Go peer.
     pub fn no_health_summary() -> Self {
-        let message = "this peer does not report the health of its cluster; ask a peer that runs a current ipfs-cluster-rs";
+        let message = "this peer does not report the health of its cluster; ask a peer that runs a \
+            current ipfs-cluster-rs";
         Self {
             kind: ErrorKind::NotFound,
             message: message.into(),
         }
     }
 
-    /// Creates an internal error. As in Go, the message [`PIN_NOT_FOUND`] gets the kind [`ErrorKind::NotFound`].
+    /// Creates an internal error. As in Go, the message [`PIN_NOT_FOUND`] gets the kind
+    /// [`ErrorKind::NotFound`].
     pub fn internal(message: impl Into<String>) -> Self {
         let message = message.into();
         let kind = if message == PIN_NOT_FOUND {
@@ -108,8 +113,8 @@ impl Error {
         Self { kind, message }
     }
 
-    /// Changes the error message from "not applied" ([`NOT_APPLIED`]) to "may have been applied in part"
-    /// ([`PARTLY_APPLIED`]). Used if earlier writes of the same request succeeded.
+    /// Changes the error message from "not applied" ([`NOT_APPLIED`]) to "may have been applied in
+    /// part" ([`PARTLY_APPLIED`]). Used if earlier writes of the same request succeeded.
     #[must_use]
     pub(crate) fn after_other_writes(self) -> Self {
         Self {
@@ -119,21 +124,23 @@ impl Error {
     }
 }
 
-/// Prefix of the error of a write to a Raft cluster that has no quorum. Go: `consensus/raft/consensus.go`.
+/// Prefix of the error of a write to a Raft cluster that has no quorum. Go:
+/// `consensus/raft/consensus.go`.
 pub const NO_LEADER: &str = "timed out waiting for leader: context deadline exceeded";
 
 /// Suffix of the error of a write that is guaranteed never to take effect.
 pub const NOT_APPLIED: &str = "the write was not applied";
 
-/// Suffix of the error of a failed write, used instead of [`NOT_APPLIED`] if an earlier write of the same request
-/// succeeded.
+/// Suffix of the error of a failed write, used instead of [`NOT_APPLIED`] if an earlier write of
+/// the same request succeeded.
 pub const PARTLY_APPLIED: &str = "the request may have been applied in part";
 
 /// Error message of an add request whose blocks no peer stored. Go: `adder/util.go`.
 pub const NO_DESTINATION: &str = "failed to put block on all destinations";
 
-/// Value of the `Prefer` header (RFC 7240) with which a client asks that the cause be appended to the error
-/// [`NO_DESTINATION`] (no peer stored the blocks). Other clients get only that error message.
+/// Value of the `Prefer` header (RFC 7240) with which a client asks that the cause be appended to
+/// the error [`NO_DESTINATION`] (no peer stored the blocks). Other clients get only that error
+/// message.
 pub const PREFERS_REASONS: &str = "reasons";
 
 /// Appends `reason`, unless it is empty, to an error message of the Go implementation.
@@ -145,8 +152,8 @@ pub fn with_reason(text: &str, reason: &str) -> String {
     }
 }
 
-/// Splits an error message built by [`with_reason`] into the Go implementation's message and the appended cause. The
-/// cause is empty unless the message is [`NO_DESTINATION`].
+/// Splits an error message built by [`with_reason`] into the Go implementation's message and the
+/// appended cause. The cause is empty unless the message is [`NO_DESTINATION`].
 pub fn split_reason(message: &str) -> (&str, &str) {
     let reason = message
         .strip_prefix(NO_DESTINATION)

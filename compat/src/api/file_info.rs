@@ -24,7 +24,8 @@ pub struct PublicHosts {
 pub trait FileInfoApi: Send + Sync {
     /// Returns one page of the pins that match `query`.
     async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>>;
-    /// Returns the pins of `cids` in the same order, without those that are not pinned. No other peer is asked.
+    /// Returns the pins of `cids` in the same order, without those that are not pinned. No other
+    /// peer is asked.
     async fn files_of(&self, cids: Vec<Cid>) -> Result<Vec<FilePin>>;
     /// Returns one pin. If its size is unknown, the members and the IPFS daemon are asked first.
     async fn file(&self, cid: Cid) -> Result<FilePin>;
@@ -32,7 +33,8 @@ pub trait FileInfoApi: Send + Sync {
     async fn set_file_names(&self, cid: Cid, names: &[&str]) -> Result<FilePin>;
     /// Returns the download progress of the peers that are fetching a CID.
     async fn fetch_percentages(&self, cid: Cid) -> Result<Vec<FetchPercentage>>;
-    /// Returns the capacity for content with the given number of replicas, or with the configured number.
+    /// Returns the capacity for content with the given number of replicas, or with the configured
+    /// number.
     async fn capacity(&self, replicas: Option<u64>) -> Result<Capacity>;
     /// Returns the host names under which this peer serves content.
     fn public_hosts(&self) -> PublicHosts {

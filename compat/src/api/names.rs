@@ -14,7 +14,8 @@ use crate::types::{
 pub enum Publication {
     /// Content that the IPFS daemons have or can fetch, with the options of its pin.
     Cid(Box<Pin>),
-    /// Files that are imported as by [`ClusterApi::import`](super::ClusterApi::import). They must have one root.
+    /// Files that are imported as by [`ClusterApi::import`](super::ClusterApi::import). They must
+    /// have one root.
     Upload(Box<AddParams>, ImportOptions, Box<dyn Upload>),
 }
 
@@ -45,8 +46,8 @@ pub trait NameApi: Send + Sync {
         }
     }
 
-    /// Adds a version, which becomes current once it has its minimum of replicas. Without `keep`, the name keeps as many
-    /// versions as before.
+    /// Adds a version, which becomes current once it has its minimum of replicas. Without `keep`,
+    /// the name keeps as many versions as before.
     async fn publish(
         &self,
         name: &str,
@@ -54,15 +55,15 @@ pub trait NameApi: Send + Sync {
         content: Publication,
     ) -> Result<NameVersion>;
 
-    /// Makes a version current again once it has its minimum of replicas. `version` is a number, an ID or a CID, and
-    /// defaults to [`PublishedName::previous`].
+    /// Makes a version current again once it has its minimum of replicas. `version` is a number, an
+    /// ID or a CID, and defaults to [`PublishedName::previous`].
     async fn rollback(&self, name: &str, version: Option<&str>) -> Result<NameVersion>;
 
     /// Releases all versions of a name, or one that is not current, and returns them.
     async fn remove(&self, name: &str, version: Option<&str>) -> Result<Vec<NameVersion>>;
 
-    /// Creates a token that can only publish, list and roll back the given names. A remote peer determines the creator
-    /// itself.
+    /// Creates a token that can only publish, list and roll back the given names. A remote peer
+    /// determines the creator itself.
     async fn create_publish_token(
         &self,
         token_name: &str,

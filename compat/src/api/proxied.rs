@@ -26,7 +26,8 @@ pub struct PinRequest {
     pub pin: Pin,
     /// Who needs the pin.
     pub requester: Requester,
-    /// Whether the client has just stored the root block in this peer's daemon. The request then fails if it is gone.
+    /// Whether the client has just stored the root block in this peer's daemon. The request then
+    /// fails if it is gone.
     pub is_stored: bool,
 }
 
@@ -61,7 +62,8 @@ pub struct FetchProgress {
 
 /// The response of an IPFS daemon to a read-only command.
 pub enum DaemonResponse {
-    /// The command has started to produce output. A later failure ends the body with the daemon's message.
+    /// The command has started to produce output. A later failure ends the body with the daemon's
+    /// message.
     Output {
         /// The headers that describe the body, such as `Content-Type`.
         headers: HeaderMap,

@@ -10,6 +10,7 @@ use crate::types::Token;
 pub struct Session {
     /// The client's token, with the scope that the token has on this peer.
     pub token: Token,
-    /// The API to use for this client. It makes claims for the token's party, and attributes events to the token.
+    /// The API to use for this client. It makes claims for the token's party, and attributes events
+    /// to the token.
     pub api: Arc<dyn ClusterApi>,
 }

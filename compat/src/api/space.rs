@@ -1,4 +1,5 @@
-//! The error for a cluster without space, and the advice on how to get some. All APIs and the health summary use it.
+//! The error for a cluster without space, and the advice on how to get some. All APIs and the
+//! health summary use it.
 
 use std::sync::Arc;
 
@@ -47,7 +48,8 @@ pub enum SpaceRemedy {
 }
 
 impl SpaceRemedy {
-    /// Returns the remedy for `peer`, which is one of `peers`, or `None` if it is not even nearly full.
+    /// Returns the remedy for `peer`, which is one of `peers`, or `None` if it is not even nearly
+    /// full.
     pub fn of(peer: &HealthPeer, peers: &[HealthPeer]) -> Option<Self> {
         let can_take = |other: &HealthPeer| {
             has_room(other)
@@ -70,11 +72,13 @@ impl SpaceRemedy {
                 "No pin needs the space. Run \"ipfs gc\" to delete the content of removed pins."
             }
             Self::Rebalance => {
-                "Another peer has room. Run \"rebalance\" to move replicas there, and then \"ipfs gc\"."
+                "Another peer has room. Run \"rebalance\" to move replicas there, and then \
+                 \"ipfs gc\"."
             }
             Self::Grow => {
-                "Run \"ipfs gc\" to delete the content of removed pins. If that frees too little, remove pins, free \
-                 disk space, raise the limit with \"up --storage\", or add a machine."
+                "Run \"ipfs gc\" to delete the content of removed pins. If that frees too \
+                 little, remove pins, free disk space, raise the limit with \"up --storage\", or \
+                 add a machine."
             }
         }
     }
@@ -98,7 +102,8 @@ fn has_room(peer: &HealthPeer) -> bool {
     peer.online && !peer.drained && peer.used_bytes.is_some() && !is_nearly_full(peer)
 }
 
-/// Says whether the cluster or only a peer lacks space, with the advice for the cluster that `health` describes.
+/// Says whether the cluster or only a peer lacks space, with the advice for the cluster that
+/// `health` describes.
 pub fn no_space_message(health: Option<&HealthSummary>) -> String {
     let peers = health.map_or(&[][..], |health| &health.peers[..]);
     let full = peers
@@ -125,7 +130,8 @@ pub fn no_space_message(health: Option<&HealthSummary>) -> String {
     }
 }
 
-/// Returns whether the full peers would have been enough for an allocation that has failed with `message`.
+/// Returns whether the full peers would have been enough for an allocation that has failed with
+/// `message`.
 fn lacks_only_space(message: &str, peers: &[HealthPeer]) -> bool {
     let number = |label: &str| {
         message

@@ -35,7 +35,8 @@ pub struct Entry {
 pub trait Upload: Send {
     /// Returns the next entry, or `None` at the end of the upload.
     async fn next_entry(&mut self) -> Result<Option<Entry>>;
-    /// Returns the next chunk of the current file, or `None` at the end of the file. Chunks may have any length.
+    /// Returns the next chunk of the current file, or `None` at the end of the file. Chunks may
+    /// have any length.
     async fn read(&mut self) -> Result<Option<Bytes>>;
     /// Returns the mode and modification time that the client sent with the current entry.
     fn metadata(&self) -> FileMetadata {

@@ -23,8 +23,8 @@ const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);
 const LOST_ERROR: &str = "A reverse proxy may have dropped the error; see the peer's log";
 
 impl RestClient {
-    /// Uploads files and pins their root (`POST /add`). Build `query` with [`AddParams::to_query`]. The results are
-    /// provisional until the stream has ended without an error.
+    /// Uploads files and pins their root (`POST /add`). Build `query` with [`AddParams::to_query`].
+    /// The results are provisional until the stream has ended without an error.
     pub fn add(&self, query: &Query, upload: Box<dyn Upload>) -> Items<AddedOutput> {
         let client = self.clone();
         let target = format!("/add?{}", query.encode());
@@ -65,7 +65,8 @@ impl RestClient {
         stream::once(outputs).try_flatten().boxed()
     }
 
-    /// Checks that the root of an upload is in the pinset. The errors omit the CID, which scripts may take for success.
+    /// Checks that the root of an upload is in the pinset. The errors omit the CID, which scripts
+    /// may take for success.
     async fn confirm_pin(&self, root: Cid) -> Result<()> {
         let deadline = Instant::now() + CONFIRM_TIMEOUT;
         loop {

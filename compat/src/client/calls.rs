@@ -51,7 +51,8 @@ impl RestClient {
             .map(|_| ())
     }
 
-    /// Adds a CID to the pinset (`POST /pins/{cid}`). Use [`RestClient::wait`] to wait until the content is pinned.
+    /// Adds a CID to the pinset (`POST /pins/{cid}`). Use [`RestClient::wait`] to wait until the
+    /// content is pinned.
     pub async fn pin(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
         self.document(
             Method::POST,
@@ -96,7 +97,8 @@ impl RestClient {
         )
     }
 
-    /// Returns one page of the pins that match `query`, or all of them if it has no limit (`GET /allocations`).
+    /// Returns one page of the pins that match `query`, or all of them if it has no limit
+    /// (`GET /allocations`).
     pub async fn find_pins(&self, query: &PinQuery) -> Result<Page<Pin>> {
         let target = query_target("/allocations", query, &query.types.to_string());
         self.page(&target, |pin| query.matches(pin)).await
@@ -111,7 +113,8 @@ impl RestClient {
         })
     }
 
-    /// Returns one page of statuses of the pins that match `query`, or all of them if it has no limit (`GET /pins`).
+    /// Returns one page of statuses of the pins that match `query`, or all of them if it has no
+    /// limit (`GET /pins`).
     pub async fn find_statuses(
         &self,
         query: &PinQuery,
@@ -122,7 +125,8 @@ impl RestClient {
         self.page(&target, |info| query.matches_info(info)).await
     }
 
-    /// Streams the statuses of the pins that match `query`, which should have no limit (`GET /pins`).
+    /// Streams the statuses of the pins that match `query`, which should have no limit
+    /// (`GET /pins`).
     pub fn every_status(
         &self,
         query: &PinQuery,
@@ -142,19 +146,22 @@ impl RestClient {
             .await
     }
 
-    /// Returns the status of a CID on all peers, or with `local` on the contacted peer only (`GET /pins/{cid}`).
+    /// Returns the status of a CID on all peers, or with `local` on the contacted peer only
+    /// (`GET /pins/{cid}`).
     pub async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         self.document(Method::GET, &format!("/pins/{cid}?local={local}"))
             .await
     }
 
-    /// Lists pin statuses (`GET /pins`). `filter` is a comma-separated list of statuses; an empty filter matches all.
+    /// Lists pin statuses (`GET /pins`). `filter` is a comma-separated list of statuses; an empty
+    /// filter matches all.
     pub fn status_all(&self, filter: &str, local: bool) -> Items<GlobalPinInfo> {
         let target = format!("/pins?local={local}&filter={}&cids=", escape(filter));
         self.stream(Method::GET, target, Payload::None)
     }
 
-    /// Lists the pins whose status differs between `peer` and the contacted peer (`GET /pins?differ=…`).
+    /// Lists the pins whose status differs between `peer` and the contacted peer
+    /// (`GET /pins?differ=…`).
     pub fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
         self.stream(
             Method::GET,
@@ -176,7 +183,8 @@ impl RestClient {
             .await
     }
 
-    /// Returns the download progress of the peers that are fetching a CID (`GET /pins/{cid}/fetching`).
+    /// Returns the download progress of the peers that are fetching a CID
+    /// (`GET /pins/{cid}/fetching`).
     pub async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
         self.document(Method::GET, &format!("/pins/{cid}/fetching"))
             .await
@@ -192,8 +200,8 @@ impl RestClient {
         self.document(Method::GET, "/health/summary").await
     }
 
-    /// Returns the overall state of the cluster and its problems (`GET /health/summary`). Fails with code 404 if the
-    /// peer does not compute them.
+    /// Returns the overall state of the cluster and its problems (`GET /health/summary`). Fails
+    /// with code 404 if the peer does not compute them.
     pub async fn health_summary(&self) -> Result<HealthSummary> {
         Ok(self.health_report().await?.health)
     }
@@ -244,7 +252,8 @@ impl RestClient {
             .await
     }
 
-    /// Returns the connections among cluster peers and among their IPFS daemons (`GET /health/graph`).
+    /// Returns the connections among cluster peers and among their IPFS daemons
+    /// (`GET /health/graph`).
     pub async fn connect_graph(&self) -> Result<ConnectGraph> {
         self.document(Method::GET, "/health/graph").await
     }
@@ -254,19 +263,22 @@ impl RestClient {
         self.document(Method::GET, "/health/alerts").await
     }
 
-    /// Returns traffic per libp2p protocol, or `None` if the response is JSON `null` (`GET /health/bandwidth`).
+    /// Returns traffic per libp2p protocol, or `None` if the response is JSON `null`
+    /// (`GET /health/bandwidth`).
     pub async fn bandwidth(&self) -> Result<Option<Bandwidths>> {
         self.document(Method::GET, "/health/bandwidth").await
     }
 
-    /// Succeeds if the peer is ready for requests (`GET /health/ready`). Otherwise the error has the code 503.
+    /// Succeeds if the peer is ready for requests (`GET /health/ready`). Otherwise the error has
+    /// the code 503.
     pub async fn check_ready(&self) -> Result<()> {
         self.optional::<serde::de::IgnoredAny>(Method::GET, "/health/ready", Payload::None)
             .await
             .map(drop)
     }
 
-    /// Makes a peer that has never received the pinset treat its own as complete (`POST /health/assume-synced`).
+    /// Makes a peer that has never received the pinset treat its own as complete
+    /// (`POST /health/assume-synced`).
     pub async fn assume_synced(&self) -> Result<()> {
         self.optional::<serde::de::IgnoredAny>(Method::POST, "/health/assume-synced", Payload::None)
             .await
@@ -278,8 +290,8 @@ impl RestClient {
         self.document(Method::GET, "/health/raft").await
     }
 
-    /// Compares the actual replicas of each pin with the required ones (`GET /health/audit`). Fully replicated pins are
-    /// listed only if `include_healthy` is set.
+    /// Compares the actual replicas of each pin with the required ones (`GET /health/audit`). Fully
+    /// replicated pins are listed only if `include_healthy` is set.
     pub fn audit(&self, include_healthy: bool) -> Items<AuditRow> {
         self.stream(
             Method::GET,
@@ -288,7 +300,8 @@ impl RestClient {
         )
     }
 
-    /// Lists the running and queued operations of `peer`, or of all members if it is empty (`GET /health/activity`).
+    /// Lists the running and queued operations of `peer`, or of all members if it is empty
+    /// (`GET /health/activity`).
     pub fn activity(&self, peer: &str) -> Items<Activity> {
         self.stream(
             Method::GET,
@@ -297,7 +310,8 @@ impl RestClient {
         )
     }
 
-    /// Lists pins on IPFS daemons that the pinset does not allocate to the daemon's peer (`GET /ipfs/orphans`).
+    /// Lists pins on IPFS daemons that the pinset does not allocate to the daemon's peer
+    /// (`GET /ipfs/orphans`).
     pub fn orphans(&self, local: bool) -> Items<Orphan> {
         self.stream(
             Method::GET,
@@ -306,8 +320,8 @@ impl RestClient {
         )
     }
 
-    /// Unpins orphans (IPFS daemon pins that are not allocated to the daemon's peer) that the cluster created: all of
-    /// them, or only `cid` (`DELETE /ipfs/orphans[/{cid}]`).
+    /// Unpins orphans (IPFS daemon pins that are not allocated to the daemon's peer) that the
+    /// cluster created: all of them, or only `cid` (`DELETE /ipfs/orphans[/{cid}]`).
     pub fn remove_orphans(&self, cid: Option<Cid>, local: bool) -> Items<Orphan> {
         let one = cid.map(|cid| format!("/{cid}")).unwrap_or_default();
         self.stream(
@@ -329,7 +343,8 @@ impl RestClient {
         .await
     }
 
-    /// Stops moving pins off a peer and lets it receive new pins again (`DELETE /peers/{peer}/drain`).
+    /// Stops moving pins off a peer and lets it receive new pins again
+    /// (`DELETE /peers/{peer}/drain`).
     pub async fn undrain(&self, peer: &str) -> Result<()> {
         let target = format!("/peers/{}/drain", path_escape(peer));
         self.optional::<serde_json::Value>(Method::DELETE, &target, Payload::None)
@@ -337,12 +352,14 @@ impl RestClient {
             .map(|_| ())
     }
 
-    /// Lists the drained peers, which get no new pins and whose pins move to other peers (`GET /peers/drained`).
+    /// Lists the drained peers, which get no new pins and whose pins move to other peers
+    /// (`GET /peers/drained`).
     pub async fn drains(&self) -> Result<Vec<Drain>> {
         self.document(Method::GET, "/peers/drained").await
     }
 
-    /// Moves one replica of a pin to another peer (`POST /pins/{cid}/move`). Peers are given by name or ID.
+    /// Moves one replica of a pin to another peer (`POST /pins/{cid}/move`). Peers are given by
+    /// name or ID.
     pub async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
         let from = from
             .map(|from| format!("&from={}", escape(from)))
@@ -384,8 +401,9 @@ impl RestClient {
             .await
     }
 
-    /// Copies the replicated MFS of a peer into the contacted peer's daemon (`POST /ipfs/mfs/restore`). `peer` is the
-    /// peer's name, the ID of its daemon, or the CID of a replicated MFS root.
+    /// Copies the replicated MFS of a peer into the contacted peer's daemon
+    /// (`POST /ipfs/mfs/restore`). `peer` is the peer's name, the ID of its daemon, or the CID of a
+    /// replicated MFS root.
     pub async fn restore_mfs(&self, peer: &str) -> Result<Pin> {
         self.document(
             Method::POST,
@@ -445,13 +463,14 @@ impl RestClient {
         )
     }
 
-    /// Streams a backup of the pinset (`GET /backup`). Check it with a [`Verifier`](crate::backup::Verifier).
+    /// Streams a backup of the pinset (`GET /backup`). Check it with a
+    /// [`Verifier`](crate::backup::Verifier).
     pub fn backup(&self) -> Items<crate::backup::Line> {
         self.stream(Method::GET, "/backup".to_owned(), Payload::None)
     }
 
-    /// Streams the events after the ID `after`, or only new events (`GET /events`). The first item carries the ID after
-    /// which the stream starts.
+    /// Streams the events after the ID `after`, or only new events (`GET /events`). The first item
+    /// carries the ID after which the stream starts.
     pub fn events(&self, after: Option<u64>, filter: &EventFilter) -> Items<Event> {
         let mut query = Query::default();
         query.set(
@@ -492,7 +511,8 @@ impl RestClient {
         )
     }
 
-    /// Returns facts about the peer that a user interface needs to decide which actions to offer (`GET /about`).
+    /// Returns facts about the peer that a user interface needs to decide which actions to offer
+    /// (`GET /about`).
     pub async fn about(&self) -> Result<About> {
         self.document(Method::GET, "/about").await
     }

@@ -10,7 +10,8 @@ use crate::go::query::escape_raw;
 use crate::types::{Cid, ContentEntry, ContentFormat, ContentPath};
 
 /// The error message for a peer that lacks the route `/content`.
-const UNSUPPORTED: &str = "this peer does not serve content; contact a peer that runs a recent release of ipfs-cluster-rs";
+const UNSUPPORTED: &str = "this peer does not serve content; contact a peer that runs a recent \
+    release of ipfs-cluster-rs";
 
 impl RestClient {
     /// Describes the file or directory at `path` (`GET /content/{path}?format=stat`).
@@ -75,9 +76,9 @@ impl RestClient {
             .map_err(explain_unknown_route)
     }
 
-    /// Downloads the blocks of a UnixFS tree as a CAR file, depth-first and with repetitions (`GET
-    /// /content/{path}?format=tree`). It starts at the block that the link numbers `from` lead to. A peer of an earlier
-    /// release responds with 400.
+    /// Downloads the blocks of a UnixFS tree as a CAR file, depth-first and with repetitions
+    /// (`GET /content/{path}?format=tree`). It starts at the block that the link numbers `from`
+    /// lead to. A peer of an earlier release responds with 400.
     pub async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<Bytes>> {
         let from: Vec<String> = from.iter().map(u32::to_string).collect();
         let target = format!("/content/{path}?format=tree&from={}", from.join("."));

@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use super::request::Payload;
 use super::{Error, RestClient};
 
-/// Maximum number of write requests that a dry run records. Further requests are left out of the record.
+/// Maximum number of write requests that a dry run records. Further requests are left out of the
+/// record.
 const MAX_RECORDED: usize = 10_000;
 
 /// The write requests recorded by a dry-run client; see [`RestClient::rehearsing`].
@@ -43,8 +44,8 @@ impl Rehearsal {
 }
 
 impl RestClient {
-    /// Returns a dry-run copy of this client and its request log. The copy sends `GET` requests normally. Any other
-    /// request is recorded in the log and fails without being sent.
+    /// Returns a dry-run copy of this client and its request log. The copy sends `GET` requests
+    /// normally. Any other request is recorded in the log and fails without being sent.
     pub fn rehearsing(&self) -> (Self, Rehearsal) {
         let rehearsal = Rehearsal::default();
         (

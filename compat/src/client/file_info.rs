@@ -1,4 +1,5 @@
-//! The [`RestClient`] methods for the sizes, kinds and file names of pins, and for the capacity of the cluster.
+//! The [`RestClient`] methods for the sizes, kinds and file names of pins, and for the capacity of
+//! the cluster.
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::Method;
@@ -9,10 +10,12 @@ use crate::go::query::escape;
 use crate::types::{Capacity, Cid, FetchPercentage, FilePin, FileQuery, Page};
 
 /// The error message for a peer that lacks the routes.
-const UNSUPPORTED: &str = "this peer knows no sizes or file names; contact a peer that runs a recent release of ipfs-cluster-rs";
+const UNSUPPORTED: &str = "this peer knows no sizes or file names; contact a peer that runs a \
+    recent release of ipfs-cluster-rs";
 
 impl RestClient {
-    /// Returns one page of the pins that match `query`, with their sizes, kinds and file names (`GET /files`).
+    /// Returns one page of the pins that match `query`, with their sizes, kinds and file names
+    /// (`GET /files`).
     pub async fn find_files(&self, query: &FileQuery) -> Result<Page<FilePin>> {
         self.page(&target(query), |_| true)
             .await
@@ -26,7 +29,8 @@ impl RestClient {
             .boxed()
     }
 
-    /// Streams those of a few CIDs that are pinned, with their sizes, kinds and file names (`GET /files?cids=`).
+    /// Streams those of a few CIDs that are pinned, with their sizes, kinds and file names
+    /// (`GET /files?cids=`).
     pub fn files_of(&self, cids: &[Cid]) -> Items<FilePin> {
         let cids: Vec<String> = cids.iter().map(Cid::to_string).collect();
         self.stream::<FilePin>(
@@ -45,7 +49,8 @@ impl RestClient {
             .map_err(explain_unknown_route)
     }
 
-    /// Replaces the file names of a pin with those of `names` that are not empty (`PUT /files/{cid}`).
+    /// Replaces the file names of a pin with those of `names` that are not empty
+    /// (`PUT /files/{cid}`).
     pub async fn set_file_names(&self, cid: Cid, names: &[&str]) -> Result<FilePin> {
         let target = format!(
             "/files/{cid}?name={}",
@@ -60,14 +65,15 @@ impl RestClient {
             .map_err(explain_unknown_route)
     }
 
-    /// Returns the download progress of the peers that are fetching a CID (`GET /pins/{cid}/fetching`). An older peer
-    /// reports only the numbers of blocks.
+    /// Returns the download progress of the peers that are fetching a CID
+    /// (`GET /pins/{cid}/fetching`). An older peer reports only the numbers of blocks.
     pub async fn fetch_percentages(&self, cid: Cid) -> Result<Vec<FetchPercentage>> {
         self.document(Method::GET, &format!("/pins/{cid}/fetching?percent=true"))
             .await
     }
 
-    /// Returns the capacity for content with the given or the configured number of replicas (`GET /health/capacity`).
+    /// Returns the capacity for content with the given or the configured number of replicas
+    /// (`GET /health/capacity`).
     pub async fn capacity(&self, replicas: Option<u64>) -> Result<Capacity> {
         let query = replicas
             .map(|n| format!("?replication={n}"))
@@ -93,7 +99,8 @@ fn target(query: &FileQuery) -> String {
     )
 }
 
-/// Replaces the router's response to an unknown route. The 404 for a CID that is not pinned keeps its message.
+/// Replaces the router's response to an unknown route. The 404 for a CID that is not pinned keeps
+/// its message.
 fn explain_unknown_route(error: Error) -> Error {
     match (error.code, error.message.trim()) {
         (404, "not found" | "404 page not found") | (405, _) => Error {

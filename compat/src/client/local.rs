@@ -1,4 +1,5 @@
-//! A REST client for a peer in the same process, connected through an in-memory pipe instead of a socket.
+//! A REST client for a peer in the same process, connected through an in-memory pipe instead of a
+//! socket.
 
 use std::io;
 use std::path::Path;
@@ -21,8 +22,8 @@ use crate::rest::Rest;
 /// Buffer size of the in-memory pipe, per direction.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// Maximum size of the request line and headers. It is large enough for a URL that lists all CIDs given on a long
-/// command line.
+/// Maximum size of the request line and headers. It is large enough for a URL that lists all CIDs
+/// given on a long command line.
 const MAX_HEADER_BYTES: i64 = 8 * 1024 * 1024;
 
 /// The client's end of an in-memory connection. Dropping it aborts the server task.
@@ -44,8 +45,9 @@ impl AsyncRead for InProcessStream {
 writes_through!(InProcessStream, client_end);
 
 impl RestClient {
-    /// Creates a client for a peer in this process. Each request uses its own in-memory connection and server task, and
-    /// exchanges the same bytes as over a socket. No credentials are needed, because no other process can connect.
+    /// Creates a client for a peer in this process. Each request uses its own in-memory connection
+    /// and server task, and exchanges the same bytes as over a socket. No credentials are needed,
+    /// because no other process can connect.
     pub fn over(api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let config = HttpApi {
             max_header_bytes: MAX_HEADER_BYTES,

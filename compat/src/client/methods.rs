@@ -143,7 +143,8 @@ impl ClusterApi for RestClient {
 
     async fn why(&self, cid: Cid) -> Result<Why> {
         match RestClient::why(self, cid).await {
-            // Go peers lack the `why` route, so the explanation is then assembled from other API calls.
+            // Go peers lack the `why` route, so the explanation is then assembled from other API
+            // calls.
             Err(error) if matches!(error.code, 404 | 405) => api::composed_why(self, cid).await,
             result => Ok(result?),
         }
@@ -159,7 +160,8 @@ impl ClusterApi for RestClient {
 
     async fn missing_peers(&self) -> Result<Vec<MissingPeer>> {
         match RestClient::missing_peers(self).await {
-            // Go peers lack the route that lists offline members, so 404 and 405 give an empty list.
+            // Go peers lack the route that lists offline members, so 404 and 405 give an empty
+            // list.
             Err(error) if matches!(error.code, 404 | 405) => Ok(Vec::new()),
             result => Ok(result?),
         }
@@ -340,8 +342,8 @@ impl ClusterApi for RestClient {
     }
 }
 
-/// Formats a status filter as a comma-separated list. Group names such as `error` are avoided, because they could match
-/// more statuses than `filter` does.
+/// Formats a status filter as a comma-separated list. Group names such as `error` are avoided,
+/// because they could match more statuses than `filter` does.
 pub fn status_filter(filter: TrackerStatus) -> String {
     let names: Vec<&str> = TrackerStatus::all()
         .filter(|one| one.0.is_power_of_two() && filter.0 & one.0 != 0)

@@ -5,11 +5,14 @@
 //!                                         upload ──► multipart body
 //! ```
 //!
-//! - Each request uses a new connection, which is closed when the response is dropped. There is no pooling.
-//! - Endpoints are tried in order, once each. The client fails over only if it got no HTTP response; any response, even
-//!   a 5xx, is final.
-//! - A failure without a response has [`Error::code`] 0 and a message in Go's format, `Get "<url>": <cause>`.
-//! - Long responses are streamed. An error that occurs mid-stream arrives in the `X-Stream-Error` trailer.
+//! - Each request uses a new connection, which is closed when the response is dropped. There is no
+//!   pooling.
+//! - Endpoints are tried in order, once each. The client fails over only if it got no HTTP
+//!   response; any response, even a 5xx, is final.
+//! - A failure without a response has [`Error::code`] 0 and a message in Go's format,
+//!   `Get "<url>": <cause>`.
+//! - Long responses are streamed. An error that occurs mid-stream arrives in the `X-Stream-Error`
+//!   trailer.
 
 mod add;
 mod calls;
@@ -91,8 +94,8 @@ pub struct Options {
     pub password: String,
     /// TLS settings. `None` selects plain HTTP.
     pub tls: Option<tls::Client>,
-    /// Connects to addresses that contain a peer ID, for HTTP over libp2p. With `None`, such addresses are treated as
-    /// ordinary HTTP endpoints.
+    /// Connects to addresses that contain a peer ID, for HTTP over libp2p. With `None`, such
+    /// addresses are treated as ordinary HTTP endpoints.
     pub dialer: Option<Dialer>,
     /// Time limit for a request, including the streaming of its response. `None` means no limit.
     pub timeout: Option<Duration>,
@@ -104,14 +107,15 @@ pub struct Options {
 pub enum Host {
     /// A multiaddress, which is treated like those in [`Options::hosts`].
     Multiaddr(Multiaddr),
-    /// A URL and its TLS settings, which replace [`Options::tls`]. Credentials in the URL replace those of the client.
+    /// A URL and its TLS settings, which replace [`Options::tls`]. Credentials in the URL replace
+    /// those of the client.
     Url(Box<ApiUrl>, Option<tls::Client>),
 }
 
 /// A client for the REST API of a Rust or Go cluster peer.
 ///
-/// It has one method per route, and also implements [`ClusterApi`](crate::api::ClusterApi). The [crate
-/// documentation](crate) has an example.
+/// It has one method per route, and also implements [`ClusterApi`](crate::api::ClusterApi). The
+/// [crate documentation](crate) has an example.
 #[derive(Debug, Clone)]
 pub struct RestClient {
     endpoints: Vec<Endpoint>,
@@ -171,8 +175,8 @@ impl RestClient {
         Ok(self)
     }
 
-    /// Identifies the client as a console that polls the peer. A Rust peer logs its successful reads at the level
-    /// `debug` instead of `info`.
+    /// Identifies the client as a console that polls the peer. A Rust peer logs its successful
+    /// reads at the level `debug` instead of `info`.
     #[must_use]
     pub fn for_console(mut self) -> Self {
         self.is_console = true;

@@ -25,8 +25,8 @@ impl RestClient {
             .map_err(explain_unknown_route)
     }
 
-    /// Adds a version to a name (`POST /names/{name}`). `query` has the parameters of an add and optionally `keep`.
-    /// Without an upload it must have `cid`.
+    /// Adds a version to a name (`POST /names/{name}`). `query` has the parameters of an add and
+    /// optionally `keep`. Without an upload it must have `cid`.
     pub async fn publish_version(
         &self,
         name: &str,
@@ -162,7 +162,8 @@ impl NameApi for RestClient {
     }
 }
 
-/// Returns the URL path of a name. An invalid name could address another route, so it is never sent.
+/// Returns the URL path of a name. An invalid name could address another route, so it is never
+/// sent.
 fn path(name: &str) -> Result<String> {
     check_published_name(name).map_err(|message| Error { code: 400, message })?;
     Ok(format!("/names/{name}"))
@@ -179,8 +180,8 @@ fn explain_unknown_route(error: Error) -> Error {
     match (error.code, error.message.trim()) {
         (404, "not found" | "404 page not found") => Error {
             code: 404,
-            message: "this peer does not know published names; contact a peer that runs a recent release of \
-                      ipfs-cluster-rs"
+            message: "this peer does not know published names; contact a peer that runs a recent \
+                release of ipfs-cluster-rs"
                 .into(),
         },
         _ => error,

@@ -3,8 +3,8 @@
 use crate::go::path::parse_below_ipfs;
 use crate::types::parse_cid;
 
-/// Converts a CID or an IPFS path to the path form that the API expects. As in Go, the error message always quotes the
-/// argument with `/ipfs/` prepended.
+/// Converts a CID or an IPFS path to the path form that the API expects. As in Go, the error
+/// message always quotes the argument with `/ipfs/` prepended.
 pub fn parse_path(argument: &str) -> Result<String, String> {
     parse_below_ipfs(argument, false, parse_cid)
 }
@@ -32,7 +32,8 @@ mod tests {
         );
     }
 
-    /// The expected error messages were recorded from ipfs-cluster 1.1.6, in `ctl-bad-arguments.json`.
+    /// The expected error messages were recorded from ipfs-cluster 1.1.6, in
+    /// `ctl-bad-arguments.json`.
     #[test]
     fn errors_quote_argument_with_ipfs_prefix() {
         for (argument, error) in [

@@ -11,11 +11,12 @@ use crate::go::time::Duration;
 use crate::types::{Cid, RemovedPin, RestoredPin};
 
 /// The error message for a peer that lacks the routes below `/removed`.
-const UNSUPPORTED: &str = "this peer does not remember removed pins; contact a peer that runs a recent release of ipfs-cluster-rs";
+const UNSUPPORTED: &str = "this peer does not remember removed pins; contact a peer that runs a \
+    recent release of ipfs-cluster-rs";
 
 impl RestClient {
-    /// Lists the removed and expired pins that the peer remembers, the most recent first (`GET /removed`). With `since`,
-    /// lists only those that were removed within that time.
+    /// Lists the removed and expired pins that the peer remembers, the most recent first
+    /// (`GET /removed`). With `since`, lists only those that were removed within that time.
     pub fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
         self.list_removed(format!(
             "/removed{}",
@@ -23,7 +24,8 @@ impl RestClient {
         ))
     }
 
-    /// Like [`Self::removed_pins`], but with the sizes, kinds and file names, unless the peer is too old to know them.
+    /// Like [`Self::removed_pins`], but with the sizes, kinds and file names, unless the peer is
+    /// too old to know them.
     pub fn removed_files(&self, since: Option<Duration>) -> Items<RemovedPin> {
         let query = since.map_or_else(|| "?".to_owned(), |since| since_query(since) + "&");
         self.list_removed(format!("/removed{query}files=true"))
@@ -42,7 +44,8 @@ impl RestClient {
             .map_err(explain_unknown_route)
     }
 
-    /// Restores the pins of users, tokens and secrets that were removed within the given time (`POST /removed/restore`).
+    /// Restores the pins of users, tokens and secrets that were removed within the given time
+    /// (`POST /removed/restore`).
     pub fn restore_pins(&self, since: Duration) -> Items<RestoredPin> {
         let target = format!("/removed/restore{}", since_query(since));
         self.stream::<RestoredPin>(Method::POST, target, Payload::None)
@@ -61,7 +64,8 @@ impl RestClient {
 }
 
 impl Error {
-    /// Returns whether the request failed because the peer cannot list, restore or forget removed pins at all.
+    /// Returns whether the request failed because the peer cannot list, restore or forget removed
+    /// pins at all.
     pub fn is_undo_unsupported(&self) -> bool {
         self.message == UNSUPPORTED
     }
@@ -71,8 +75,9 @@ fn since_query(since: Duration) -> String {
     format!("?since={}", escape(&since.to_string()))
 }
 
-/// Replaces the router's response to an unknown route, which Go peers and older Rust peers send. A peer that has the
-/// route but does not remember a CID also responds with 404, and its message is kept.
+/// Replaces the router's response to an unknown route, which Go peers and older Rust peers send. A
+/// peer that has the route but does not remember a CID also responds with 404, and its message is
+/// kept.
 fn explain_unknown_route(error: Error) -> Error {
     match (error.code, error.message.trim()) {
         (404, "not found" | "404 page not found") | (405, _) => Error {

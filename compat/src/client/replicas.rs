@@ -7,8 +7,9 @@ use super::{RestClient, Result};
 use crate::types::{Cid, GlobalPinInfo, Pin, Purpose, ReplicaCount};
 
 impl RestClient {
-    /// Counts the replicas of up to [`MAX_COUNTED_PINS`](crate::types::MAX_COUNTED_PINS) pins (`GET /replicas`). CIDs that
-    /// are not in the peer's pinset are left out. Returns `None` for a Go peer or an older Rust peer.
+    /// Counts the replicas of up to [`MAX_COUNTED_PINS`](crate::types::MAX_COUNTED_PINS) pins
+    /// (`GET /replicas`). CIDs that are not in the peer's pinset are left out. Returns `None` for a
+    /// Go peer or an older Rust peer.
     pub async fn replica_counts(
         &self,
         cids: &[Cid],
@@ -32,7 +33,8 @@ impl RestClient {
         }
     }
 
-    /// Like [`RestClient::replica_counts`], but the counts of a Go peer or an older Rust peer come from its statuses.
+    /// Like [`RestClient::replica_counts`], but the counts of a Go peer or an older Rust peer come
+    /// from its statuses.
     pub async fn count_replicas(
         &self,
         pins: &[&Pin],

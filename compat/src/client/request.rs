@@ -1,4 +1,5 @@
-//! One HTTP exchange: connecting with failover, sending the request, and decoding one or many JSON documents.
+//! One HTTP exchange: connecting with failover, sending the request, and decoding one or many JSON
+//! documents.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ use crate::http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd}
 use crate::http::respond::{X_FILTERED, X_NEXT_CURSOR};
 use crate::types::Page;
 
-/// Maximum size of one JSON document in a response. The status of a CID on thousands of peers is far smaller.
+/// Maximum size of one JSON document in a response. The status of a CID on thousands of peers is
+/// far smaller.
 const MAX_DOCUMENT_BYTES: usize = 256 * 1024 * 1024;
 
 /// Longest time for which a request is repeated while it is refused with 429.
@@ -87,8 +89,8 @@ struct ErrorContext {
 }
 
 impl ErrorContext {
-    /// Builds the error for a request that got no response. If reading the upload failed, that error is reported
-    /// instead of `cause`, because it is the root cause.
+    /// Builds the error for a request that got no response. If reading the upload failed, that
+    /// error is reported instead of `cause`, because it is the root cause.
     fn failed(&self, cause: &str) -> Error {
         let cause = self.failure.get().unwrap_or_else(|| cause.to_owned());
         Error {
@@ -149,8 +151,8 @@ impl RestClient {
         self.stream_matching(method, target, payload, |_| true)
     }
 
-    /// Like [`Self::stream`], for a query. A Go peer ignores the query and sends all items, so `is_match` selects them
-    /// unless the peer has.
+    /// Like [`Self::stream`], for a query. A Go peer ignores the query and sends all items, so
+    /// `is_match` selects them unless the peer has.
     pub(super) fn stream_matching<T: DeserializeOwned + Send + 'static>(
         &self,
         method: Method,
@@ -185,7 +187,8 @@ impl RestClient {
             .boxed()
     }
 
-    /// Fetches one page of a list, with the cursor of the next page. `is_match` is as in [`Self::stream_matching`].
+    /// Fetches one page of a list, with the cursor of the next page. `is_match` is as in
+    /// [`Self::stream_matching`].
     pub(super) async fn page<T: DeserializeOwned>(
         &self,
         target: &str,
@@ -263,7 +266,8 @@ impl RestClient {
         Ok(pieces.boxed())
     }
 
-    /// Sends a request, and repeats it while the response asks for that. A request that got 429 has had no effect.
+    /// Sends a request, and repeats it while the response asks for that. A request that got 429 has
+    /// had no effect.
     async fn open(&self, method: Method, target: &str, payload: Payload) -> Result<OpenResponse> {
         if let Some(rehearsal) = self.rehearsal.as_ref().filter(|_| method != Method::GET) {
             return Err(rehearsal.record(&method, target, &payload));
@@ -296,7 +300,8 @@ impl RestClient {
         payload: Payload,
         deadline: Option<Instant>,
     ) -> futures::future::BoxFuture<'a, Result<OpenResponse>> {
-        // The future is boxed, so that its code is compiled once and not in every crate that awaits it.
+        // The future is boxed, so that its code is compiled once and not in every crate that awaits
+        // it.
         Box::pin(self.try_endpoints(method, target, payload, deadline))
     }
 
@@ -531,7 +536,8 @@ pub(super) struct Documents {
 
 impl Documents {
     pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>> {
-        // Yield regularly, or a fast server would starve the caller's other work, such as handling Ctrl-C.
+        // Yield regularly, or a fast server would starve the caller's other work, such as handling
+        // Ctrl-C.
         tokio::task::coop::consume_budget().await;
         loop {
             if let Some(at) = self.buffer[self.searched..]
@@ -575,8 +581,8 @@ impl Documents {
         }
     }
 
-    /// Returns whether the stream may have ended with an error that a reverse proxy has dropped. That can happen only
-    /// with peers that send no [`StreamEnd`] line.
+    /// Returns whether the stream may have ended with an error that a reverse proxy has dropped.
+    /// That can happen only with peers that send no [`StreamEnd`] line.
     pub(super) fn may_hide_error(&self) -> bool {
         self.end.is_none() && self.response.is_proxied
     }

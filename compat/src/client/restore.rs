@@ -13,7 +13,8 @@ use crate::go::query::path_escape;
 use crate::types::{ArchiveState, Pin};
 
 impl RestClient {
-    /// Returns what the cluster knows about its archives (`GET /archive`), or `None` for a Go peer or an older peer.
+    /// Returns what the cluster knows about its archives (`GET /archive`), or `None` for a Go peer
+    /// or an older peer.
     pub async fn archive_state(&self) -> Result<Option<ArchiveState>> {
         match self.document(Method::GET, "/archive").await {
             Err(error) if matches!(error.code, 404 | 405) => Ok(None),
@@ -29,8 +30,8 @@ impl RestClient {
             .map(drop)
     }
 
-    /// Adds the claims of an archived pin that the pinset lacks (`POST /restore`). `car` is a CAR file with its content,
-    /// children first, or is empty. Returns the pin of the pinset.
+    /// Adds the claims of an archived pin that the pinset lacks (`POST /restore`). `car` is a CAR
+    /// file with its content, children first, or is empty. Returns the pin of the pinset.
     pub async fn restore_archived(&self, pin: &Pin, car: api::Items<Bytes>) -> Result<Pin> {
         let (first, rest) = car.into_future().await;
         let mut files = vec![(

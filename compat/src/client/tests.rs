@@ -17,7 +17,8 @@ use crate::api::{self, Entry, EntryKind, Upload};
 use crate::testing::cluster::FakeCluster;
 use crate::types::{AddParams, Cid, TrackerStatus, parse_multiaddr};
 
-/// Serves one connection: reads until the request ends with `until`, then sends `reply`. The task returns the request.
+/// Serves one connection: reads until the request ends with `until`, then sends `reply`. The task
+/// returns the request.
 #[allow(clippy::disallowed_methods, reason = "the test awaits the task")]
 async fn serve(reply: &'static str, until: &'static str) -> (SocketAddr, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -21,8 +21,8 @@ pub struct Dialer(Arc<Dial>);
 type Dial = dyn Fn(Multiaddr) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>> + Send + Sync;
 
 impl Dialer {
-    /// Creates a dialer from a function. The function's error text appears after the URL in the request's error
-    /// message.
+    /// Creates a dialer from a function. The function's error text appears after the URL in the
+    /// request's error message.
     pub fn new(
         dial: impl Fn(Multiaddr) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>>
         + Send
@@ -80,8 +80,8 @@ impl Endpoint {
         }
     }
 
-    /// Returns the endpoint of a URL. Its name is resolved for each connection, and is sent in the `Host` header because
-    /// a reverse proxy chooses the site by it.
+    /// Returns the endpoint of a URL. Its name is resolved for each connection, and is sent in the
+    /// `Host` header because a reverse proxy chooses the site by it.
     pub(super) fn of_url(url: &ApiUrl, tls: Option<tls::Client>) -> Result<Self, String> {
         let (scheme, default_port) = if tls.is_some() {
             ("https", 443)
@@ -146,8 +146,8 @@ impl Endpoint {
             (dial::Endpoint::Name(name, port, wants_v6), None) => {
                 let found = dial::addresses(&name, port, wants_v6).await;
                 let found = found.map_err(|failure| failure.reason())?;
-                // The URL in messages always shows the first resolved IP address, even if the client connects to
-                // another one.
+                // The URL in messages always shows the first resolved IP address, even if the
+                // client connects to another one.
                 (scheme, as_written(found[0].to_string()), Target::Ips(found))
             }
             (socket, tls) => {

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use crate::api::{self, EntryKind, Upload};
 use crate::go::query::{escape, escape_raw};
 
-/// The error that aborted an upload. The request body sets it, and the request reports it as the cause of its own
-/// failure. The lock is never held across an await.
+/// The error that aborted an upload. The request body sets it, and the request reports it as the
+/// cause of its own failure. The lock is never held across an await.
 #[derive(Debug, Clone, Default)]
 pub(super) struct UploadError(Arc<Mutex<Option<String>>>);
 
@@ -41,7 +41,8 @@ struct MultipartEncoder {
     is_done: bool,
 }
 
-/// Returns the frames of the request body. The upload is read only as fast as the connection accepts data.
+/// Returns the frames of the request body. The upload is read only as fast as the connection
+/// accepts data.
 pub(super) fn frames(
     upload: Box<dyn Upload>,
     boundary: String,
@@ -102,7 +103,8 @@ impl MultipartEncoder {
         }
         let name = escape_raw(&entry.path);
         let head = format!(
-            "Content-Disposition: form-data; name=\"file\"; filename=\"{name}\"\r\nContent-Type: {kind}\r\n\r\n"
+            "Content-Disposition: form-data; name=\"file\"; filename=\"{name}\"\r\nContent-Type: \
+             {kind}\r\n\r\n"
         );
         out.extend_from_slice(head.as_bytes());
         out.extend_from_slice(content);

@@ -13,14 +13,16 @@ pub struct ApiUrl {
     https: Option<bool>,
     /// The host and the port as they were written.
     pub(super) authority: Authority,
-    /// The path below which a reverse proxy serves the API. It is empty, or starts with a slash and ends without one.
+    /// The path below which a reverse proxy serves the API. It is empty, or starts with a slash and
+    /// ends without one.
     pub(super) prefix: String,
     /// The percent-decoded user name and password.
     pub(super) credentials: Option<(String, String)>,
 }
 
 impl ApiUrl {
-    /// Parses a URL. Without a scheme, the port is required. Errors quote the URL without its credentials.
+    /// Parses a URL. Without a scheme, the port is required. Errors quote the URL without its
+    /// credentials.
     pub fn parse(text: &str) -> Result<Self, String> {
         let failed = |cause: &str| {
             let shown = quote(&without_credentials(text));
@@ -84,7 +86,8 @@ impl fmt::Debug for ApiUrl {
     }
 }
 
-/// Removes the credentials from a URL, even a malformed one, so that it can be displayed. A multiaddress is unchanged.
+/// Removes the credentials from a URL, even a malformed one, so that it can be displayed. A
+/// multiaddress is unchanged.
 pub fn without_credentials(text: &str) -> String {
     let Some((before, host)) = text.rsplit_once('@').filter(|_| !text.starts_with('/')) else {
         return text.to_owned();

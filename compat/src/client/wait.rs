@@ -28,7 +28,8 @@ pub enum WaitError {
     /// A status request failed.
     #[error(transparent)]
     Call(#[from] Error),
-    /// A peer reports an error or an undefined status. Holds the target status. Go: `api/rest/client/methods.go`.
+    /// A peer reports an error or an undefined status. Holds the target status. Go:
+    /// `api/rest/client/methods.go`.
     #[error("error has occurred while attempting to reach status: {0}")]
     Failed(TrackerStatus),
     /// The timeout expired. The message is that of Go's `context` package.
@@ -37,8 +38,9 @@ pub enum WaitError {
 }
 
 impl RestClient {
-    /// Polls the status of a CID until enough peers have reached the target, and returns the final status. For
-    /// `pinned`, the peer's [count of the replicas](RestClient::replica_counts) has the last word, if it offers one.
+    /// Polls the status of a CID until enough peers have reached the target, and returns the final
+    /// status. For `pinned`, the peer's [count of the replicas](RestClient::replica_counts) has the
+    /// last word, if it offers one.
     pub async fn wait(&self, wait: Wait) -> Result<GlobalPinInfo, WaitError> {
         let polling = async {
             let mut ticks = tokio::time::interval_at(Instant::now() + wait.every, wait.every);

@@ -6,8 +6,8 @@ use super::section::{Component, require};
 section! {
     /// Configuration of the allocator, which chooses the peers that a pin is allocated to.
     Balanced, BalancedTable = "balanced.jsonConfig" {
-        /// Names of the metrics by which peers are partitioned and ranked, in order. Default `tag:group`, `freespace`.
-        /// Must not be empty.
+        /// Names of the metrics by which peers are partitioned and ranked, in order. Default
+        /// `tag:group`, `freespace`. Must not be empty.
         pub allocate_by: Vec<String> = vec!["tag:group".to_owned(), "freespace".to_owned()]
             => "AllocateBy" NonEmpty;
     }

@@ -1,4 +1,5 @@
-//! The `api.restapi` and `api.pinsvcapi` sections, which have the same keys and different default ports.
+//! The `api.restapi` and `api.pinsvcapi` sections, which have the same keys and different default
+//! ports.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,12 +26,13 @@ const MIN_MAX_HEADER_BYTES: i64 = 4096;
 /// Configuration of the REST API or the pinning service API.
 #[derive(Debug, Clone)]
 pub struct HttpApi {
-    /// The section's name, `restapi` or `pinsvcapi`. It also appears in error messages and log facilities.
+    /// The section's name, `restapi` or `pinsvcapi`. It also appears in error messages and log
+    /// facilities.
     pub key: &'static str,
     /// TCP or Unix socket addresses to listen on. Never empty.
     pub http_listen_multiaddress: Vec<Multiaddr>,
-    /// PEM certificate chain for HTTPS, relative to the configuration directory. Must be set together with
-    /// `ssl_key_file`.
+    /// PEM certificate chain for HTTPS, relative to the configuration directory. Must be set
+    /// together with `ssl_key_file`.
     pub ssl_cert_file: String,
     /// PEM private key for HTTPS, relative to the configuration directory.
     pub ssl_key_file: String,
@@ -44,7 +46,8 @@ pub struct HttpApi {
     pub idle_timeout: Duration,
     /// Maximum size of request headers in bytes. The default and minimum is 4096.
     pub max_header_bytes: i64,
-    /// Listen addresses of the API's own libp2p host. Must be set together with `id` and `private_key`.
+    /// Listen addresses of the API's own libp2p host. Must be set together with `id` and
+    /// `private_key`.
     pub libp2p_listen_multiaddress: Vec<Multiaddr>,
     /// The peer id of the API's own libp2p host.
     pub id: Option<PeerId>,
@@ -52,7 +55,8 @@ pub struct HttpApi {
     pub private_key: Option<Keypair>,
     /// Passwords by user name, for basic authentication. `None` disables basic authentication.
     pub basic_auth_credentials: Option<BTreeMap<String, String>>,
-    /// Access log file, relative to the configuration directory. If empty, requests are logged to the process's log.
+    /// Access log file, relative to the configuration directory. If empty, requests are logged to
+    /// the process's log.
     pub http_log_file: String,
     /// Headers added to every response.
     pub headers: BTreeMap<String, Vec<String>>,
@@ -62,10 +66,11 @@ pub struct HttpApi {
     pub cors_allowed_methods: Vec<String>,
     /// Request headers that CORS allows. Default empty.
     pub cors_allowed_headers: Vec<String>,
-    /// Response headers that CORS exposes to scripts. Default `Content-Type`, `X-Stream-Output`, `X-Chunked-Output` and
-    /// `X-Content-Length`, but empty if the section omits the key.
+    /// Response headers that CORS exposes to scripts. Default `Content-Type`, `X-Stream-Output`,
+    /// `X-Chunked-Output` and `X-Content-Length`, but empty if the section omits the key.
     pub cors_exposed_headers: Vec<String>,
-    /// Whether CORS allows requests with credentials. Default true, but false if the section omits the key.
+    /// Whether CORS allows requests with credentials. Default true, but false if the section omits
+    /// the key.
     pub cors_allow_credentials: bool,
     /// How long browsers may cache a CORS preflight response. Default 0.
     pub cors_max_age: Duration,
@@ -73,7 +78,8 @@ pub struct HttpApi {
     pub ui: bool,
     /// Whether anonymous callers are refused even without `basic_auth_credentials`. Default false.
     pub require_token: bool,
-    /// Host names that requests may use, besides IP addresses and `localhost`. Default empty, which allows every name.
+    /// Host names that requests may use, besides IP addresses and `localhost`. Default empty, which
+    /// allows every name.
     pub allowed_hosts: Vec<String>,
 }
 
@@ -123,14 +129,15 @@ impl HttpApi {
         }
     }
 
-    /// Applies the environment variables in `env` and validates the result. `config_dir` is the configuration
-    /// directory.
+    /// Applies the environment variables in `env` and validates the result. `config_dir` is the
+    /// configuration directory.
     pub fn with_env(mut self, env: &Env, config_dir: &Path) -> Result<Self, Error> {
         section::apply_env(&mut self, env, config_dir).map_err(Error::Value)?;
         Ok(self)
     }
 
-    /// Returns the path of the access log, if one is configured. `config_dir` is the configuration directory.
+    /// Returns the path of the access log, if one is configured. `config_dir` is the configuration
+    /// directory.
     pub fn http_log_path(&self, config_dir: &Path) -> Option<PathBuf> {
         (!self.http_log_file.is_empty()).then(|| config_dir.join(&self.http_log_file))
     }
@@ -161,7 +168,8 @@ impl HttpApi {
     }
 }
 
-/// Returns the paths of a certificate and its private key below `config_dir`, if either name is set.
+/// Returns the paths of a certificate and its private key below `config_dir`, if either name is
+/// set.
 pub(super) fn tls_paths(
     config_dir: &Path,
     certificate: &str,

@@ -1,5 +1,5 @@
-//! `api.ipfsproxy.authorizations`: secrets and the paths that each may access, in the format of Kubo's
-//! `API.Authorizations`.
+//! `api.ipfsproxy.authorizations`: secrets and the paths that each may access, in the format of
+//! Kubo's `API.Authorizations`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use super::json::{self, Json, Kind, Writer};
 use super::section::{Env, Key};
 use super::value::{Value, mismatch};
 
-/// Named secrets for the IPFS proxy, each with the path prefixes it may access. `Debug` output hides the secrets.
+/// Named secrets for the IPFS proxy, each with the path prefixes it may access. `Debug` output
+/// hides the secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Authorizations(BTreeMap<String, Entry>);
 
@@ -45,7 +46,9 @@ impl Authorizations {
             if !matches!(header.split_once(' '), Some(("Bearer" | "Basic", secret)) if !secret.is_empty())
             {
                 return invalid(
-                    "AuthSecret must be bearer:TOKEN, basic:USER:PASSWORD or a token without a colon".into(),
+                    "AuthSecret must be bearer:TOKEN, basic:USER:PASSWORD or a token without a \
+                     colon"
+                        .into(),
                 );
             }
             if let Some(other) = names_by_header.insert(header, name) {

@@ -1,5 +1,6 @@
-//! The `ipfs_connector.blockstore` section: the directories, garbage collection and scrubbing of the embedded node's
-//! block store. The section does not select an IPFS connector, and has no effect with an external daemon.
+//! The `ipfs_connector.blockstore` section: the directories, garbage collection and scrubbing of
+//! the embedded node's block store. The section does not select an IPFS connector, and has no
+//! effect with an external daemon.
 
 use std::collections::BTreeSet;
 use std::path::{self, PathBuf};
@@ -14,16 +15,19 @@ section! {
     /// Configuration of the embedded IPFS node's block store.
     #[non_exhaustive]
     Blockstore, BlockstoreTable = "blockstore.jsonConfig" {
-        /// Directories for blocks in addition to the node's own directory, one for each disk. Default empty.
+        /// Directories for blocks in addition to the node's own directory, one for each disk.
+        /// Default empty.
         pub directories: Vec<BlockDirectory> = Vec::new() => "Directories" Directories omit_empty;
         /// Whether the node collects garbage without being asked. Default false.
         pub auto_gc: bool = false => "AutoGC" IfPresent;
-        /// The share of the storage limit at which an automatic collection starts, in percent from 1 to 100. Default 90.
+        /// The share of the storage limit at which an automatic collection starts, in percent from
+        /// 1 to 100. Default 90.
         pub gc_watermark: u64 = 90 => "GCWatermark" IfPresent;
-        /// How long an automatic collection spares recently written blocks and recently unpinned content, unless their
-        /// space is needed. Default 24 hours.
+        /// How long an automatic collection spares recently written blocks and recently unpinned
+        /// content, unless their space is needed. Default 24 hours.
         pub gc_grace: Duration = Duration::from_hours(24) => "GCGrace" NonEmpty;
-        /// The time in which the scrub reads all pack files once. Default 30 days. Zero disables the scrub.
+        /// The time in which the scrub reads all pack files once. Default 30 days. Zero disables
+        /// the scrub.
         pub scrub_interval: Duration = Duration::from_hours(30 * 24) => "ScrubInterval" NonEmpty;
     }
 }
@@ -33,7 +37,8 @@ section! {
 pub struct BlockDirectory {
     /// The directory. A relative path starts at the configuration directory.
     pub path: PathBuf,
-    /// Maximum total size of the blocks in this directory, in bytes. Zero moves all blocks to the other directories.
+    /// Maximum total size of the blocks in this directory, in bytes. Zero moves all blocks to the
+    /// other directories.
     pub max_bytes: u64,
 }
 
@@ -141,7 +146,8 @@ impl Value for Vec<BlockDirectory> {
     }
 }
 
-/// Reads one entry of `directories`. The limit has no default, because a zero moves all blocks out of the directory.
+/// Reads one entry of `directories`. The limit has no default, because a zero moves all blocks out
+/// of the directory.
 fn read_directory(json: &Json<'_>) -> Result<BlockDirectory, String> {
     const KEY: &str = "blockstore.directories";
     let Kind::Object(entries) = &json.kind else {

@@ -14,23 +14,27 @@ use crate::types::Multiaddr;
 /// Default listen addresses for connections from other cluster peers.
 const LISTEN: [&str; 2] = ["/ip4/0.0.0.0/tcp/9096", "/ip4/0.0.0.0/udp/9096/quic"];
 
-/// Smallest non-zero `memory_limit`. With less, even a few uploads would have to wait for each other.
+/// Smallest non-zero `memory_limit`. With less, even a few uploads would have to wait for each
+/// other.
 const MIN_MEMORY_LIMIT: u64 = 64 << 20;
 
 section! {
-    /// Configuration of the peer itself: its name, network settings, intervals and replication factors.
+    /// Configuration of the peer itself: its name, network settings, intervals and replication
+    /// factors.
     Cluster, ClusterTable = "ipfscluster.configJSON" {
         - id = "ID" omit_empty;
         /// Display name of the peer. Default: the machine's host name.
         pub peername: String = gethostname::gethostname().to_string_lossy().into_owned() => "Peername" NonEmpty;
         - private_key = "PrivateKey" omit_empty hidden;
-        /// Pre-shared key of the cluster's private network. With `None`, the network is unprotected.
+        /// Pre-shared key of the cluster's private network. With `None`, the network is
+        /// unprotected.
         pub secret: Option<[u8; 32]> = None => "Secret" Secret hidden;
-        /// Whether the peer leaves the peerset at shutdown. Default false. CRDT mode has no peerset to leave, but the
-        /// local copy of the pinset is still deleted, as in the Go implementation.
+        /// Whether the peer leaves the peerset at shutdown. Default false. CRDT mode has no peerset
+        /// to leave, but the local copy of the pinset is still deleted, as in the Go
+        /// implementation.
         pub leave_on_shutdown: bool = false => "LeaveOnShutdown" Plain;
-        /// Listen addresses for connections from other cluster peers. Never empty. QUIC addresses are accepted but not
-        /// used.
+        /// Listen addresses for connections from other cluster peers. Never empty. QUIC addresses
+        /// are accepted but not used.
         pub listen_multiaddress: Vec<Multiaddr> = LISTEN.map(default_addr).to_vec()
             => "ListenMultiaddress" Addrs("error parsing listen_multiaddress");
         /// Addresses to announce to other peers. If empty, the detected addresses are announced.
@@ -39,7 +43,8 @@ section! {
         /// Addresses, or masks ending in `/ipcidr/n`, that are never announced.
         pub no_announce_multiaddress: Vec<Multiaddr> = Vec::new()
             => "NoAnnounceMultiaddress" Addrs("error parsing no_announce");
-        /// Whether the peer acts as a libp2p relay for others. Default true, but false if the file omits the key.
+        /// Whether the peer acts as a libp2p relay for others. Default true, but false if the file
+        /// omits the key.
         pub enable_relay_hop: bool = true => "EnableRelayHop" Plain;
         /// Thresholds for closing excess libp2p connections.
         pub connection_manager: ConnectionManager = ConnectionManager::default() => "ConnectionManager" Subsection;
@@ -53,30 +58,37 @@ section! {
         pub state_sync_interval: Duration = Duration::from_mins(5) => "StateSyncInterval" NonEmpty;
         /// Interval between attempts to recover failed pins. Default 12 min. Must be positive.
         pub pin_recover_interval: Duration = Duration::from_mins(12) => "PinRecoverInterval" NonEmpty;
-        /// Default minimum number of replicas of a pin. -1, the default, pins on every peer. Must not be 0.
+        /// Default minimum number of replicas of a pin. -1, the default, pins on every peer. Must
+        /// not be 0.
         pub replication_factor_min: i64 = -1 => "ReplicationFactorMin" NonEmpty;
-        /// Default maximum number of replicas of a pin. -1, the default, pins on every peer. Must not be 0.
+        /// Default maximum number of replicas of a pin. -1, the default, pins on every peer. Must
+        /// not be 0.
         pub replication_factor_max: i64 = -1 => "ReplicationFactorMax" NonEmpty;
-        /// Interval between ping metrics, each of which is valid for two intervals. Default 15 s. Must be positive.
+        /// Interval between ping metrics, each of which is valid for two intervals. Default 15 s.
+        /// Must be positive.
         pub monitor_ping_interval: Duration = Duration::from_secs(15) => "MonitorPingInterval" NonEmpty;
         /// Interval between checks of the peerset for changes. Default 5 s. Must be positive.
         pub peer_watch_interval: Duration = Duration::from_secs(5) => "PeerWatchInterval" NonEmpty;
-        /// Switch for mDNS discovery: zero disables it, and any other duration enables it. Default 10 s.
+        /// Switch for mDNS discovery: zero disables it, and any other duration enables it. Default
+        /// 10 s.
         pub mdns_interval: Duration = Duration::from_secs(10) => "MDNSInterval" NonEmpty;
         /// Whether pins are allocated only to trusted peers. Default false.
         pub pin_only_on_trusted_peers: bool = false => "PinOnlyOnTrustedPeers" Plain;
         /// Whether pins are allocated only to untrusted peers. Default false.
         pub pin_only_on_untrusted_peers: bool = false => "PinOnlyOnUntrustedPeers" Plain;
-        /// Whether to skip re-allocating the pins of offline peers. Default true, but false if the file omits the key.
+        /// Whether to skip re-allocating the pins of offline peers. Default true, but false if the
+        /// file omits the key.
         pub disable_repinning: bool = true => "DisableRepinning" Plain;
-        /// Settings for re-allocating the pins of offline peers. Omitted from the file if all are at their defaults.
+        /// Settings for re-allocating the pins of offline peers. Omitted from the file if all are
+        /// at their defaults.
         pub repair: Repair = Repair::default() => "Repair" Subsection unless_default;
-        /// Memory budget in bytes shared by uploads, listings and queued pins. Work that does not fit waits. Default 0,
-        /// which means no limit. Any other value must be at least 64 MiB.
+        /// Memory budget in bytes shared by uploads, listings and queued pins. Work that does not
+        /// fit waits. Default 0, which means no limit. Any other value must be at least 64 MiB.
         pub memory_limit: u64 = 0 => "MemoryLimit" Bytes unless_default;
         /// Whether this peer refuses requests that change the pinset. Default false.
         pub follower_mode: bool = false => "FollowerMode" Plain omit_empty;
-        /// Name of the peerstore file in the configuration directory. If empty, the name is `peerstore`.
+        /// Name of the peerstore file in the configuration directory. If empty, the name is
+        /// `peerstore`.
         pub peerstore_file: String = String::new() => "PeerstoreFile" NonEmpty omit_empty;
         /// Addresses of peers to dial first at startup.
         pub peer_addresses: Vec<Multiaddr> = Vec::new()
@@ -89,8 +101,8 @@ section! {
     ConnectionManager, ConnectionManagerTable = "ipfscluster.connMgrConfigJSON" {
         /// Number of connections above which some are closed. Default 400. Must be positive.
         pub high_water: i64 = 400 => "HighWater" Plain;
-        /// Number of connections that remain after closing excess ones. Default 100. Must be between 1 and
-        /// `high_water`.
+        /// Number of connections that remain after closing excess ones. Default 100. Must be
+        /// between 1 and `high_water`.
         pub low_water: i64 = 100 => "LowWater" Plain;
         /// Age below which a connection is not closed as excess. Default 2 min. Must not be zero.
         pub grace_period: Duration = Duration::from_mins(2) => "GracePeriod" Plain;
@@ -100,8 +112,9 @@ section! {
 section! {
     /// Settings for repair, which re-allocates the pins of offline peers.
     Repair, RepairTable = "ipfscluster.repairConfigJSON" {
-        /// How long a peer may be offline before its pins with too few replicas are re-allocated. Its other pins follow
-        /// after twice this time. Default 0, which means four times `monitor_ping_interval`.
+        /// How long a peer may be offline before its pins with too few replicas are re-allocated.
+        /// Its other pins follow after twice this time. Default 0, which means four times
+        /// `monitor_ping_interval`.
         pub grace_period: Duration = Duration::ZERO => "GracePeriod" NonEmpty unless_default;
         /// Maximum number of pins re-allocated per second. Default 100. Must be positive.
         pub max_pins_per_second: u64 = 100 => "MaxPinsPerSecond" NonEmpty omit_empty;
@@ -109,7 +122,8 @@ section! {
         pub max_bytes_per_second: u64 = 0 => "MaxBytesPerSecond" Plain omit_empty;
         /// Whether repair only logs what it would re-allocate. Default false.
         pub dry_run: bool = false => "DryRun" Plain omit_empty;
-        /// Whether replicas on untrusted peers may replace replicas on trusted peers. Default false.
+        /// Whether replicas on untrusted peers may replace replicas on trusted peers. Default
+        /// false.
         pub count_untrusted_replicas: bool = false => "CountUntrustedReplicas" Plain omit_empty;
     }
 }
@@ -117,7 +131,8 @@ section! {
 section! {
     /// Limits on the memory and file descriptors that libp2p connections may use.
     ResourceManager, ResourceManagerTable = "ipfscluster.resourceMgrConfigJSON" {
-        /// Whether the resource limits are enforced. Default true, but false if the object omits the key.
+        /// Whether the resource limits are enforced. Default true, but false if the object omits
+        /// the key.
         pub enabled: bool = true => "Enabled" Plain;
         /// Memory limit in bytes. Default 0, which means a quarter of the machine's memory.
         pub memory_limit_bytes: u64 = 0 => "MemoryLimitBytes" Plain;
@@ -129,18 +144,21 @@ section! {
 section! {
     /// Settings of gossipsub, the libp2p protocol with which peers broadcast messages.
     Pubsub, PubsubTable = "ipfscluster.pubSubConfigJSON" {
-        /// How long a message is remembered in order to drop duplicates. Default 30 min. Must be positive.
+        /// How long a message is remembered in order to drop duplicates. Default 30 min. Must be
+        /// positive.
         pub seen_messages_ttl: Duration = Duration::from_mins(30) => "SeenMessagesTTL" NonEmpty;
         /// Interval between gossipsub heartbeats. Default 10 s. Must be positive.
         pub heartbeat_interval: Duration = Duration::from_secs(10) => "HeartbeatInterval" NonEmpty;
-        /// Multiplier for the mesh degrees (D 6, Dlo 5, Dhi 12, Dscore 4, Dout 2, Dlazy 6). Default 4. Must be
-        /// positive.
+        /// Multiplier for the mesh degrees (D 6, Dlo 5, Dhi 12, Dscore 4, Dout 2, Dlazy 6).
+        /// Default 4. Must be positive.
         pub d_factor: i64 = 4 => "DFactor" Plain;
-        /// Number of past heartbeats whose messages are advertised in gossip. Default 2. Must be positive.
+        /// Number of past heartbeats whose messages are advertised in gossip. Default 2. Must be
+        /// positive.
         pub history_gossip: i64 = 2 => "HistoryGossip" Plain;
         /// Number of past heartbeats whose messages stay in the cache. Default 6. Must be positive.
         pub history_length: i64 = 6 => "HistoryLength" Plain;
-        /// Whether the peer sends its own messages to all peers of a topic, not only to its mesh. Default false.
+        /// Whether the peer sends its own messages to all peers of a topic, not only to its mesh.
+        /// Default false.
         pub flood_publish: bool = false => "FloodPublish" Plain;
     }
 }
@@ -154,7 +172,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the value for a file without a `cluster` section. It has no listen address, so validation rejects it.
+    /// Returns the value for a file without a `cluster` section. It has no listen address, so
+    /// validation rejects it.
     pub(super) fn undefined() -> Self {
         Self {
             listen_multiaddress: Vec::new(),
@@ -174,8 +193,8 @@ impl Cluster {
     }
 }
 
-/// Parses a cluster secret of 64 hexadecimal digits. An empty string gives `None` (an unprotected network) and logs a
-/// warning.
+/// Parses a cluster secret of 64 hexadecimal digits. An empty string gives `None` (an unprotected
+/// network) and logs a warning.
 pub fn parse_secret(text: &str) -> Result<Option<[u8; 32]>, String> {
     let secret = match hex::decode(text) {
         Ok(secret) => secret,
@@ -192,7 +211,8 @@ pub fn parse_secret(text: &str) -> Result<Option<[u8; 32]>, String> {
         .map_err(|_| format!("input secret is {n_bytes} bytes, cluster secret should be 32"))
 }
 
-/// Returns Go's error for invalid hexadecimal text. Go reports an invalid byte before an odd length.
+/// Returns Go's error for invalid hexadecimal text. Go reports an invalid byte before an odd
+/// length.
 fn bad_hex(text: &str) -> String {
     match text.bytes().find(|byte| !byte.is_ascii_hexdigit()) {
         Some(byte) => format!(

@@ -18,15 +18,15 @@ const NAMESPACE: &str = "/c";
 pub struct Crdt {
     /// Name of the cluster, from which the gossip topic is derived. Default `ipfs-cluster`.
     pub cluster_name: String,
-    /// Whether every peer may change the pinset (`*` in `trusted_peers`). Default true, but false if the section omits
-    /// that key.
+    /// Whether every peer may change the pinset (`*` in `trusted_peers`). Default true, but false
+    /// if the section omits that key.
     pub trust_all: bool,
     /// Other peers that may change the pinset. Ignored if `trust_all` is set.
     pub trusted_peers: Vec<PeerId>,
     /// Settings for committing many pins in one CRDT update.
     pub batching: Batching,
-    /// Interval between attempts to repair the CRDT's DAG of updates while it is marked dirty (not fully processed).
-    /// Default 1 h. Zero disables repairs.
+    /// Interval between attempts to repair the CRDT's DAG of updates while it is marked dirty (not
+    /// fully processed). Default 1 h. Zero disables repairs.
     pub repair_interval: Duration,
     /// Interval between broadcasts of the current DAG heads. Default 1 min. Must be positive.
     pub rebroadcast_interval: Duration,
@@ -43,12 +43,13 @@ section! {
     Compaction, CompactionTable = "crdt.compactionConfigJSON" {
         /// Interval between compaction rounds. Default 30 s. Must be positive.
         pub check_interval: Duration = Duration::from_secs(30) => "CheckInterval" NonEmpty unless_default;
-        /// How long all members must have been Rust peers before compaction starts. Default 5 min. Must not be
-        /// negative.
+        /// How long all members must have been Rust peers before compaction starts. Default 5 min.
+        /// Must not be negative.
         pub delay: Duration = Duration::from_mins(5) => "Delay" NonEmpty unless_default;
         /// Size in bytes below which the history is not compacted. Default 64 MiB.
         pub min_history_bytes: u64 = 64 << 20 => "MinHistoryBytes" NonEmpty unless_default;
-        /// The history is compacted only if it exceeds this multiple of the pinset's size. Default 4.
+        /// The history is compacted only if it exceeds this multiple of the pinset's size.
+        /// Default 4.
         pub history_ratio: u64 = 4 => "HistoryRatio" NonEmpty unless_default;
     }
 }
@@ -58,14 +59,17 @@ section! {
 pub struct Batching {
     /// Number of pins at which a batch is committed. Default 0. Zero or less disables batching.
     pub max_batch_size: i64,
-    /// Age of the oldest queued pin at which a batch is committed. Default 0. Zero or less disables batching.
+    /// Age of the oldest queued pin at which a batch is committed. Default 0. Zero or less disables
+    /// batching.
     pub max_batch_age: Duration,
-    /// Maximum number of queued pins, beyond which new ones are refused. Default 50000. Must be positive.
+    /// Maximum number of queued pins, beyond which new ones are refused. Default 50000. Must be
+    /// positive.
     pub max_queue_size: i64,
 }
 
 impl Batching {
-    /// Returns whether batching is on, which requires a positive `max_batch_size` and a positive `max_batch_age`.
+    /// Returns whether batching is on, which requires a positive `max_batch_size` and a positive
+    /// `max_batch_age`.
     pub fn is_enabled(&self) -> bool {
         self.max_batch_size > 0 && self.max_batch_age > Duration::ZERO
     }
@@ -183,8 +187,8 @@ impl TableMapping for Crdt {
         );
         set_text(table.peerset_metric, &mut self.peerset_metric);
         set_text(table.datastore_namespace, &mut self.datastore_namespace);
-        // As in the Go implementation, an invalid duration is not an error: that key and the duration keys after it
-        // keep their defaults.
+        // As in the Go implementation, an invalid duration is not an error: that key and the
+        // duration keys after it keep their defaults.
         for (key, text, slot) in [
             (
                 "rebroadcast_interval",

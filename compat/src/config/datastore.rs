@@ -1,7 +1,7 @@
 //! The `datastore.*` sections: `lmdb`, and those of the Go implementation's four storage engines.
 //!
-//! Data is always stored in LMDB, at the location that `lmdb` gives. The other sections are parsed, validated and
-//! written back. Only their `folder` is used, to find the data of a Go peer.
+//! Data is always stored in LMDB, at the location that `lmdb` gives. The other sections are parsed,
+//! validated and written back. Only their `folder` is used, to find the data of a Go peer.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,8 @@ const MIN_MAP_SIZE_BYTES: u64 = 16_777_216;
 /// The Go implementation 1.1.6 requires at least 13, but releases 1.0.5 to 1.0.7 wrote 1.
 const FORMAT_MAJOR_VERSIONS: std::ops::RangeInclusive<i64> = 1..=24;
 
-/// The datastore sections. CRDT consensus requires one Go engine's section, the `lmdb` section, or both.
+/// The datastore sections. CRDT consensus requires one Go engine's section, the `lmdb` section, or
+/// both.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Datastore {
     /// Settings of the Go implementation's Badger 1 storage engine (`datastore.badger`).
@@ -23,20 +24,23 @@ pub struct Datastore {
     pub badger3: Section<Badger3>,
     /// Settings of the Go implementation's LevelDB storage engine (`datastore.leveldb`).
     pub leveldb: Section<Leveldb>,
-    /// Settings of the LMDB database (`datastore.lmdb`). They apply even if the file omits this section.
+    /// Settings of the LMDB database (`datastore.lmdb`). They apply even if the file omits this
+    /// section.
     pub lmdb: Section<Lmdb>,
     /// Settings of Pebble, the Go implementation's default storage engine (`datastore.pebble`).
     pub pebble: Section<Pebble>,
 }
 
 impl Datastore {
-    /// Returns the name of the configured storage engine like [`Self::chosen`], but `None` instead of an error.
+    /// Returns the name of the configured storage engine like [`Self::chosen`], but `None` instead
+    /// of an error.
     pub fn present(&self) -> Option<&'static str> {
         self.chosen().ok()
     }
 
-    /// Returns the name of the one Go engine whose section is present, or `lmdb` if only that section is. If the choice
-    /// is missing or ambiguous, the error starts with Go's message and explains which sections were found.
+    /// Returns the name of the one Go engine whose section is present, or `lmdb` if only that
+    /// section is. If the choice is missing or ambiguous, the error starts with Go's message and
+    /// explains which sections were found.
     pub fn chosen(&self) -> Result<&'static str, String> {
         let folders = self
             .folders()
@@ -47,21 +51,23 @@ impl Datastore {
             [] if self.lmdb.present => Ok("lmdb"),
             [name] => Ok(name),
             [] => Err(
-                "unknown datastore: the configuration has none of the sections datastore.pebble, .badger3, \
-                       .badger, .leveldb and .lmdb"
+                "unknown datastore: the configuration has none of the sections datastore.pebble, \
+                 .badger3, .badger, .leveldb and .lmdb"
                     .to_owned(),
             ),
             names => Err(format!(
-                "unknown datastore: the configuration has the sections datastore.{}; leave one of them",
+                "unknown datastore: the configuration has the sections datastore.{}; leave one \
+                 of them",
                 names.join(" and datastore.")
             )),
         }
     }
 
-    /// Returns the name and data directory of each Go engine. `config_dir` is the configuration directory.
+    /// Returns the name and data directory of each Go engine. `config_dir` is the configuration
+    /// directory.
     ///
-    /// A directory that contains the configuration or the LMDB database is omitted, because its files need not come
-    /// from a Go peer.
+    /// A directory that contains the configuration or the LMDB database is omitted, because its
+    /// files need not come from a Go peer.
     pub fn reference_folders(&self, config_dir: &Path) -> Vec<(&'static str, PathBuf)> {
         let lmdb_path = self.lmdb.path(config_dir);
         let folders = self
@@ -88,9 +94,11 @@ impl Datastore {
 section! {
     /// Configuration of the LMDB database in which ipfs-cluster-rs stores its data.
     Lmdb, LmdbTable = "lmdb.jsonConfig" {
-        /// Database directory, relative to the configuration directory. `~/` means the home directory. Default `lmdb`.
+        /// Database directory, relative to the configuration directory. `~/` means the home
+        /// directory. Default `lmdb`.
         pub folder: String = "lmdb".to_owned() => "Folder" NonEmpty unless_default;
-        /// Address space reserved for the database, in bytes. Default 1 TiB. Must be at least 16 MiB.
+        /// Address space reserved for the database, in bytes. Default 1 TiB. Must be at least
+        /// 16 MiB.
         pub map_size_bytes: u64 = 1_099_511_627_776 => "MapSizeBytes" NonEmpty unless_default;
     }
 }
@@ -102,8 +110,8 @@ impl Lmdb {
     }
 }
 
-/// Resolves a configured data path against `config_dir`. A leading `~` expands to the home directory, unless
-/// `config_dir` contains an entry named `~`.
+/// Resolves a configured data path against `config_dir`. A leading `~` expands to the home
+/// directory, unless `config_dir` contains an entry named `~`.
 pub(super) fn resolve_data_path(config_dir: &Path, path: &Path) -> PathBuf {
     let literal = config_dir.join(path);
     match (path.strip_prefix("~"), std::env::home_dir()) {
@@ -131,7 +139,8 @@ macro_rules! badger {
         section! {
             $(#[$meta])*
             $name, $table = $go {
-                /// Data directory of the Go implementation, relative to the configuration directory.
+                /// Data directory of the Go implementation, relative to the configuration
+                /// directory.
                 pub folder: String = $key.to_owned() => "Folder" NonEmpty unless_default;
                 gc_discard_ratio: f64 = 0.2 => "GCDiscardRatio" NonEmpty;
                 gc_interval: Duration = Duration::from_mins(15) => "GCInterval" NonEmptyNamed("badger.gc_interval");
@@ -195,8 +204,8 @@ impl Component for Pebble {
         "pebble"
     }
 
-    /// Validates the Pebble options. As in the Go implementation, zero is accepted because Pebble replaces it by a
-    /// default.
+    /// Validates the Pebble options. As in the Go implementation, zero is accepted because Pebble
+    /// replaces it by a default.
     fn validate(&self) -> Result<(), String> {
         let options = &self.pebble_options;
         let mut lines = String::new();

@@ -1,5 +1,5 @@
-//! The `section!` macro, which declares each configuration key once: its type, default, Go field name and [`Codec`]
-//! (the conversion between the typed value and its form in the file).
+//! The `section!` macro, which declares each configuration key once: its type, default, Go field
+//! name and [`Codec`] (the conversion between the typed value and its form in the file).
 //!
 //! ```text
 //! section! {
@@ -11,8 +11,8 @@
 //! }
 //! ```
 //!
-//! The trailing flags are methods of [`Key`](super::section::Key). A line such as `- old = "Old";` declares an obsolete
-//! key that is accepted but has no effect.
+//! The trailing flags are methods of [`Key`](super::section::Key). A line such as `- old = "Old";`
+//! declares an obsolete key that is accepted but has no effect.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,12 +30,12 @@ pub(super) trait TableMapping {
     /// The section's raw values, as the file and the environment hold them.
     type Table: Table + Default + Clone + fmt::Debug + PartialEq;
 
-    /// Converts the section to its table of raw values. Keys that the file omits when they have their default value are
-    /// left empty, unless `include_defaults` is set.
+    /// Converts the section to its table of raw values. Keys that the file omits when they have
+    /// their default value are left empty, unless `include_defaults` is set.
     fn to_table(&self, include_defaults: bool) -> Self::Table;
 
-    /// Applies the values of `table` to this section. `path` names the section in errors, and `config_dir` is the
-    /// configuration directory.
+    /// Applies the values of `table` to this section. `path` names the section in errors, and
+    /// `config_dir` is the configuration directory.
     fn apply(&mut self, table: Self::Table, path: &str, config_dir: &Path) -> Result<(), String>;
 }
 
@@ -68,7 +68,8 @@ pub(super) trait Codec<T> {
 /// A codec that always uses the file's value, so a missing key gives an empty, zero or false value.
 pub(super) struct Plain;
 
-/// A codec that uses the file's value unless it is empty, zero or false, in which case the current value stays.
+/// A codec that uses the file's value unless it is empty, zero or false, in which case the current
+/// value stays.
 pub(super) struct NonEmpty;
 
 /// A codec that uses the file's value if the key is present, even if that value is empty or false.
@@ -212,8 +213,8 @@ impl DurationCodec for Plain {
     }
 }
 
-/// A codec for durations that keeps the current value if the text is empty. Its errors use the given key name, to match
-/// the Go implementation.
+/// A codec for durations that keeps the current value if the text is empty. Its errors use the
+/// given key name, to match the Go implementation.
 pub(super) struct NonEmptyNamed(pub(super) &'static str);
 
 impl DurationCodec for NonEmptyNamed {
@@ -222,7 +223,8 @@ impl DurationCodec for NonEmptyNamed {
     }
 }
 
-/// A duration codec that, like the Go implementation, turns invalid text into zero, which validation then rejects.
+/// A duration codec that, like the Go implementation, turns invalid text into zero, which
+/// validation then rejects.
 pub(super) struct OrZero;
 
 impl DurationCodec for OrZero {
@@ -264,14 +266,16 @@ impl Codec<i64> for ZeroIs {
     }
 }
 
-/// A codec for one multiaddress or a list of them. A missing key gives an empty list. The wrapped string is the prefix
-/// of error messages.
+/// A codec for one multiaddress or a list of them. A missing key gives an empty list. The wrapped
+/// string is the prefix of error messages.
 pub(super) struct Addrs(pub(super) &'static str);
 
-/// A codec for multiaddresses like [`Addrs`], except that a missing or empty key keeps the current value.
+/// A codec for multiaddresses like [`Addrs`], except that a missing or empty key keeps the current
+/// value.
 pub(super) struct NonEmptyAddrs(pub(super) &'static str);
 
-/// A codec for multiaddresses like [`Addrs`], except that even a single address is written as a list.
+/// A codec for multiaddresses like [`Addrs`], except that even a single address is written as a
+/// list.
 pub(super) struct AddrList(pub(super) &'static str);
 
 impl Codec<Vec<Multiaddr>> for Addrs {

@@ -7,12 +7,14 @@ use crate::file::sync_parent;
 use crate::go::system::go_error;
 use crate::text::{self, read_file};
 
-/// Reads a configuration file and decodes it from the encoding in which it was saved. Performs blocking I/O.
+/// Reads a configuration file and decodes it from the encoding in which it was saved. Performs
+/// blocking I/O.
 pub fn read_text(path: &Path) -> Result<String, String> {
     read_file(path).map(|bytes| text::decode(bytes, &path.display().to_string()))
 }
 
-/// Creates a directory and its missing parents with mode 0700. The error names the directory that could not be created.
+/// Creates a directory and its missing parents with mode 0700. The error names the directory that
+/// could not be created.
 pub fn make_folder(dir: &Path) -> Result<(), String> {
     use std::os::unix::fs::DirBuilderExt as _;
     match std::fs::metadata(dir) {
@@ -32,10 +34,11 @@ pub fn make_folder(dir: &Path) -> Result<(), String> {
     }
 }
 
-/// Atomically and durably replaces a file by one with mode 0600. A crash or a failed write leaves the old content.
+/// Atomically and durably replaces a file by one with mode 0600. A crash or a failed write leaves
+/// the old content.
 ///
-/// If no temporary file can be created next to it, or it cannot be replaced (for example a bind mount), the file is
-/// overwritten in place.
+/// If no temporary file can be created next to it, or it cannot be replaced (for example a bind
+/// mount), the file is overwritten in place.
 pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;

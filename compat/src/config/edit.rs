@@ -1,15 +1,16 @@
 //! Changes to single values in the text of `service.json`.
 //!
-//! Loading and saving a configuration would drop comment keys and unknown keys, and would write the values of
-//! environment variables into the file. These functions leave every other byte as it is.
+//! Loading and saving a configuration would drop comment keys and unknown keys, and would write the
+//! values of environment variables into the file. These functions leave every other byte as it is.
 
 use super::file::{Document, SECTIONS};
 use super::json::{self, Json, Kind};
 
 const CONNECTOR: &str = "ipfs_connector";
 
-/// Returns the text of `service.json` with `ipfs_connector.embedded.storage_max_bytes` set to `bytes`. Returns `None` if
-/// the text has no such section, or if its configuration comes from a `source` URL.
+/// Returns the text of `service.json` with `ipfs_connector.embedded.storage_max_bytes` set to
+/// `bytes`. Returns `None` if the text has no such section, or if its configuration comes from a
+/// `source` URL.
 pub fn with_storage_limit(text: &str, bytes: u64) -> Option<String> {
     let json = json::parse(text).ok()?;
     let section = SECTIONS.iter().position(|name| *name == CONNECTOR)?;
@@ -17,8 +18,9 @@ pub fn with_storage_limit(text: &str, bytes: u64) -> Option<String> {
     with_connector_value(text, "embedded", "storage_max_bytes", &bytes.to_string())
 }
 
-/// Returns the text of `service.json` with a key of a component of `ipfs_connector` set to the JSON text `value`. A
-/// missing component is added. Returns `None` if the configuration comes from a `source` URL.
+/// Returns the text of `service.json` with a key of a component of `ipfs_connector` set to the JSON
+/// text `value`. A missing component is added. Returns `None` if the configuration comes from a
+/// `source` URL.
 pub fn with_connector_value(text: &str, component: &str, key: &str, value: &str) -> Option<String> {
     let json = json::parse(text).ok()?;
     Document::new(&json)
@@ -30,7 +32,8 @@ pub fn with_connector_value(text: &str, component: &str, key: &str, value: &str)
     Some([text.get(..start)?, &new, text.get(start + old.len()..)?].concat())
 }
 
-/// Returns the piece of `json` that must be replaced to set the value at `path`, and its replacement.
+/// Returns the piece of `json` that must be replaced to set the value at `path`, and its
+/// replacement.
 fn replacement<'a>(json: &'a Json<'a>, path: &[&str], value: &str) -> Option<(&'a str, String)> {
     let nested = |path: &[&str]| {
         path.iter().rev().fold(value.to_owned(), |inner, key| {

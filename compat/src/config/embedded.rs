@@ -15,8 +15,9 @@ use super::provide::ProvideStrategy;
 use super::section::{Component, default_addr, require};
 use crate::types::Multiaddr;
 
-/// Default bootstrap nodes of the public IPFS network. The IPNI team runs the first four (ipni/terraform-deployments,
-/// `dns.tf` of ipni.io). The others are Kubo's `config.DefaultBootstrapAddresses`, with the same four under older names.
+/// Default bootstrap nodes of the public IPFS network. The IPNI team runs the first four
+/// (ipni/terraform-deployments, `dns.tf` of ipni.io). The others are Kubo's
+/// `config.DefaultBootstrapAddresses`, with the same four under older names.
 const BOOTSTRAP: [&str; 10] = [
     "/dnsaddr/bootstrap.ipni.io/p2p/QmNnooDu7bfjPFoTZYxMNLWUQJyrVwtbZg5gBMjTezGAJN",
     "/dnsaddr/bootstrap.ipni.io/p2p/QmQCU2EcMqAqQPR2i9bChDtGNJchTbq5TbXJJ16u19uLTa",
@@ -38,11 +39,12 @@ const SWARM: [&str; 4] = [
     "/ip6/::/udp/4001/quic-v1",
 ];
 
-/// Default address of the HTTP gateway. It avoids port 8080, because Kubo does not start if that port is in use.
+/// Default address of the HTTP gateway. It avoids port 8080, because Kubo does not start if that
+/// port is in use.
 const GATEWAY: &str = "/ip4/127.0.0.1/tcp/9098";
 
-/// The entry of `delegated_routers` that stands for [`PUBLIC_ROUTER`] on the public IPFS network, and for no router
-/// elsewhere.
+/// The entry of `delegated_routers` that stands for [`PUBLIC_ROUTER`] on the public IPFS network,
+/// and for no router elsewhere.
 const AUTO: &str = "auto";
 
 /// The IPNI indexer that Kubo asks by default.
@@ -55,10 +57,12 @@ section! {
         pub folder: PathBuf = PathBuf::from("ipfs") => "Folder" NonEmpty;
         /// Maximum total size of stored blocks, in bytes. Default 10 GB.
         pub storage_max_bytes: u64 = 10_000_000_000 => "StorageMaxBytes" NonEmpty;
-        /// Listen addresses for connections from other IPFS nodes. Default port 4001, over TCP and QUIC, on IPv4 and IPv6.
+        /// Listen addresses for connections from other IPFS nodes. Default port 4001, over TCP and
+        /// QUIC, on IPv4 and IPv6.
         pub swarm_listen_multiaddress: Vec<Multiaddr> = SWARM.map(default_addr).to_vec()
             => "SwarmListenMultiaddress" Addrs("error parsing embedded.swarm_listen_multiaddress");
-        /// Addresses that other IPFS nodes are told to dial, instead of the detected ones. Default empty.
+        /// Addresses that other IPFS nodes are told to dial, instead of the detected ones. Default
+        /// empty.
         pub announce_multiaddress: Vec<Multiaddr> = Vec::new()
             => "AnnounceMultiaddress" AddrList("error parsing embedded.announce_multiaddress") unless_default;
         /// IPFS nodes to connect to at startup. May be empty. Default: Kubo's bootstrap nodes.
@@ -67,27 +71,32 @@ section! {
         /// Listen addresses of the node's RPC API, in addition to its Unix socket. Default empty.
         pub api_listen_multiaddress: Vec<Multiaddr> = Vec::new()
             => "APIListenMultiaddress" Addrs("error parsing embedded.api_listen_multiaddress");
-        /// Token that RPC clients must present over TCP. Required if the RPC API is reachable from other machines.
+        /// Token that RPC clients must present over TCP. Required if the RPC API is reachable from
+        /// other machines.
         pub api_token: String = String::new() => "APIToken" Plain omit_empty hidden;
         /// Listen addresses of the HTTP gateway. Default `/ip4/127.0.0.1/tcp/9098`.
         pub gateway_listen_multiaddress: Vec<Multiaddr> = vec![default_addr(GATEWAY)]
             => "GatewayListenMultiaddress" Addrs("error parsing embedded.gateway_listen_multiaddress");
         /// Whether to discover IPFS nodes in the local network by mDNS. Default true.
         pub mdns: bool = true => "MDNS" Plain;
-        /// URLs of the `/routing/v1` servers that are asked for providers, in addition to the DHTs. Default `auto`.
+        /// URLs of the `/routing/v1` servers that are asked for providers, in addition to the DHTs.
+        /// Default `auto`.
         pub delegated_routers: Vec<String> = vec![AUTO.to_owned()] => "DelegatedRouters" IfPresent unless_default;
         /// Whether to fetch blocks from providers that are HTTP gateways. Default true.
         pub http_retrieval: bool = true => "HTTPRetrieval" IfPresent unless_default;
         /// Which content the node announces to the DHTs. Default `all`.
         pub provide_strategy: ProvideStrategy = ProvideStrategy::default()
             => "ProvideStrategy" Strategy unless_default;
-        /// Whether the gateway serves only local content and fetches nothing from the network. Default false.
+        /// Whether the gateway serves only local content and fetches nothing from the network.
+        /// Default false.
         pub no_fetch: bool = false => "NoFetch" Plain omit_empty;
         /// Whether the gateway skips DNSLink lookups for the `Host` of a request. Default false.
         pub no_dnslink: bool = false => "NoDNSLink" Plain omit_empty;
-        /// Gateway settings per host name, in addition to the built-in entry for `localhost`. Default empty.
+        /// Gateway settings per host name, in addition to the built-in entry for `localhost`.
+        /// Default empty.
         pub public_gateways: PublicGateways = PublicGateways::new() => "PublicGateways" Hosts omit_empty;
-        /// Static DNSLink records: content paths by domain name, used instead of DNS. Default empty.
+        /// Static DNSLink records: content paths by domain name, used instead of DNS. Default
+        /// empty.
         pub dnslinks: BTreeMap<String, String> = BTreeMap::new() => "DNSLinks" Plain unless_default;
     }
 }
@@ -98,9 +107,10 @@ impl Embedded {
         resolve_data_path(config_dir, &self.folder)
     }
 
-    /// Returns the URLs of the delegated routers. `auto` gives the public router only if the bootstrap list names one of
-    /// the default bootstrap nodes, at any address. Other nodes may form a network of their own even if their addresses
-    /// are public, and a node that was kept off the public network must not reveal the CIDs that it looks for.
+    /// Returns the URLs of the delegated routers. `auto` gives the public router only if the
+    /// bootstrap list names one of the default bootstrap nodes, at any address. Other nodes may
+    /// form a network of their own even if their addresses are public, and a node that was kept off
+    /// the public network must not reveal the CIDs that it looks for.
     pub fn router_urls(&self) -> Result<Vec<Url>, String> {
         let is_public = self.bootstrap.iter().any(is_default_bootstrap_node);
         let texts = self
@@ -109,20 +119,28 @@ impl Embedded {
             .filter(|text| is_public || *text != AUTO);
         let parse = |text: &String| {
             let url = Url::parse(if text == AUTO { PUBLIC_ROUTER } else { text }).ok();
-            url.filter(|url| matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none())
-                .ok_or_else(|| format!("embedded.delegated_routers: {text:?} is neither \"auto\" nor an HTTP or HTTPS URL without a query"))
+            url.filter(|url| {
+                matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none()
+            })
+            .ok_or_else(|| {
+                format!(
+                    "embedded.delegated_routers: {text:?} is neither \"auto\" \
+                    nor an HTTP or HTTPS URL without a query"
+                )
+            })
         };
         texts.map(parse).collect()
     }
 
-    /// Returns the effective gateway settings per host name. `localhost` is a subdomain gateway unless configured
-    /// otherwise.
+    /// Returns the effective gateway settings per host name. `localhost` is a subdomain gateway
+    /// unless configured otherwise.
     pub fn known_gateways(&self) -> BTreeMap<String, PublicGateway> {
         gateways::known(&self.public_gateways)
     }
 }
 
-/// Whether an address has the peer ID of a default bootstrap node, or is the name that stands for all of them.
+/// Whether an address has the peer ID of a default bootstrap node, or is the name that stands for
+/// all of them.
 fn is_default_bootstrap_node(addr: &Multiaddr) -> bool {
     let text = addr.to_string();
     let mut ids = BOOTSTRAP
@@ -183,7 +201,8 @@ impl Component for Embedded {
         "embedded"
     }
 
-    /// Starts from the defaults, so that a missing key keeps its default and an explicit empty list stays empty.
+    /// Starts from the defaults, so that a missing key keeps its default and an explicit empty list
+    /// stays empty.
     fn blank_table(&self) -> EmbeddedTable {
         self.to_table(false)
     }
@@ -206,7 +225,8 @@ impl Component for Embedded {
             .find(|addr| !is_local(addr));
         match open {
             Some(addr) if self.api_token.is_empty() => Err(format!(
-                "embedded.api_listen_multiaddress {addr} can be reached by others: it needs embedded.api_token"
+                "embedded.api_listen_multiaddress {addr} can be reached by others: it needs \
+                 embedded.api_token"
             )),
             _ => Ok(()),
         }

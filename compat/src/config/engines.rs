@@ -1,10 +1,12 @@
-//! Options of the Go implementation's storage engines. They are parsed, validated and written back, but have no effect.
+//! Options of the Go implementation's storage engines. They are parsed, validated and written back,
+//! but have no effect.
 //!
-//! Each key is declared with the suffix of its environment variable and, unless it is zero, the default that Go writes
-//! to a new file. The keys are typed because environment variables can set them, and because a file accepted here must
-//! also start a Go peer.
+//! Each key is declared with the suffix of its environment variable and, unless it is zero, the
+//! default that Go writes to a new file. The keys are typed because environment variables can set
+//! them, and because a file accepted here must also start a Go peer.
 //!
-//! The Go implementation replaces a zero or `false` in the file by its default. Here, the value in the file is kept.
+//! The Go implementation replaces a zero or `false` in the file by its default. Here, the value in
+//! the file is kept.
 
 use super::json::{Json, Kind, Writer};
 use super::section::{Env, Key, shape_of, table};
@@ -80,7 +82,8 @@ table! {
 }
 
 table! {
-    /// Tuning options of the LevelDB storage engine. Only Go peers use them. Zero selects LevelDB's default.
+    /// Tuning options of the LevelDB storage engine. Only Go peers use them. Zero selects LevelDB's
+    /// default.
     LeveldbOptions = "leveldb.levelDBOptions" {
         block_cache_capacity: i64 = "BlockCacheCapacity",
         block_cache_evict_removed: bool = "BlockCacheEvictRemoved",
@@ -151,7 +154,8 @@ table! {
 }
 
 impl LevelOptions {
-    /// Returns the defaults that Go writes for `level` (0 to 6). The target file size doubles with each level.
+    /// Returns the defaults that Go writes for `level` (0 to 6). The target file size doubles with
+    /// each level.
     fn engine_defaults(level: u32) -> Self {
         Self {
             block_restart_interval: 16,
@@ -166,7 +170,8 @@ impl LevelOptions {
     }
 }
 
-/// A duration that is a number of nanoseconds in the file, and a Go duration string in an environment variable.
+/// A duration that is a number of nanoseconds in the file, and a Go duration string in an
+/// environment variable.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Nanos(i64);
 
@@ -181,8 +186,8 @@ impl Value for Nanos {
         };
         let span = Duration::parse(value).map_err(|details| {
             format!(
-                "envconfig.Process: assigning {name} to {}: converting '{value}' to type time.Duration. \
-                 details: {details}",
+                "envconfig.Process: assigning {name} to {}: converting '{value}' to type \
+                 time.Duration. details: {details}",
                 key.go
             )
         })?;
@@ -199,7 +204,8 @@ impl Value for Nanos {
     }
 }
 
-/// Reads and writes LevelDB's lists of size multipliers, one per level. An absent list is written as `null`.
+/// Reads and writes LevelDB's lists of size multipliers, one per level. An absent list is written
+/// as `null`.
 impl Value for Option<Vec<f64>> {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
@@ -214,7 +220,8 @@ impl Value for Option<Vec<f64>> {
             other => {
                 let go_type_name = other.go_type_name();
                 return Err(format!(
-                    "json: cannot unmarshal {go_type_name} into Go struct field {path} of type []float64"
+                    "json: cannot unmarshal {go_type_name} into Go struct field {path} of type \
+                     []float64"
                 ));
             }
         }
@@ -229,8 +236,8 @@ impl Value for Option<Vec<f64>> {
         let numbers: Result<Vec<f64>, _> = items.map(str::parse).collect();
         let numbers = numbers.map_err(|_| {
             format!(
-                "envconfig.Process: assigning {name} to {}: converting '{value}' to type []float64. \
-                 details: strconv.ParseFloat: parsing {}: invalid syntax",
+                "envconfig.Process: assigning {name} to {}: converting '{value}' to type \
+                 []float64. details: strconv.ParseFloat: parsing {}: invalid syntax",
                 key.go,
                 quote(value)
             )
@@ -271,7 +278,8 @@ impl Value for Vec<Nested<LevelOptions>> {
             other => {
                 let go_type_name = other.go_type_name();
                 return Err(format!(
-                    "json: cannot unmarshal {go_type_name} into Go struct field {path} of type []pebble.levelOptions"
+                    "json: cannot unmarshal {go_type_name} into Go struct field {path} of type \
+                     []pebble.levelOptions"
                 ));
             }
         }

@@ -2,7 +2,8 @@
 
 use super::json::{Json, Kind};
 
-/// The top-level sections other than `source` and `cluster`, in the order in which they are written.
+/// The top-level sections other than `source` and `cluster`, in the order in which they are
+/// written.
 pub(super) const SECTIONS: [&str; 10] = [
     "consensus",
     "api",
@@ -27,8 +28,8 @@ pub(super) struct Document<'a> {
 }
 
 impl<'a> Document<'a> {
-    /// Splits a file into components. Section names are case-insensitive and unknown sections are ignored. Component
-    /// names are case-sensitive.
+    /// Splits a file into components. Section names are case-insensitive and unknown sections are
+    /// ignored. Component names are case-sensitive.
     pub(super) fn new(json: &'a Json<'a>) -> Result<Self, String> {
         let mut document = Self::default();
         let entries = match &json.kind {

@@ -1,7 +1,8 @@
-//! Conversion of the `service.json` of versions 0.0.x: one flat object that includes the identity and the peers.
+//! Conversion of the `service.json` of versions 0.0.x: one flat object that includes the identity
+//! and the peers.
 //!
-//! A peer does not load such a file. `init --convert` converts it to the current format and reports the keys that have
-//! no equivalent.
+//! A peer does not load such a file. `init --convert` converts it to the current format and reports
+//! the keys that have no equivalent.
 
 use std::path::Path;
 
@@ -14,7 +15,8 @@ use super::{Config, Consensus, Engine, Error, Identity, parse_json, parse_secret
 use crate::go::time::Duration;
 use crate::types::{Multiaddr, multiaddr_peer, parse_multiaddr};
 
-/// Longest interval that a 0.0.x configuration may specify, in seconds (one year). Longer ones fail the conversion.
+/// Longest interval that a 0.0.x configuration may specify, in seconds (one year). Longer ones fail
+/// the conversion.
 const MAX_SECONDS: i64 = 365 * 24 * 3600;
 
 /// The result of converting a flat 0.0.x file to the current format.
@@ -81,8 +83,8 @@ fn has_cluster(json: &Json<'_>) -> bool {
         .any(|(name, _)| name.eq_ignore_ascii_case("cluster"))
 }
 
-/// Converts a flat 0.0.x file to a configuration for `consensus` and `engine` in `config_dir`. Errors name the invalid
-/// key.
+/// Converts a flat 0.0.x file to a configuration for `consensus` and `engine` in `config_dir`.
+/// Errors name the invalid key.
 pub fn convert(
     text: &str,
     (consensus, engine): (Consensus, Engine),

@@ -1,4 +1,5 @@
-//! `ipfs_connector.embedded.public_gateways` and `dnslinks`: per-host settings of the embedded node's HTTP gateway.
+//! `ipfs_connector.embedded.public_gateways` and `dnslinks`: per-host settings of the embedded
+//! node's HTTP gateway.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,15 +17,16 @@ const PATHS: [&str; 2] = ["/ipfs", "/ipns"];
 pub struct PublicGateway {
     /// Path prefixes that are served as content paths. Default `/ipfs` and `/ipns`.
     pub paths: Vec<String>,
-    /// Whether content paths redirect to a subdomain, `CID.ipfs.HOST`, so each site has its own origin. Default false.
+    /// Whether content paths redirect to a subdomain, `CID.ipfs.HOST`, so each site has its own
+    /// origin. Default false.
     pub use_subdomains: bool,
     /// Whether DNSLink is disabled for this host, so that only `paths` are served. Default false.
     pub no_dnslink: bool,
-    /// Whether DNSLink names are inlined into one label, as in `en-example-org.ipns.HOST`, even without TLS. Default
-    /// false.
+    /// Whether DNSLink names are inlined into one label, as in `en-example-org.ipns.HOST`, even
+    /// without TLS. Default false.
     pub inline_dnslink: bool,
-    /// Whether files and directories are served. If false, only verifiable blocks, CARs and IPNS records are. Default
-    /// true.
+    /// Whether files and directories are served. If false, only verifiable blocks, CARs and IPNS
+    /// records are. Default true.
     pub deserialized_responses: bool,
 }
 
@@ -74,7 +76,8 @@ impl PublicGateway {
 /// Gateway settings by host name. A value of `None` removes a built-in entry.
 pub type PublicGateways = BTreeMap<String, Option<PublicGateway>>;
 
-/// The raw value of `public_gateways`: a JSON object, both in the file and in an environment variable.
+/// The raw value of `public_gateways`: a JSON object, both in the file and in an environment
+/// variable.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Gateways(pub(super) PublicGateways);
 

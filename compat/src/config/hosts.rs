@@ -28,7 +28,8 @@ pub(super) fn check_hosts(key: &str, hosts: &[String]) -> Result<(), String> {
     }
 }
 
-/// Returns whether an address is reachable only from this machine: loopback, `localhost` or a Unix socket.
+/// Returns whether an address is reachable only from this machine: loopback, `localhost` or a Unix
+/// socket.
 pub fn is_local(addr: &Multiaddr) -> bool {
     match addr.iter().next() {
         Some(Protocol::Ip4(ip)) => ip.is_loopback(),

@@ -16,7 +16,8 @@ use crate::types::{PeerId, parse_peer_id};
 pub struct Identity {
     /// The peer ID, derived from the public key.
     pub id: PeerId,
-    /// The key pair. Generated keys are Ed25519, but RSA, Secp256k1 and ECDSA keys can be loaded too.
+    /// The key pair. Generated keys are Ed25519, but RSA, Secp256k1 and ECDSA keys can be loaded
+    /// too.
     pub keypair: Keypair,
     /// The private key as encoded in the file. It is kept because RSA keys cannot be re-encoded.
     private_key: String,
@@ -83,14 +84,16 @@ impl Identity {
         }
     }
 
-    /// Applies the environment variables `CLUSTER_ID` and `CLUSTER_PRIVATEKEY`. Fails if the ID does not match the key.
+    /// Applies the environment variables `CLUSTER_ID` and `CLUSTER_PRIVATEKEY`. Fails if the ID
+    /// does not match the key.
     pub fn with_env(self, env: &Env) -> Result<Self, Error> {
         let mut table = self.to_table();
         read_env_table(&mut table, "CLUSTER", env).map_err(Error::Value)?;
         Self::from_table(&table).map_err(Error::Value)
     }
 
-    /// Returns the content of `identity.json`, indented by four spaces and without a final line feed.
+    /// Returns the content of `identity.json`, indented by four spaces and without a final line
+    /// feed.
     pub fn to_json(&self) -> String {
         let mut out = Writer::new("    ");
         write_table(&mut self.to_table(), &mut out, false);
@@ -103,8 +106,9 @@ impl Identity {
         write_private(path, &self.to_json()).map_err(Error::Value)
     }
 
-    /// Loads the identity from `path` and applies the environment variables. If that file is missing, the identity is
-    /// taken from the `cluster` section of `service_json`, where versions before 0.11 stored it, and saved to `path`.
+    /// Loads the identity from `path` and applies the environment variables. If that file is
+    /// missing, the identity is taken from the `cluster` section of `service_json`, where versions
+    /// before 0.11 stored it, and saved to `path`.
     ///
     /// The returned flag is true if the identity was taken from `service_json`.
     pub fn load(path: &Path, service_json: &Path, env: &Env) -> Result<(Self, bool), Error> {

@@ -12,7 +12,8 @@ const METRIC_TTL: Duration = Duration::from_secs(30);
 section! {
     /// Configuration of the disk informer, which reports the IPFS daemon's disk usage.
     Disk, DiskTable = "disk.jsonConfig" {
-        /// Time to live of the disk metric. Default 30 s. Must be positive, and is required if the section is present.
+        /// Time to live of the disk metric. Default 30 s. Must be positive, and is required if the
+        /// section is present.
         pub metric_ttl: Duration = METRIC_TTL => "MetricTTL" OrZero;
         /// Which disk metric to report. Default `freespace`. Required if the section is present.
         pub metric_type: DiskMetric = DiskMetric::Freespace => "MetricType" Name;
@@ -68,19 +69,22 @@ section! {
     Tags, TagsTable = "tags.jsonConfig" {
         /// Time to live of the tag metrics. Default 30 s. Must be positive.
         pub metric_ttl: Duration = METRIC_TTL => "MetricTTL" NonEmpty;
-        /// Tags, each published as the metric `tag:<name>`. Default `group`: `default`, but empty if the section omits
-        /// the key.
+        /// Tags, each published as the metric `tag:<name>`. Default `group`: `default`, but empty
+        /// if the section omits the key.
         pub tags: BTreeMap<String, String> = BTreeMap::from([("group".to_owned(), "default".to_owned())])
             => "Tags" Plain;
     }
 }
 
 section! {
-    /// Configuration of the pin queue informer, which reports how many pins are queued on this peer.
+    /// Configuration of the pin queue informer, which reports how many pins are queued on this
+    /// peer.
     PinQueue, PinQueueTable = "pinqueue.jsonConfig" {
-        /// Time to live of the queue metric. Default 30 s. Must be positive, and is required if the section is present.
+        /// Time to live of the queue metric. Default 30 s. Must be positive, and is required if the
+        /// section is present.
         pub metric_ttl: Duration = METRIC_TTL => "MetricTTL" OrZero;
-        /// Divisor that turns the queue length into the metric's weight. Zero disables the division. Default 100000.
+        /// Divisor that turns the queue length into the metric's weight. Zero disables the
+        /// division. Default 100000.
         pub weight_bucket_size: i64 = 100_000 => "WeightBucketSize" Plain;
     }
 }

@@ -15,12 +15,15 @@ use crate::types::Multiaddr;
 section! {
     /// Configuration of the client for the IPFS daemon's RPC API.
     IpfsHttp, IpfsHttpTable = "ipfshttp.jsonConfig" {
-        /// Address of the IPFS daemon's RPC API. Default `/ip4/127.0.0.1/tcp/5001`. Required if the section is present.
+        /// Address of the IPFS daemon's RPC API. Default `/ip4/127.0.0.1/tcp/5001`. Required if the
+        /// section is present.
         pub node_multiaddress: Multiaddr = default_addr("/ip4/127.0.0.1/tcp/5001")
             => "NodeMultiaddress" Addrs("error parsing ipfs_node_multiaddress");
-        /// Delay before the peer connects its IPFS daemon to those of the other peers. Default 30 s.
+        /// Delay before the peer connects its IPFS daemon to those of the other peers. Default
+        /// 30 s.
         pub connect_swarms_delay: Duration = Duration::from_secs(30) => "ConnectSwarmsDelay" NonEmpty;
-        /// Timeout for requests to the IPFS daemon that have no timeout of their own. Default 5 min.
+        /// Timeout for requests to the IPFS daemon that have no timeout of their own. Default
+        /// 5 min.
         pub ipfs_request_timeout: Duration = Duration::from_mins(5) => "IPFSRequestTimeout" NonEmpty;
         /// How long a pin may make no progress before it fails. Default 2 min.
         pub pin_timeout: Duration = Duration::from_mins(2) => "PinTimeout" NonEmpty;
@@ -28,21 +31,22 @@ section! {
         pub unpin_timeout: Duration = Duration::from_hours(3) => "UnpinTimeout" NonEmpty;
         /// Timeout for the IPFS daemon's garbage collection. Default 24 h.
         pub repogc_timeout: Duration = Duration::from_hours(24) => "RepoGCTimeout" NonEmpty;
-        /// Number of pins and added blocks after which the peer publishes its metrics ahead of schedule. Default 0,
-        /// which disables this.
+        /// Number of pins and added blocks after which the peer publishes its metrics ahead of
+        /// schedule. Default 0, which disables this.
         pub informer_trigger_interval: i64 = 0 => "InformerTriggerInterval" Plain;
         /// Whether the client refuses to unpin content on the IPFS daemon. Default false.
         pub unpin_disable: bool = false => "UnpinDisable" Plain omit_empty;
-        /// Secret for an IPFS daemon that uses `API.Authorizations`, in the format of its `AuthSecret`. Default none.
+        /// Secret for an IPFS daemon that uses `API.Authorizations`, in the format of its
+        /// `AuthSecret`. Default none.
         pub api_auth: ApiAuth = ApiAuth::default() => "APIAuth" Secret omit_empty hidden;
-        /// File that holds the `api_auth` secret, to keep it out of `service.json`. Read when the client starts.
-        /// Default none.
+        /// File that holds the `api_auth` secret, to keep it out of `service.json`. Read when the
+        /// client starts. Default none.
         pub api_auth_file: PathBuf = PathBuf::new() => "APIAuthFile" RelativePath omit_empty;
     }
 }
 
-/// A secret in the format of Kubo's `API.Authorizations`: `bearer:TOKEN`, `basic:USER:PASSWORD`, `basic:BASE64` or a
-/// bare token. `Debug` output hides it.
+/// A secret in the format of Kubo's `API.Authorizations`: `bearer:TOKEN`, `basic:USER:PASSWORD`,
+/// `basic:BASE64` or a bare token. `Debug` output hides it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ApiAuth(pub(super) String);
 
@@ -52,8 +56,8 @@ impl ApiAuth {
         Self(text.into())
     }
 
-    /// Returns the `Authorization` header value that Kubo's own client would send, or `None` if the secret is empty.
-    /// (Go: Kubo `config/api.go`)
+    /// Returns the `Authorization` header value that Kubo's own client would send, or `None` if the
+    /// secret is empty. (Go: Kubo `config/api.go`)
     pub fn header(&self) -> Option<String> {
         let text = self.0.trim();
         let value = match text.split_once(':') {
@@ -123,7 +127,8 @@ impl Codec<PathBuf> for RelativePath {
 }
 
 impl IpfsHttp {
-    /// Returns the defaults with the environment variables in `env` applied, for use without a configuration file.
+    /// Returns the defaults with the environment variables in `env` applied, for use without a
+    /// configuration file.
     pub fn from_env(env: &Env) -> Result<Self, Error> {
         let mut connector = Self::default();
         section::apply_env(&mut connector, env, Path::new("")).map_err(Error::Value)?;
@@ -136,8 +141,8 @@ impl Component for IpfsHttp {
         "ipfshttp"
     }
 
-    /// Validates the keys in the reverse of Go's order and stops at the first error. This gives the same message as the
-    /// Go implementation, which reports the last of several errors.
+    /// Validates the keys in the reverse of Go's order and stops at the first error. This gives the
+    /// same message as the Go implementation, which reports the last of several errors.
     fn validate(&self) -> Result<(), String> {
         require(
             self.informer_trigger_interval >= 0,

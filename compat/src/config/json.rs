@@ -3,8 +3,8 @@
 use crate::go::json::to_string;
 pub(crate) use crate::go::syntax::{Json, Kind, parse, parse_first};
 
-/// A writer for indented JSON. The caller opens and closes objects and arrays, and the writer adds commas and
-/// whitespace.
+/// A writer for indented JSON. The caller opens and closes objects and arrays, and the writer adds
+/// commas and whitespace.
 #[derive(Debug)]
 pub(super) struct Writer {
     text: String,

@@ -21,7 +21,8 @@ section! {
 }
 
 impl Limits {
-    /// Returns the requests per second and the concurrent requests that a token may have. Zero means no limit.
+    /// Returns the requests per second and the concurrent requests that a token may have. Zero
+    /// means no limit.
     pub(crate) fn of_token(&self, name: &str) -> (u64, u64) {
         let own = |key: &str| self.tokens.0.get(name)?.get(key).copied();
         (

@@ -1,8 +1,9 @@
-//! Tests that `docs/reference/configuration.md` lists every effective key with its default and environment variable.
+//! Tests that `docs/reference/configuration.md` lists every effective key with its default and
+//! environment variable.
 //!
-//! The page has a heading with each component's path, followed by a table of its keys. The default and the variable
-//! come from the code, and the last column is maintained in the page. `BLESS=1` regenerates the tables and keeps the
-//! last column.
+//! The page has a heading with each component's path, followed by a table of its keys. The default
+//! and the variable come from the code, and the last column is maintained in the page. `BLESS=1`
+//! regenerates the tables and keeps the last column.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,7 +16,8 @@ use super::{Config, section};
 
 const TABLE_HEADER: &str = "| key | default | variable | meaning |";
 
-/// Components that the page describes in a sentence, because their keys repeat those of the REST API or have no effect.
+/// Components that the page describes in a sentence, because their keys repeat those of the REST
+/// API or have no effect.
 const WITHOUT_TABLE: [&str; 5] = [
     "api.pinsvcapi",
     "datastore.pebble",
@@ -140,8 +142,8 @@ fn components() -> BTreeMap<String, Vec<ManualRow>> {
     found
 }
 
-/// Regenerates the key tables in `page`, the text of the configuration reference. Returns the new text and a list of the
-/// headings and key descriptions that are missing from it.
+/// Regenerates the key tables in `page`, the text of the configuration reference. Returns the new
+/// text and a list of the headings and key descriptions that are missing from it.
 fn rewritten(page: &str) -> (String, Vec<String>) {
     let mut components = components();
     components.retain(|name, _| !WITHOUT_TABLE.contains(&name.as_str()));
@@ -218,7 +220,8 @@ fn manual_lists_every_key_with_default_and_env_variable() {
         .find(|(old, new)| old != new)
     {
         panic!(
-            "docs/reference/configuration.md has\n{old}\nand the code\n{new}\nBLESS=1 writes the tables anew"
+            "docs/reference/configuration.md has\n{old}\nand the code\n{new}\nBLESS=1 writes the \
+             tables anew"
         );
     }
     assert!(
@@ -242,7 +245,8 @@ fn setting_env_to_documented_default_changes_nothing() {
         } in keys
         {
             let path = format!("{component}.{name}");
-            // Defaults that are JSON objects or arrays are skipped, because environment variables use another syntax.
+            // Defaults that are JSON objects or arrays are skipped, because environment variables
+            // use another syntax.
             if default.is_empty()
                 || default.starts_with(['{', '['])
                 || computed_defaults.contains_key(path.as_str())

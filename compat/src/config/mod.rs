@@ -7,13 +7,14 @@
 //!                                   environment ─ table
 //! ```
 //!
-//! Loading has these steps: read the file, or fetch the URL in its `source`; apply each component's keys to its
-//! defaults; validate; apply the environment variables to every component, even absent ones; validate again. Errors use
-//! the Go implementation's messages, which name the invalid key.
+//! Loading has these steps: read the file, or fetch the URL in its `source`; apply each component's
+//! keys to its defaults; validate; apply the environment variables to every component, even absent
+//! ones; validate again. Errors use the Go implementation's messages, which name the invalid key.
 //!
-//! - [`Config::load`] writes nothing. Only [`Config::save`] writes `service.json`, and only `init` calls it.
-//! - An absent section has its defaults and is marked as absent ([`Section::present`]). During loading, environment
-//!   variables never make a section present.
+//! - [`Config::load`] writes nothing. Only [`Config::save`] writes `service.json`, and only `init`
+//!   calls it.
+//! - An absent section has its defaults and is marked as absent ([`Section::present`]). During
+//!   loading, environment variables never make a section present.
 //! - Relative paths start at the configuration directory, except `raft.data_folder`.
 
 mod allocator;
@@ -97,7 +98,8 @@ use self::unknown::Shape;
 pub use self::verify::Verify;
 pub use crate::go::system::go_error;
 
-/// A failure to load or save a configuration or an identity. Messages match the Go implementation's.
+/// A failure to load or save a configuration or an identity. Messages match the Go
+/// implementation's.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file cannot be read or written: `open <path>: no such file or directory`.
@@ -112,15 +114,16 @@ pub enum Error {
     /// A component failed validation.
     #[error("{component} failed to validate: {reason}")]
     Invalid {
-        /// Name of the component that failed validation, or `cluster section` for the `cluster` section.
+        /// Name of the component that failed validation, or `cluster section` for the `cluster`
+        /// section.
         component: String,
         /// The validation error, which names the key.
         reason: String,
     },
     /// The file has the flat layout of versions 0.0.x. Holds the key that identifies the layout.
     #[error(
-        "cluster section is missing, and \"{0}\" belongs to the flat layout of versions 0.0.x: carry its values \
-         over with `init --convert`"
+        "cluster section is missing, and \"{0}\" belongs to the flat layout of versions 0.0.x: \
+         carry its values over with `init --convert`"
     )]
     FlatLayout(&'static str),
     /// The remote configuration could not be fetched. Holds the `source` URL.
@@ -134,7 +137,8 @@ pub enum Error {
         /// Body of the error response from the `source` URL.
         body: String,
     },
-    /// The configuration fetched from the `source` URL has a `source` of its own, which is not allowed.
+    /// The configuration fetched from the `source` URL has a `source` of its own, which is not
+    /// allowed.
     #[error("a sourced configuration cannot point to another source")]
     NestedSource,
 }
@@ -148,7 +152,8 @@ pub enum Consensus {
     Raft,
 }
 
-/// The datastore section to write into a new configuration. Data is stored in LMDB regardless of this choice.
+/// The datastore section to write into a new configuration. Data is stored in LMDB regardless of
+/// this choice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engine {
     /// Selects the `datastore.badger` section (Badger 1) for a new configuration file.
@@ -163,7 +168,8 @@ pub enum Engine {
     Pebble,
 }
 
-/// A component that ipfs-cluster-rs does not recognise. It is preserved so that saving does not drop it.
+/// A component that ipfs-cluster-rs does not recognise. It is preserved so that saving does not
+/// drop it.
 #[derive(Debug, Clone, PartialEq)]
 struct UnknownComponent {
     section: usize,
@@ -228,8 +234,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Loads a configuration from `path`, or from the URL in that file's `source`, and applies the environment
-    /// variables. Unknown keys are logged as warnings.
+    /// Loads a configuration from `path`, or from the URL in that file's `source`, and applies the
+    /// environment variables. Unknown keys are logged as warnings.
     pub async fn load(path: &Path, env: &Env) -> Result<Self, Error> {
         let config_dir = path.parent().unwrap_or(Path::new("."));
         let (text, name) = Self::read_file(path)?;
@@ -268,13 +274,14 @@ impl Config {
         Ok(config)
     }
 
-    /// Parses a configuration and applies the environment variables. The `source` key is ignored. Relative paths start
-    /// at `config_dir`.
+    /// Parses a configuration and applies the environment variables. The `source` key is ignored.
+    /// Relative paths start at `config_dir`.
     pub fn parse(text: &str, config_dir: &Path, env: &Env) -> Result<Self, Error> {
         Self::parse_named(text, None, config_dir, env)
     }
 
-    /// Parses a configuration. `name` identifies it in messages. Without a name, unknown and repeated keys pass.
+    /// Parses a configuration. `name` identifies it in messages. Without a name, unknown and
+    /// repeated keys pass.
     fn parse_named(
         text: &str,
         name: Option<&str>,
@@ -337,7 +344,8 @@ impl Config {
         Ok(config)
     }
 
-    /// Returns the configuration that `init` writes: [`Self::defaults`] with the environment variables applied.
+    /// Returns the configuration that `init` writes: [`Self::defaults`] with the environment
+    /// variables applied.
     pub fn init(
         consensus: Consensus,
         engine: Engine,
@@ -349,8 +357,8 @@ impl Config {
         Ok(config)
     }
 
-    /// Returns the default configuration with a new random secret. Of the consensus and datastore sections, only the
-    /// chosen consensus and, for CRDT, the chosen datastore are present.
+    /// Returns the default configuration with a new random secret. Of the consensus and datastore
+    /// sections, only the chosen consensus and, for CRDT, the chosen datastore are present.
     pub fn defaults(consensus: Consensus, engine: Engine, config_dir: &Path) -> Self {
         let mut config = Self::absent(config_dir);
         config.cluster = Cluster::with_new_secret();
@@ -386,7 +394,8 @@ impl Config {
         config
     }
 
-    /// Applies the environment variables to the components and validates them. `only_present` skips absent components.
+    /// Applies the environment variables to the components and validates them. `only_present` skips
+    /// absent components.
     pub fn apply_env(&mut self, env: &Env, only_present: bool) -> Result<(), Error> {
         let config_dir = self.folder.clone();
         for (_, component) in self.components_mut() {
@@ -397,8 +406,9 @@ impl Config {
             }
         }
         if only_present && !self.datastore.lmdb.present {
-            // Data is stored in LMDB whichever datastore section the file has. So if the environment changes an `lmdb`
-            // setting, the section is marked as present in order to be saved.
+            // Data is stored in LMDB whichever datastore section the file has. So if the
+            // environment changes an `lmdb` setting, the section is marked as present in order to
+            // be saved.
             self.datastore
                 .lmdb
                 .apply_env(env, &config_dir)
@@ -430,8 +440,9 @@ impl Config {
         }
     }
 
-    /// Returns the content of `service.json` as the Go implementation writes it, without a final line feed. Absent
-    /// components are omitted, and unrecognised ones are preserved. If `source` is set, only that key is written.
+    /// Returns the content of `service.json` as the Go implementation writes it, without a final
+    /// line feed. Absent components are omitted, and unrecognised ones are preserved. If `source`
+    /// is set, only that key is written.
     pub fn to_json(&self) -> String {
         let mut out = Writer::new("  ");
         match &self.source {
@@ -446,7 +457,8 @@ impl Config {
         out.finish()
     }
 
-    /// Returns the configuration as JSON for logging, with all components included and secrets hidden.
+    /// Returns the configuration as JSON for logging, with all components included and secrets
+    /// hidden.
     pub fn to_display_json(&self) -> String {
         let mut out = Writer::new("  ");
         self.clone().write(&mut out, true);
@@ -502,8 +514,8 @@ impl Config {
         out.close('}');
     }
 
-    /// Validates the configuration and writes it to `path`, readable only by its owner. Creates the configuration
-    /// directory if it is missing.
+    /// Validates the configuration and writes it to `path`, readable only by its owner. Creates the
+    /// configuration directory if it is missing.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
         tracing::info!(target: "config", "Saving configuration");
         self.clone().validate()?;

@@ -7,8 +7,8 @@ use crate::go::time::Duration;
 section! {
     /// Configuration of the peer monitor, which collects the metrics of all peers.
     Pubsubmon, PubsubmonTable = "pubsubmon.jsonConfig" {
-        /// Interval between checks for expired metrics. Default 15 s. Must be positive, and is required if the section
-        /// is present.
+        /// Interval between checks for expired metrics. Default 15 s. Must be positive, and is
+        /// required if the section is present.
         pub check_interval: Duration = Duration::from_secs(15) => "CheckInterval" OrZero;
     }
 }

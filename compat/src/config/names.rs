@@ -1,4 +1,5 @@
-//! The `ipfs_connector.names` section: the host names and IPNS keys under which a peer offers published names.
+//! The `ipfs_connector.names` section: the host names and IPNS keys under which a peer offers
+//! published names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,12 +19,14 @@ section! {
     /// How this peer offers the current versions of published names.
     #[non_exhaustive]
     Names, NamesTable = "names.jsonConfig" {
-        /// Host names, each with the published name that the embedded node's gateway serves there. Default empty.
+        /// Host names, each with the published name that the embedded node's gateway serves there.
+        /// Default empty.
         pub hosts: BTreeMap<String, String> = BTreeMap::new() => "Hosts" Plain unless_default;
         /// Addresses at which the embedded node serves these hosts and nothing else. Default empty.
         pub listen_multiaddress: Vec<Multiaddr> = Vec::new()
             => "ListenMultiaddress" AddrList("error parsing names.listen_multiaddress") unless_default;
-        /// Published names, each with the key in the IPFS daemon's keystore whose IPNS record follows it. Default empty.
+        /// Published names, each with the key in the IPFS daemon's keystore whose IPNS record
+        /// follows it. Default empty.
         pub ipns_keys: BTreeMap<String, String> = BTreeMap::new() => "IPNSKeys" Plain unless_default;
         /// How long resolvers may cache these records. Default 1 minute, at most 24 hours.
         pub ipns_ttl: Duration = Duration::from_secs(60) => "IPNSTTL" NonEmpty;
@@ -31,7 +34,8 @@ section! {
 }
 
 impl Names {
-    /// Fails if a host also has a meaning in the embedded node's own section, because only one could apply.
+    /// Fails if a host also has a meaning in the embedded node's own section, because only one
+    /// could apply.
     pub(super) fn check_against(&self, embedded: &Embedded) -> Result<(), String> {
         let links = embedded.dnslinks.keys().map(|host| ("dnslinks", host));
         let gateways = embedded
@@ -82,8 +86,8 @@ impl Component for Names {
         for (host, name) in &self.hosts {
             if !is_domain(host) {
                 return Err(format!(
-                    "names.hosts: {host:?} is not a host name; write it as docs.example.org, without a scheme, a port \
-                     or a wildcard"
+                    "names.hosts: {host:?} is not a host name; write it as docs.example.org, \
+                     without a scheme, a port or a wildcard"
                 ));
             }
             require(
@@ -95,7 +99,8 @@ impl Component for Names {
         }
         require(
             self.listen_multiaddress.is_empty() || !self.hosts.is_empty(),
-            "names.listen_multiaddress is set, but names.hosts is empty, so the listener would serve nothing",
+            "names.listen_multiaddress is set, but names.hosts is empty, so the listener would \
+             serve nothing",
         )?;
         let mut keys = BTreeMap::new();
         for (name, key) in &self.ipns_keys {
@@ -106,7 +111,8 @@ impl Component for Names {
             )?;
             if let Some(other) = keys.insert(key, name) {
                 return Err(format!(
-                    "names.ipns_keys: {other:?} and {name:?} both have the key {key:?}; give each name its own key"
+                    "names.ipns_keys: {other:?} and {name:?} both have the key {key:?}; give \
+                     each name its own key"
                 ));
             }
         }

@@ -1,5 +1,6 @@
-//! The `ipfs_connector.network` section: what the embedded node dials, announces and serves to the public. The section
-//! does not select an IPFS connector, and has no effect with an external daemon.
+//! The `ipfs_connector.network` section: what the embedded node dials, announces and serves to the
+//! public. The section does not select an IPFS connector, and has no effect with an external
+//! daemon.
 
 use std::path::{Path, PathBuf};
 
@@ -42,7 +43,8 @@ section! {
     /// Configuration of the embedded IPFS node's role in the IPFS network.
     #[non_exhaustive]
     NodeNetwork, NodeNetworkTable = "network.jsonConfig" {
-        /// Ranges such as `/ip4/10.0.0.0/ipcidr/8` that the node does not dial, or the preset `server`. Default empty.
+        /// Ranges such as `/ip4/10.0.0.0/ipcidr/8` that the node does not dial, or the preset
+        /// `server`. Default empty.
         pub address_filters: Vec<String> = Vec::new() => "AddressFilters" IfPresent unless_default;
         /// Addresses that the node announces in addition to the others. Default empty.
         pub append_announce_multiaddress: Vec<Multiaddr> = Vec::new()
@@ -51,16 +53,20 @@ section! {
         pub ssl_cert_file: String = String::new() => "SSLCertFile" Plain omit_empty;
         /// The private key of that certificate, in PEM format. Default empty.
         pub ssl_key_file: String = String::new() => "SSLKeyFile" Plain omit_empty;
-        /// Whether the gateway serves only the cluster's content, and fetches only from members. Default false.
+        /// Whether the gateway serves only the cluster's content, and fetches only from members.
+        /// Default false.
         pub cluster_only_gateway: bool = false => "ClusterOnlyGateway" IfPresent unless_default;
         /// Whether the gateway's listeners also serve `/routing/v1`. Default false.
         pub routing_api: bool = false => "RoutingAPI" IfPresent unless_default;
-        /// Denylist files in the compact format of IPIP-383, or directories of such files. Default empty.
+        /// Denylist files in the compact format of IPIP-383, or directories of such files. Default
+        /// empty.
         pub denylists: Vec<String> = Vec::new() => "Denylists" IfPresent unless_default;
-        /// Origins of the web pages that may read the gateway's responses, or `none`. Default empty, which allows all.
+        /// Origins of the web pages that may read the gateway's responses, or `none`. Default
+        /// empty, which allows all.
         pub gateway_allowed_origins: Vec<String> = Vec::new() => "GatewayAllowedOrigins" IfPresent unless_default;
-        /// Host names that requests to the gateway may use, besides IP addresses, `localhost` and the hosts of
-        /// `public_gateways`, `dnslinks` and `names.hosts`. Default empty, which allows every name.
+        /// Host names that requests to the gateway may use, besides IP addresses, `localhost` and
+        /// the hosts of `public_gateways`, `dnslinks` and `names.hosts`. Default empty, which
+        /// allows every name.
         pub gateway_allowed_hosts: Vec<String> = Vec::new() => "GatewayAllowedHosts" IfPresent unless_default;
     }
 }
@@ -75,7 +81,8 @@ impl NodeNetwork {
                 _ if text == SERVER => ranges.extend(SERVER_FILTERS.map(default_addr)),
                 _ => {
                     return Err(format!(
-                        "network.address_filters: {text:?} is neither {SERVER:?} nor a range such as /ip4/10.0.0.0/ipcidr/8"
+                        "network.address_filters: {text:?} is neither {SERVER:?} nor a range \
+                         such as /ip4/10.0.0.0/ipcidr/8"
                     ));
                 }
             }

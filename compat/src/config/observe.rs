@@ -10,11 +10,12 @@ section! {
     Metrics, MetricsTable = "observations.jsonMetricsConfig" {
         /// Whether Prometheus metrics are served. Default false.
         pub enable_stats: bool = false => "EnableStats" Plain;
-        /// Listen address of the Prometheus endpoint. Default `/ip4/127.0.0.1/tcp/8888`. Required if the section is
-        /// present.
+        /// Listen address of the Prometheus endpoint. Default `/ip4/127.0.0.1/tcp/8888`. Required
+        /// if the section is present.
         pub prometheus_endpoint: Multiaddr = default_addr("/ip4/127.0.0.1/tcp/8888")
             => "PrometheusEndpoint" Addrs("loadMetricsOptions: PrometheusEndpoint multiaddr");
-        /// Reporting interval of Go peers. It has no effect here: metrics are read on each scrape. Default 30 s.
+        /// Reporting interval of Go peers. It has no effect here: metrics are read on each scrape.
+        /// Default 30 s.
         pub reporting_interval: Duration = Duration::from_secs(30)
             => "ReportingInterval" NonEmptyNamed("metrics.metrics.reporting_interval");
     }
@@ -25,7 +26,8 @@ section! {
     Tracing, TracingTable = "observations.jsonTracingConfig" {
         /// Whether tracing is enabled. Default false.
         pub enable_tracing: bool = false => "EnableTracing" Plain;
-        /// Address of the Jaeger agent. Default `/ip4/0.0.0.0/udp/6831`. Required if the section is present.
+        /// Address of the Jaeger agent. Default `/ip4/0.0.0.0/udp/6831`. Required if the section is
+        /// present.
         pub jaeger_agent_endpoint: Multiaddr = default_addr("/ip4/0.0.0.0/udp/6831")
             => "JaegerAgentEndpoint" Addrs("loadTracingOptions: JaegerAgentEndpoint multiaddr");
         /// Probability that a trace is sampled. Default 0.3.

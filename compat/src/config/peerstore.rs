@@ -1,4 +1,5 @@
-//! The peerstore file: multiaddresses of known peers, one per line, in the order in which they are dialled.
+//! The peerstore file: multiaddresses of known peers, one per line, in the order in which they are
+//! dialled.
 
 use std::path::Path;
 
@@ -7,7 +8,8 @@ use crate::types::{Multiaddr, parse_multiaddr};
 /// Maximum number of bytes read from the peerstore file. A line takes about 100 bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// Reads and parses (see [`parse`]) a peerstore file. A missing file gives an empty list. Performs blocking I/O.
+/// Reads and parses (see [`parse`]) a peerstore file. A missing file gives an empty list. Performs
+/// blocking I/O.
 pub fn read(path: &Path) -> std::io::Result<Vec<Multiaddr>> {
     use std::io::Read as _;
     let file = match std::fs::File::open(path) {
@@ -23,8 +25,8 @@ pub fn read(path: &Path) -> std::io::Result<Vec<Multiaddr>> {
     )))
 }
 
-/// Parses the content of a peerstore file. Lines that do not start with `/` are comments. Invalid addresses are logged
-/// and skipped.
+/// Parses the content of a peerstore file. Lines that do not start with `/` are comments. Invalid
+/// addresses are logged and skipped.
 pub fn parse(text: &str) -> Vec<Multiaddr> {
     let lines = text
         .split(['\n', '\r'])
@@ -41,7 +43,8 @@ pub fn parse(text: &str) -> Vec<Multiaddr> {
         .collect()
 }
 
-/// Replaces the peerstore file atomically and durably, with one line per address. Performs blocking I/O.
+/// Replaces the peerstore file atomically and durably, with one line per address. Performs blocking
+/// I/O.
 pub fn write(path: &Path, lines: &[String]) -> std::io::Result<()> {
     use std::io::Write as _;
     let mut file = crate::file::AtomicFile::create(path)?;

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Which content the embedded node announces to the DHTs. It is parsed from the syntax of Kubo's `Provide.Strategy`:
-/// words joined by `+`. (Go: kubo `config/provide.go`)
+/// Which content the embedded node announces to the DHTs. It is parsed from the syntax of Kubo's
+/// `Provide.Strategy`: words joined by `+`. (Go: kubo `config/provide.go`)
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProvideStrategy {
     /// Whether every stored block is announced (`all`).
@@ -15,7 +15,8 @@ pub struct ProvideStrategy {
     pub has_roots: bool,
     /// Whether the blocks of the mutable file system are announced (`mfs`).
     pub has_files: bool,
-    /// Whether only the roots of files and directories are announced, not their chunks (`entities`).
+    /// Whether only the roots of files and directories are announced, not their chunks
+    /// (`entities`).
     pub is_by_entity: bool,
     /// Whether `unique` was given. It has no effect, because blocks are always deduplicated.
     pub is_unique: bool,

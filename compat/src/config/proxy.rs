@@ -23,8 +23,8 @@ section! {
             => "NodeMultiaddress" NonEmptyAddrs("error parsing ipfs node_multiaddress");
         /// Whether the proxy connects to the IPFS daemon over HTTPS. Default false.
         pub node_https: bool = false => "NodeHTTPS" NonEmpty omit_empty;
-        /// Access log file, relative to the configuration directory. If empty, requests are logged to the process's
-        /// log.
+        /// Access log file, relative to the configuration directory. If empty, requests are logged
+        /// to the process's log.
         pub log_file: String = String::new() => "LogFile" NonEmpty;
         /// Timeout for reading a whole request. Default 0, which means no timeout.
         pub read_timeout: Duration = Duration::ZERO => "ReadTimeout" NonEmpty;
@@ -36,33 +36,38 @@ section! {
         pub idle_timeout: Duration = Duration::from_mins(1) => "IdleTimeout" NonEmpty;
         /// Maximum size of request headers in bytes. The default and minimum is 4096.
         pub max_header_bytes: i64 = MIN_MAX_HEADER_BYTES => "MaxHeaderBytes" ZeroIs(MIN_MAX_HEADER_BYTES);
-        /// Additional response headers to copy from the IPFS daemon into responses to intercepted requests.
+        /// Additional response headers to copy from the IPFS daemon into responses to intercepted
+        /// requests.
         pub extract_headers_extra: Vec<String> = Vec::new() => "ExtractHeadersExtra" NonEmpty omit_empty;
-        /// Path on the IPFS daemon that is requested to learn its response headers. Default `/api/v0/version`.
+        /// Path on the IPFS daemon that is requested to learn its response headers. Default
+        /// `/api/v0/version`.
         pub extract_headers_path: String = "/api/v0/version".to_owned()
             => "ExtractHeadersPath" NonEmpty unless_default;
-        /// How long the IPFS daemon's response headers are cached. Default 5 min. Zero disables the cache.
+        /// How long the IPFS daemon's response headers are cached. Default 5 min. Zero disables the
+        /// cache.
         pub extract_headers_ttl: Duration = Duration::from_mins(5)
             => "ExtractHeadersTTL" NonEmptyNamed("ipfsproxy.extract_header_ttl") unless_default;
-        /// PEM certificate chain for HTTPS, relative to the configuration directory. Must be set together with
-        /// `ssl_key_file`.
+        /// PEM certificate chain for HTTPS, relative to the configuration directory. Must be set
+        /// together with `ssl_key_file`.
         pub ssl_cert_file: String = String::new() => "SSLCertFile" Plain omit_empty;
         /// PEM private key for HTTPS, relative to the configuration directory.
         pub ssl_key_file: String = String::new() => "SSLKeyFile" Plain omit_empty;
         /// Users and passwords that may call every command. Default none.
         pub basic_auth_credentials: BTreeMap<String, String> = BTreeMap::new()
             => "BasicAuthCredentials" Plain omit_empty hidden;
-        /// Secrets and the paths that each may call, as in Kubo's `API.Authorizations`. Default none.
+        /// Secrets and the paths that each may call, as in Kubo's `API.Authorizations`. Default
+        /// none.
         pub authorizations: Authorizations = Authorizations::default() => "Authorizations" Plain omit_empty hidden;
         /// Whether anonymous callers are refused even without other credentials. Default false.
         pub require_token: bool = false => "RequireToken" Plain omit_empty;
-        /// Origins of the web pages that may call the proxy. Default empty, which leaves the decision to the IPFS
-        /// daemon.
+        /// Origins of the web pages that may call the proxy. Default empty, which leaves the
+        /// decision to the IPFS daemon.
         pub cors_allowed_origins: Vec<String> = Vec::new() => "CORSAllowedOrigins" Plain omit_empty;
-        /// Host names that requests may use, besides IP addresses and `localhost`. Default empty, which allows every
-        /// name.
+        /// Host names that requests may use, besides IP addresses and `localhost`. Default empty,
+        /// which allows every name.
         pub allowed_hosts: Vec<String> = Vec::new() => "AllowedHosts" Plain omit_empty;
-        /// `kubo` makes the proxy answer like one Kubo daemon. Default empty, which answers like the Go implementation.
+        /// `kubo` makes the proxy answer like one Kubo daemon. Default empty, which answers like
+        /// the Go implementation.
         pub mode: String = String::new() => "Mode" Plain omit_empty;
     }
 }
@@ -78,7 +83,8 @@ impl Proxy {
         super::api::tls_paths(config_dir, &self.ssl_cert_file, &self.ssl_key_file)
     }
 
-    /// Returns the path of the access log, if one is configured. `config_dir` is the configuration directory.
+    /// Returns the path of the access log, if one is configured. `config_dir` is the configuration
+    /// directory.
     pub fn log_path(&self, config_dir: &Path) -> Option<PathBuf> {
         (!self.log_file.is_empty()).then(|| config_dir.join(&self.log_file))
     }
@@ -89,8 +95,8 @@ impl Component for Proxy {
         "ipfsproxy"
     }
 
-    /// Validates the keys in the reverse of Go's order and stops at the first error. This gives the same message as the
-    /// Go implementation, which reports the last of several errors.
+    /// Validates the keys in the reverse of Go's order and stops at the first error. This gives the
+    /// same message as the Go implementation, which reports the last of several errors.
     fn validate(&self) -> Result<(), String> {
         check_allowed_hosts(self.key(), &self.allowed_hosts)?;
         self.authorizations.check()?;

@@ -11,8 +11,8 @@ use crate::types::{PeerId, parse_peer_id};
 section! {
     /// Configuration of Raft consensus.
     Raft, RaftTable = "raft.jsonConfig" {
-        /// Directory of Raft's data. A relative path starts at the working directory. If empty, the directory is `raft`
-        /// in the configuration directory.
+        /// Directory of Raft's data. A relative path starts at the working directory. If empty, the
+        /// directory is `raft` in the configuration directory.
         pub data_folder: String = String::new() => "DataFolder" NonEmpty omit_empty;
         /// Initial members of a new Raft cluster.
         pub init_peerset: Vec<PeerId> = Vec::new() => "InitPeerset" Peers;
@@ -28,13 +28,16 @@ section! {
         pub backups_rotate: i64 = 6 => "BackupsRotate" NonEmpty;
         /// Prefix of Raft's datastore keys. Default `/r`.
         pub datastore_namespace: String = "/r".to_owned() => "DatastoreNamespace" NonEmpty unless_default;
-        /// Time without contact to the leader after which a follower starts an election. Default 1 s. At least 5 ms.
+        /// Time without contact to the leader after which a follower starts an election. Default
+        /// 1 s. At least 5 ms.
         pub heartbeat_timeout: Duration = Duration::from_secs(1) => "HeartbeatTimeout" OrWarn omit_empty;
-        /// Time after which a candidate starts a new election. Default 1 s. At least `heartbeat_timeout`.
+        /// Time after which a candidate starts a new election. Default 1 s. At least
+        /// `heartbeat_timeout`.
         pub election_timeout: Duration = Duration::from_secs(1) => "ElectionTimeout" OrWarn omit_empty;
         /// Raft's commit timeout, which only Go peers use. Default 50 ms. At least 1 ms.
         pub commit_timeout: Duration = Duration::from_millis(50) => "CommitTimeout" OrWarn omit_empty;
-        /// Maximum number of log entries in one AppendEntries request. Default 64. Must be between 1 and 1024.
+        /// Maximum number of log entries in one AppendEntries request. Default 64. Must be between
+        /// 1 and 1024.
         pub max_append_entries: i64 = 64 => "MaxAppendEntries" NonEmpty omit_empty;
         /// Number of log entries that are kept after a snapshot. Default 10240.
         pub trailing_logs: u64 = 10_240 => "TrailingLogs" NonEmpty omit_empty;
@@ -42,8 +45,8 @@ section! {
         pub snapshot_interval: Duration = Duration::from_mins(2) => "SnapshotInterval" OrWarn omit_empty;
         /// Number of new log entries after which a snapshot is due. Default 8192.
         pub snapshot_threshold: u64 = 8192 => "SnapshotThreshold" NonEmpty omit_empty;
-        /// `LeaderLeaseTimeout` of hashicorp/raft: how long a leader stays in office without contact to a quorum.
-        /// Default 500 ms. Must be between 5 ms and `heartbeat_timeout`.
+        /// `LeaderLeaseTimeout` of hashicorp/raft: how long a leader stays in office without
+        /// contact to a quorum. Default 500 ms. Must be between 5 ms and `heartbeat_timeout`.
         pub leader_lease_timeout: Duration = Duration::from_millis(500)
             => "LeaderLeaseTimeout" OrWarn omit_empty;
     }

@@ -1,9 +1,11 @@
-//! Code shared by all configuration sections, for reading keys from JSON and from environment variables.
+//! Code shared by all configuration sections, for reading keys from JSON and from environment
+//! variables.
 //!
-//! A component has two representations. Its *table* ([`Table`]) holds raw strings and numbers, in file order. Its
-//! *section* (`Cluster`, `Crdt`, …) holds the typed values. Loading a file applies a table to the section's defaults.
-//! Applying the environment converts the section to a table, overrides its values and converts it back, so environment
-//! variables are validated by the same code as the file.
+//! A component has two representations. Its *table* ([`Table`]) holds raw strings and numbers, in
+//! file order. Its *section* (`Cluster`, `Crdt`, …) holds the typed values. Loading a file applies
+//! a table to the section's defaults. Applying the environment converts the section to a table,
+//! overrides its values and converts it back, so environment variables are validated by the same
+//! code as the file.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -33,7 +35,8 @@ impl Env {
             .collect()
     }
 
-    /// Returns the value of a variable, or `None` if it is unset. A variable that is set but empty gives `Some("")`.
+    /// Returns the value of a variable, or `None` if it is unset. A variable that is set but empty
+    /// gives `Some("")`.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
@@ -47,8 +50,8 @@ impl FromIterator<(String, String)> for Env {
 
 /// The settings of one component, and whether the configuration file contains them.
 ///
-/// APIs, informers, consensus and datastores are enabled only if present. Other components use their settings either
-/// way.
+/// APIs, informers, consensus and datastores are enabled only if present. Other components use
+/// their settings either way.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Section<T> {
     /// Whether the file contains this section. A `null` value counts as absent.
@@ -95,7 +98,8 @@ pub(super) trait Component: TableMapping {
     }
 }
 
-/// An object-safe interface to a [`Section`] of any [`Component`], so that `Config` can iterate over its sections.
+/// An object-safe interface to a [`Section`] of any [`Component`], so that `Config` can iterate
+/// over its sections.
 pub(super) trait DynComponent {
     fn key(&self) -> &'static str;
     fn is_present(&self) -> bool;
@@ -181,12 +185,14 @@ fn apply_table<C: Component>(
     component.validate()
 }
 
-/// Metadata of one configuration key: its names, and whether it is hidden in logs or omitted from the file.
+/// Metadata of one configuration key: its names, and whether it is hidden in logs or omitted from
+/// the file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Key {
     /// The key's name in the file.
     pub(super) name: &'static str,
-    /// The Go field name. It appears in errors and, in upper case, is the suffix of the environment variable.
+    /// The Go field name. It appears in errors and, in upper case, is the suffix of the environment
+    /// variable.
     pub(super) go: &'static str,
     /// Whether the key is omitted from the file if its value is empty, zero or false.
     pub(super) omit_empty: bool,
@@ -239,8 +245,8 @@ pub(super) trait Table {
     fn keys(&mut self) -> Vec<(Key, &mut dyn Value)>;
 }
 
-/// Declares a [`Table`]: `Name = "go.type" { key: Type = "InternalName" flags… => default, … }`; flags and
-/// default are optional.
+/// Declares a [`Table`]: `Name = "go.type" { key: Type = "InternalName" flags… => default, … }`;
+/// flags and default are optional.
 macro_rules! table {
     (@default) => { Default::default() };
     (@default $default:expr) => { $default };
@@ -274,8 +280,8 @@ macro_rules! table {
 }
 pub(super) use table;
 
-/// Reads a JSON object into a table. Keys are case-insensitive, but an exact match is preferred. The last duplicate
-/// wins.
+/// Reads a JSON object into a table. Keys are case-insensitive, but an exact match is preferred.
+/// The last duplicate wins.
 pub(super) fn read_table<T: Table>(
     table: &mut T,
     json: &Json<'_>,
@@ -318,7 +324,8 @@ pub(super) fn read_table<T: Table>(
     Ok(())
 }
 
-/// Reads environment variables into a table. Each is named `prefix`, `_` and the key's Go field name in upper case.
+/// Reads environment variables into a table. Each is named `prefix`, `_` and the key's Go field
+/// name in upper case.
 pub(super) fn read_env_table<T: Table>(
     table: &mut T,
     prefix: &str,
@@ -401,7 +408,8 @@ pub(super) fn addr_texts(addrs: &[Multiaddr]) -> Vec<String> {
     addrs.iter().map(Multiaddr::to_string).collect()
 }
 
-/// Parses a built-in default address. Tests cover every default, so the fallback to an empty address is never used.
+/// Parses a built-in default address. Tests cover every default, so the fallback to an empty
+/// address is never used.
 pub(super) fn default_addr(text: &str) -> Multiaddr {
     text.parse().unwrap_or_else(|_| Multiaddr::empty())
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::Error;
 use crate::text::MAX_FILE_BYTES;
 
-/// Timeout for fetching a remote configuration. The Go implementation has none, but a peer that fails and is restarted
-/// is better than one that hangs silently at startup.
+/// Timeout for fetching a remote configuration. The Go implementation has none, but a peer that
+/// fails and is restarted is better than one that hangs silently at startup.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Fetches the text of a configuration, following redirects.
@@ -44,8 +44,8 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     Ok(body)
 }
 
-/// Returns the URL of a remote configuration without its user name and password, for logs and error messages. An `@` in
-/// the path, as in `/repo@main/service.json`, is kept.
+/// Returns the URL of a remote configuration without its user name and password, for logs and error
+/// messages. An `@` in the path, as in `/repo@main/service.json`, is kept.
 pub fn display_source(url: &str) -> String {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));

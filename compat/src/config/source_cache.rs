@@ -1,4 +1,5 @@
-//! A cache of the last configuration fetched from `source`, so that a peer can start while that URL is unavailable.
+//! A cache of the last configuration fetched from `source`, so that a peer can start while that URL
+//! is unavailable.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::{Config, Env, Error, Lmdb, disk, source};
 use crate::go::time::Time;
 
-/// Name of the cache file. It is in the database directory, because other tools expect a fixed set of files next to
-/// `service.json`.
+/// Name of the cache file. It is in the database directory, because other tools expect a fixed set
+/// of files next to `service.json`.
 const FILE: &str = "template.json";
 
 /// Timeout for fetching the remote configuration if a cached copy exists.
@@ -52,8 +53,9 @@ impl CachedConfig {
 }
 
 impl Config {
-    /// Like [`Config::load`], for a peer that is starting. A configuration fetched from `source` is cached on disk, and
-    /// the cached copy is used if the URL is unreachable or returns an invalid configuration.
+    /// Like [`Config::load`], for a peer that is starting. A configuration fetched from `source` is
+    /// cached on disk, and the cached copy is used if the URL is unreachable or returns an invalid
+    /// configuration.
     pub async fn load_to_run(path: &Path, env: &Env) -> Result<Self, Error> {
         let config_dir = path.parent().unwrap_or(Path::new("."));
         let (text, name) = Self::read_file(path)?;

@@ -88,8 +88,8 @@ fn parse(text: &str) -> Result<Config, String> {
     Config::parse(text, Path::new("/nowhere"), &Env::default()).map_err(|reason| reason.to_string())
 }
 
-/// Returns whether two error messages both start with a known prefix after which their text may differ, because the
-/// rest of Go's message comes from a third-party library.
+/// Returns whether two error messages both start with a known prefix after which their text may
+/// differ, because the rest of Go's message comes from a third-party library.
 fn may_differ(actual: &str, expected: &str) -> bool {
     let prefixes = ["MemTableSize ("];
     prefixes
@@ -333,7 +333,8 @@ async fn syntax_error_reports_line_and_column() {
     );
 }
 
-/// Encodes a text as various editors save it: with a byte order mark, in UTF-16, and with CRLF or CR line endings.
+/// Encodes a text as various editors save it: with a byte order mark, in UTF-16, and with CRLF or
+/// CR line endings.
 fn as_saved(text: &str) -> Vec<Vec<u8>> {
     let marked = format!("\u{feff}{text}");
     let units = |to_bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(to_bytes).collect();
@@ -423,8 +424,8 @@ fn every_variable_is_written_by_init() {
             &variables,
         );
         let config = init.unwrap_or_else(|reason| panic!("{reason}: {shown}"));
-        // The Go implementation ignores the environment variable for Raft's `datastore_namespace`. ipfs-cluster-rs
-        // applies it, so the key is added to the expected file.
+        // The Go implementation ignores the environment variable for Raft's `datastore_namespace`.
+        // ipfs-cluster-rs applies it, so the key is added to the expected file.
         let forgotten = "\"backups_rotate\": 5,\n";
         let remembered = "\"backups_rotate\": 5,\n      \"datastore_namespace\": \"/q\",\n";
         let expected = fill(&case.file, &config).replace(forgotten, remembered);

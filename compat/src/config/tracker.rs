@@ -7,13 +7,15 @@ use crate::go::time::Duration;
 section! {
     /// Configuration of the pin tracker, which applies the pinset to the local IPFS daemon.
     Stateless, StatelessTable = "stateless.jsonConfig" {
-        /// Maximum number of queued operations, beyond which new ones are refused. Default 1000000. Must be positive.
+        /// Maximum number of queued operations, beyond which new ones are refused. Default 1000000.
+        /// Must be positive.
         pub max_pin_queue_size: i64 = 1_000_000 => "MaxPinQueueSize" NonEmpty unless_default;
         /// Maximum number of concurrent pin operations. Default 10. Must be positive.
         pub concurrent_pins: i64 = 10 => "ConcurrentPins" NonEmpty;
         /// Age after which a pin loses its priority in the queue. Default 24 h. Must be positive.
         pub priority_pin_max_age: Duration = Duration::from_hours(24) => "PriorityPinMaxAge" NonEmpty;
-        /// Number of failed attempts after which a pin loses its priority in the queue. Default 5. Must be positive.
+        /// Number of failed attempts after which a pin loses its priority in the queue. Default 5.
+        /// Must be positive.
         pub priority_pin_max_retries: i64 = 5 => "PriorityPinMaxRetries" NonEmpty;
     }
 }

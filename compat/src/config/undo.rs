@@ -1,4 +1,5 @@
-//! The `pin_tracker.undo` section: how long a peer remembers removed pins, so that they can be restored.
+//! The `pin_tracker.undo` section: how long a peer remembers removed pins, so that they can be
+//! restored.
 
 use super::declare::{NonEmpty, section};
 use super::section::{Component, require};

@@ -1,16 +1,18 @@
-//! Warnings about unknown configuration keys. The Go implementation ignores them, which hides typos. This module logs
-//! each one and suggests the key that was probably meant. It also logs repeated keys, whose last value hides an edit,
-//! and refuses a repetition that empties a key that restricts access.
+//! Warnings about unknown configuration keys. The Go implementation ignores them, which hides
+//! typos. This module logs each one and suggests the key that was probably meant. It also logs
+//! repeated keys, whose last value hides an edit, and refuses a repetition that empties a key that
+//! restricts access.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::json::{Json, Kind};
 
-/// Maximum number of unknown keys that are logged individually. An unrelated JSON file could have thousands.
+/// Maximum number of unknown keys that are logged individually. An unrelated JSON file could have
+/// thousands.
 const MAX_LOGGED: usize = 20;
 
-/// Keys that cause no warning, nor do their children: those that Go versions since 0.2 wrote, or that 1.1.6 accepts but
-/// ignores.
+/// Keys that cause no warning, nor do their children: those that Go versions since 0.2 wrote, or
+/// that 1.1.6 accepts but ignores.
 const OBSOLETE_KEYS: [&str; 26] = [
     "sharder",
     "cluster.id",
@@ -40,7 +42,8 @@ const OBSOLETE_KEYS: [&str; 26] = [
     "datastore.pebble.pebble_options.max_concurrent_compactions",
 ];
 
-/// Keys that restrict access, and that restrict nothing if they are empty. An empty `trusted_peers` trusts nobody.
+/// Keys that restrict access, and that restrict nothing if they are empty. An empty `trusted_peers`
+/// trusts nobody.
 const ACCESS_KEYS: [&str; 14] = [
     "address_filters",
     "allowed_hosts",
@@ -69,19 +72,22 @@ pub(super) enum Shape {
     Components(Vec<(&'static str, Shape)>),
 }
 
-/// Fails if a key that restricts access has a value, and a repetition of the key or of its section removes it.
+/// Fails if a key that restricts access has a value, and a repetition of the key or of its section
+/// removes it.
 pub(super) fn check_access_keys(json: &Json<'_>, shape: &Shape, file: &str) -> Result<(), String> {
     let mut emptied = BTreeMap::new();
     collect_emptied(json, shape, "", &mut emptied);
     match emptied.into_iter().find(|(_, is_emptied)| *is_emptied) {
         Some((path, _)) => Err(format!(
-            "{file}: {path} restricts access, but a repetition of it or of its section removes its value; keep only one"
+            "{file}: {path} restricts access, but a repetition of it or of its section removes \
+             its value; keep only one"
         )),
         None => Ok(()),
     }
 }
 
-/// Records, for the path of each access key that has a value somewhere in `json`, whether its last value is empty.
+/// Records, for the path of each access key that has a value somewhere in `json`, whether its last
+/// value is empty.
 fn collect_emptied(
     json: &Json<'_>,
     shape: &Shape,
@@ -114,7 +120,8 @@ fn collect_emptied(
             }
         } else {
             let prefix = format!("{path}.");
-            // A repeated component replaces the earlier one. A repeated section is merged with it, unless it is null.
+            // A repeated component replaces the earlier one. A repeated section is merged with it,
+            // unless it is null.
             if matches!(inner, Shape::Keys(_)) || matches!(value.kind, Kind::Null) {
                 let replaced = emptied
                     .iter_mut()
@@ -207,7 +214,8 @@ fn collect_unknown(
                 }
                 collect_unknown(value, inner, &format!("{prefix}{key}."), known, lines);
             }
-            // Keys that do not start with a letter or digit are treated as comments: "_comment", "//", "$schema".
+            // Keys that do not start with a letter or digit are treated as comments: "_comment",
+            // "//", "$schema".
             None if !name.starts_with(char::is_alphanumeric) => {}
             None if OBSOLETE_KEYS
                 .iter()
@@ -222,8 +230,9 @@ fn collect_unknown(
     }
 }
 
-/// Suggests a valid key for the unknown key `name` in the object at `prefix`. The candidates are, in order: a sibling
-/// with similar spelling, a sibling that starts with `name`, and a key of the same name elsewhere.
+/// Suggests a valid key for the unknown key `name` in the object at `prefix`. The candidates are,
+/// in order: a sibling with similar spelling, a sibling that starts with `name`, and a key of the
+/// same name elsewhere.
 fn suggestion<'a>(name: &str, prefix: &str, known: &'a [String]) -> Option<&'a String> {
     let name = name.to_ascii_lowercase().replace('-', "_");
     let siblings = || {

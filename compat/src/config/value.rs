@@ -1,4 +1,5 @@
-//! The raw value types of configuration keys, and how each is read from JSON, read from the environment and written.
+//! The raw value types of configuration keys, and how each is read from JSON, read from the
+//! environment and written.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +13,8 @@ use crate::go::size::{exact_bytes, parse_bytes};
 
 /// The raw value of a configuration key.
 pub(super) trait Value {
-    /// Reads the value from JSON. `table` and `path` name the Go struct and field in errors. As in Go, `null` leaves
-    /// scalars unchanged and clears most collections.
+    /// Reads the value from JSON. `table` and `path` name the Go struct and field in errors. As in
+    /// Go, `null` leaves scalars unchanged and clears most collections.
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String>;
 
     /// Reads the environment variable `name`, or for a nested table the variables with that prefix.
@@ -22,8 +23,8 @@ pub(super) trait Value {
     /// Writes the value as JSON. With `display`, secrets are hidden and no key is omitted.
     fn write(&mut self, out: &mut Writer, display: bool);
 
-    /// Returns whether the value counts as empty, in which case a key with the `omit_empty` flag is left out of the
-    /// file.
+    /// Returns whether the value counts as empty, in which case a key with the `omit_empty` flag is
+    /// left out of the file.
     fn is_empty(&self) -> bool;
 
     /// Returns the keys that are valid inside this value.
@@ -49,7 +50,8 @@ pub(super) fn mismatch(kind: &Kind<'_>, path: &str, go_type: &str) -> String {
 /// Returns Go's error for an environment variable that cannot be parsed.
 fn env_error(name: &str, key: &Key, value: &str, go_type: &str, details: &str) -> String {
     format!(
-        "envconfig.Process: assigning {name} to {}: converting '{value}' to type {go_type}. details: {details}",
+        "envconfig.Process: assigning {name} to {}: converting '{value}' to type {go_type}. \
+         details: {details}",
         key.go
     )
 }
@@ -145,7 +147,8 @@ impl Value for bool {
     }
 }
 
-/// Implements `Value` for an integer type, given the Go type and `strconv` function that errors name.
+/// Implements `Value` for an integer type, given the Go type and `strconv` function that errors
+/// name.
 macro_rules! integer {
     ($type:ty, $go:literal, $signed:literal, $parser:literal) => {
         impl Value for $type {
@@ -154,7 +157,8 @@ macro_rules! integer {
                     Kind::Number(text) => {
                         *self = text.parse().map_err(|_| {
                             format!(
-                                "json: cannot unmarshal number {text} into Go struct field {path} of type {}",
+                                "json: cannot unmarshal number {text} into Go struct field \
+                                 {path} of type {}",
                                 $go
                             )
                         })?;
@@ -166,9 +170,12 @@ macro_rules! integer {
             }
 
             fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
-                let Some(value) = env.get(name) else { return Ok(()) };
+                let Some(value) = env.get(name) else {
+                    return Ok(());
+                };
                 *self = parse_integer(value, $signed).map_err(|reason| {
-                    let details = format!("strconv.{}: parsing {}: {reason}", $parser, quote(value));
+                    let details =
+                        format!("strconv.{}: parsing {}: {reason}", $parser, quote(value));
                     env_error(name, key, value, $go, &details)
                 })?;
                 Ok(())
@@ -230,11 +237,16 @@ impl Value for f64 {
     fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
             Kind::Number(text) => {
-                *self = text.parse().ok().filter(|number: &Self| number.is_finite()).ok_or_else(|| {
-                    format!(
-                        "json: cannot unmarshal number {text} into Go struct field {path} of type float64"
-                    )
-                })?;
+                *self = text
+                    .parse()
+                    .ok()
+                    .filter(|number: &Self| number.is_finite())
+                    .ok_or_else(|| {
+                        format!(
+                            "json: cannot unmarshal number {text} into Go struct field {path} of \
+                         type float64"
+                        )
+                    })?;
             }
             Kind::Null => {}
             other => return Err(mismatch(other, path, "float64")),
@@ -318,7 +330,8 @@ impl Value for Vec<String> {
     }
 }
 
-/// A string or a list of strings; `""` is the empty list, and a single one is written without brackets.
+/// A string or a list of strings; `""` is the empty list, and a single one is written without
+/// brackets.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct StringOrList(pub(super) Vec<String>);
 

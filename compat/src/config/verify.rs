@@ -1,20 +1,23 @@
-//! The `pin_tracker.verify` section: periodic verification that the IPFS daemon has the blocks of its pins.
+//! The `pin_tracker.verify` section: periodic verification that the IPFS daemon has the blocks of
+//! its pins.
 
 use super::declare::{NonEmpty, Plain, section};
 use super::section::{Component, require};
 use crate::go::time::Duration;
 
 section! {
-    /// Configuration of the periodic verification that reads the blocks of all pins on the IPFS daemon.
+    /// Configuration of the periodic verification that reads the blocks of all pins on the IPFS
+    /// daemon.
     #[non_exhaustive]
     Verify, VerifyTable = "verify.jsonConfig" {
-        /// Minimum time between the starts of two passes over the pinset. Default 24 h. Zero disables verification.
+        /// Minimum time between the starts of two passes over the pinset. Default 24 h. Zero
+        /// disables verification.
         pub interval: Duration = Duration::from_hours(24) => "Interval" NonEmpty;
-        /// Time per day that the IPFS daemon may spend on verification. Default 1 h, at most 24 h. Zero disables
-        /// verification.
+        /// Time per day that the IPFS daemon may spend on verification. Default 1 h, at most 24 h.
+        /// Zero disables verification.
         pub daily_budget: Duration = Duration::from_hours(1) => "DailyBudget" NonEmpty;
-        /// Whether the pins that a lower Go cluster lists count as replicas, although their content cannot be read
-        /// through its proxy. Default false.
+        /// Whether the pins that a lower Go cluster lists count as replicas, although their content
+        /// cannot be read through its proxy. Default false.
         pub trust_go_cluster: bool = false => "TrustGoCluster" Plain unless_default;
     }
 }

@@ -11,7 +11,8 @@ pub struct Duration(
     pub i64,
 );
 
-/// The units that Go accepts, with their length in nanoseconds. Both the micro sign and the Greek mu are accepted.
+/// The units that Go accepts, with their length in nanoseconds. Both the micro sign and the Greek
+/// mu are accepted.
 const UNITS: [(&str, u64); 8] = [
     ("ns", 1),
     ("us", 1_000),
@@ -55,8 +56,8 @@ impl Duration {
         std::time::Duration::from_nanos(u64::try_from(self.0).unwrap_or(0))
     }
 
-    /// Parses a duration such as `1h30m`, `1.5s`, `-2ms` or `0`, like Go's `time.ParseDuration`. Errors are Go's
-    /// messages.
+    /// Parses a duration such as `1h30m`, `1.5s`, `-2ms` or `0`, like Go's `time.ParseDuration`.
+    /// Errors are Go's messages.
     pub fn parse(text: &str) -> Result<Self, String> {
         Self::parse_with_units(text, &[])
     }
@@ -174,7 +175,8 @@ fn write_decimal(out: &mut fmt::Formatter<'_>, nanos: u64, unit: u64, name: &str
     out.write_str(name)
 }
 
-/// Parses the leading digits of `text`. Returns their value, their count and the remaining text, or `None` on overflow.
+/// Parses the leading digits of `text`. Returns their value, their count and the remaining text, or
+/// `None` on overflow.
 fn leading_int(text: &str) -> Option<(u64, usize, &str)> {
     let end = text
         .find(|c: char| !c.is_ascii_digit())
@@ -191,7 +193,8 @@ fn leading_int(text: &str) -> Option<(u64, usize, &str)> {
     Some((value, end, &text[end..]))
 }
 
-/// Parses fractional digits as a numerator and a power of ten. As in Go, digits that would overflow are ignored.
+/// Parses fractional digits as a numerator and a power of ten. As in Go, digits that would overflow
+/// are ignored.
 fn leading_fraction(digits: &str) -> (u64, f64) {
     let mut value: u64 = 0;
     let mut scale = 1.0;

@@ -1,7 +1,7 @@
 //! JSON serialisation that matches Go's `encoding/json` byte for byte.
 //!
-//! The output has Go's HTML escapes (`\u003c`, `\u003e`, `\u0026`, `\u2028`, `\u2029`) and Go's float format. It has no
-//! final line feed, which the HTTP APIs add themselves.
+//! The output has Go's HTML escapes (`\u003c`, `\u003e`, `\u0026`, `\u2028`, `\u2029`) and Go's
+//! float format. It has no final line feed, which the HTTP APIs add themselves.
 
 use std::io::{self, Write};
 
@@ -56,13 +56,13 @@ fn expect_written(result: serde_json::Result<()>) {
     result.expect("a value whose map keys are strings can be written to memory");
 }
 
-/// Returns whether `bytes` may contain a character that Go escapes for HTML. False positives are possible. Eight bytes
-/// are tested at a time, because nearly all strings contain none.
+/// Returns whether `bytes` may contain a character that Go escapes for HTML. False positives are
+/// possible. Eight bytes are tested at a time, because nearly all strings contain none.
 fn may_need_escapes(bytes: &[u8]) -> bool {
     let (words, rest) = bytes.as_chunks::<8>();
     let last = match bytes.last_chunk::<8>() {
-        // The tail is checked by reading the input's last eight bytes. Some of them may be checked twice, which is
-        // harmless.
+        // The tail is checked by reading the input's last eight bytes. Some of them may be checked
+        // twice, which is harmless.
         Some(last) => u64::from_le_bytes(*last),
         None => rest
             .iter()
@@ -74,7 +74,8 @@ fn may_need_escapes(bytes: &[u8]) -> bool {
         || has_special(last)
 }
 
-/// Returns whether any byte of `word` is `<`, `>`, `&`, `$` (a harmless false positive) or the lead byte of U+2028.
+/// Returns whether any byte of `word` is `<`, `>`, `&`, `$` (a harmless false positive) or the lead
+/// byte of U+2028.
 const fn has_special(word: u64) -> bool {
     const ONES: u64 = 0x0101_0101_0101_0101;
     const HIGH: u64 = 0x8080_8080_8080_8080;
@@ -115,7 +116,8 @@ fn write_fragment<W: ?Sized + Write>(writer: &mut W, fragment: &str) -> io::Resu
     writer.write_all(&bytes[start..])
 }
 
-/// Writes a float as Go does: with the shortest digits, and with an exponent only below 1e-6 or from 1e21.
+/// Writes a float as Go does: with the shortest digits, and with an exponent only below 1e-6 or
+/// from 1e21.
 fn write_float<W: ?Sized + Write>(writer: &mut W, value: f64) -> io::Result<()> {
     let size = value.abs();
     if value != 0.0 && !(1e-6..1e21).contains(&size) {

@@ -1,7 +1,7 @@
 //! Reimplementations of the Go library behaviour that is visible to clients of ipfs-cluster.
 //!
-//! These modules parse and format JSON, times, query strings and sizes. Error messages match Go's, because users see
-//! them.
+//! These modules parse and format JSON, times, query strings and sizes. Error messages match Go's,
+//! because users see them.
 
 pub mod duration;
 pub mod json;

@@ -11,8 +11,8 @@ pub enum NumberError {
     Range,
 }
 
-/// Parses an integer with an optional base prefix (`0x`, `0o`, `0b` or `0`) and optional underscores between digits. A
-/// sign is accepted only if `is_signed` is true.
+/// Parses an integer with an optional base prefix (`0x`, `0o`, `0b` or `0`) and optional
+/// underscores between digits. A sign is accepted only if `is_signed` is true.
 pub fn parse_integer<T: TryFrom<i128>>(text: &str, is_signed: bool) -> Result<T, NumberError> {
     let (is_negative, digits) = match text.as_bytes().first() {
         Some(b'-') if is_signed => (true, &text[1..]),

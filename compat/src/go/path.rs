@@ -6,7 +6,8 @@ use std::fmt;
 use super::quote::quote;
 use crate::types::{MAX_ID_BYTES, check_id_length, excerpt};
 
-/// A cleaned content path such as `/ipfs/CID/a/b`, whose root has type `R`. A trailing slash is preserved.
+/// A cleaned content path such as `/ipfs/CID/a/b`, whose root has type `R`. A trailing slash is
+/// preserved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentPath<'a, R> {
     /// The path's segments: the namespace, the root, and any further components.
@@ -17,8 +18,8 @@ pub struct ContentPath<'a, R> {
 }
 
 impl<'a, R> ContentPath<'a, R> {
-    /// Parses a content path, using `read` to parse its root. Errors are boxo's messages without the prefix `invalid
-    /// path`.
+    /// Parses a content path, using `read` to parse its root. Errors are boxo's messages without
+    /// the prefix `invalid path`.
     pub fn parse(
         text: &'a str,
         read: impl FnOnce(&str) -> Result<R, String>,
@@ -34,8 +35,8 @@ impl<'a, R> ContentPath<'a, R> {
                 segment => segments.push(segment),
             }
         }
-        // The length limit applies to the first two segments, because the root CID is the second segment of `/ipfs/CID`
-        // and the first one if the namespace is missing.
+        // The length limit applies to the first two segments, because the root CID is the second
+        // segment of `/ipfs/CID` and the first one if the namespace is missing.
         segments
             .iter()
             .take(2)
@@ -66,8 +67,9 @@ impl<R> fmt::Display for ContentPath<'_, R> {
     }
 }
 
-/// Converts an IPFS URI such as `ipfs://CID/a` or `ipns:NAME` to the content path that it stands for, and returns any
-/// other text unchanged. The scheme is case-insensitive. As in Kubo, the rest is not percent-decoded.
+/// Converts an IPFS URI such as `ipfs://CID/a` or `ipns:NAME` to the content path that it stands
+/// for, and returns any other text unchanged. The scheme is case-insensitive. As in Kubo, the rest
+/// is not percent-decoded.
 pub fn from_uri(text: &str) -> Cow<'_, str> {
     let Some((scheme, rest)) = text.split_once(':') else {
         return text.into();
@@ -83,16 +85,17 @@ pub fn from_uri(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Parses `text` as a content path or, failing that, as `/ipfs/` followed by `text`, and returns the cleaned path. If
-/// both attempts fail, returns the first attempt's error if `is_first` is set, and otherwise the second's.
+/// Parses `text` as a content path or, failing that, as `/ipfs/` followed by `text`, and returns
+/// the cleaned path. If both attempts fail, returns the first attempt's error if `is_first` is set,
+/// and otherwise the second's.
 pub fn parse_below_ipfs<R>(
     text: &str,
     is_first: bool,
     read: impl Fn(&str) -> Result<R, String>,
 ) -> Result<String, String> {
     let path = |text: &str| ContentPath::parse(text, &read).map(|path| path.to_string());
-    // For overlong input, report the error of the attempt without the `/ipfs/` prefix. The other error would not say
-    // that the root CID is too long.
+    // For overlong input, report the error of the attempt without the `/ipfs/` prefix. The other
+    // error would not say that the root CID is too long.
     let is_first = is_first || text.len() > MAX_ID_BYTES;
     let found = path(text).or_else(|first| {
         path(&format!("/ipfs/{text}")).map_err(|second| if is_first { first } else { second })

@@ -1,6 +1,7 @@
 //! Query string parsing and URL escaping that match Go's `net/url`.
 
-/// A parsed query string, like Go's `url.Values`. Pairs keep their order, and a key may have several values.
+/// A parsed query string, like Go's `url.Values`. Pairs keep their order, and a key may have
+/// several values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Query {
     pairs: Vec<(String, String)>,
@@ -9,8 +10,8 @@ pub struct Query {
 }
 
 impl Query {
-    /// Parses a raw query string, without its `?`. Pairs with an unescaped `;` or an invalid `%` escape are dropped.
-    /// Invalid UTF-8 bytes become U+FFFD.
+    /// Parses a raw query string, without its `?`. Pairs with an unescaped `;` or an invalid `%`
+    /// escape are dropped. Invalid UTF-8 bytes become U+FFFD.
     pub fn parse(raw: &str) -> Self {
         Self::parse_with(raw, lossy)
     }
@@ -113,7 +114,8 @@ impl Query {
     }
 }
 
-/// Parses a boolean option as `go-ipfs-cmds` does: like `strconv.ParseBool` but case-insensitive, and empty means true.
+/// Parses a boolean option as `go-ipfs-cmds` does: like `strconv.ParseBool` but case-insensitive,
+/// and empty means true.
 pub fn parse_switch(text: &str) -> Option<bool> {
     match text.to_lowercase().as_str() {
         "" | "1" | "t" | "true" => Some(true),
@@ -122,7 +124,8 @@ pub fn parse_switch(text: &str) -> Option<bool> {
     }
 }
 
-/// Escapes like Go's `url.QueryEscape`: a space becomes `+`, and all else but letters, digits and `-_.~` becomes `%XX`.
+/// Escapes like Go's `url.QueryEscape`: a space becomes `+`, and all else but letters, digits and
+/// `-_.~` becomes `%XX`.
 pub fn escape(text: &str) -> String {
     escape_bytes(text.as_bytes(), true)
 }
@@ -175,7 +178,8 @@ fn escape_bytes(bytes: &[u8], query: bool) -> String {
     out
 }
 
-/// Unescapes like Go's `url.QueryUnescape`. Returns `None` for an invalid `%` escape. Invalid UTF-8 becomes U+FFFD.
+/// Unescapes like Go's `url.QueryUnescape`. Returns `None` for an invalid `%` escape. Invalid UTF-8
+/// becomes U+FFFD.
 pub fn unescape(text: &str) -> Option<String> {
     Some(match String::from_utf8(unescape_bytes(text.as_bytes())?) {
         Ok(text) => text,

@@ -13,7 +13,8 @@ pub fn quote(text: &str) -> String {
     out
 }
 
-/// Like [`quote`], for a path or name in the form of [`byte_text`](crate::byte_text). Invalid bytes become `\xNN`.
+/// Like [`quote`], for a path or name in the form of [`byte_text`](crate::byte_text). Invalid bytes
+/// become `\xNN`.
 pub fn quote_name(text: &str) -> String {
     let mut out = String::from('"');
     for c in text.chars() {
@@ -27,7 +28,8 @@ pub fn quote_name(text: &str) -> String {
     out
 }
 
-/// Quotes `text` as Go's `time` package does, with control bytes and non-ASCII bytes written as `\xNN`.
+/// Quotes `text` as Go's `time` package does, with control bytes and non-ASCII bytes written as
+/// `\xNN`.
 pub(crate) fn quote_bytes(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
@@ -78,7 +80,8 @@ fn push_escaped(out: &mut String, c: char, mark: char) {
     }
 }
 
-/// Approximates Go's `strconv.IsPrint`: false for control characters, format characters and any whitespace but a space.
+/// Approximates Go's `strconv.IsPrint`: false for control characters, format characters and any
+/// whitespace but a space.
 fn is_printable(c: char) -> bool {
     !(c.is_control()
         || (c.is_whitespace() && c != ' ')

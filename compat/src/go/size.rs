@@ -14,7 +14,8 @@ pub fn ibytes(size: u64) -> String {
     )
 }
 
-/// Parses a size such as `512MB`, `1.5 GiB` or `536870912`. Unlike in go-humanize, whole numbers are never rounded.
+/// Parses a size such as `512MB`, `1.5 GiB` or `536870912`. Unlike in go-humanize, whole numbers
+/// are never rounded.
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let text = text.trim();
     let end = text
@@ -50,7 +51,8 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     (size < u64::MAX as f64).then_some(size as u64)
 }
 
-/// Formats a size without rounding, in the largest unit up to GiB that divides it. [`parse_bytes`] is the inverse.
+/// Formats a size without rounding, in the largest unit up to GiB that divides it. [`parse_bytes`]
+/// is the inverse.
 pub fn exact_bytes(size: u64) -> String {
     const UNITS: [(u64, &str); 6] = [
         (1 << 30, "GiB"),

@@ -14,7 +14,8 @@ pub(crate) struct Json<'a> {
     pub(crate) kind: Kind<'a>,
 }
 
-/// The content of a JSON value. Objects keep the order of their keys and any duplicates, so that the last one can win.
+/// The content of a JSON value. Objects keep the order of their keys and any duplicates, so that
+/// the last one can win.
 #[derive(Debug, Clone)]
 pub(crate) enum Kind<'a> {
     Null,
@@ -107,8 +108,9 @@ pub(crate) fn parse_first(text: &str) -> Result<Json<'_>, String> {
         })
 }
 
-/// Returns the syntax error that Go's `encoding/json` reports for `text`, or `None` if it is valid. With `is_alone`,
-/// the text must be exactly one value. Otherwise anything after the first value is ignored.
+/// Returns the syntax error that Go's `encoding/json` reports for `text`, or `None` if it is valid.
+/// With `is_alone`, the text must be exactly one value. Otherwise anything after the first value is
+/// ignored.
 pub fn error_of(text: &[u8], is_alone: bool) -> Option<String> {
     let text = String::from_utf8_lossy(text);
     if is_alone {
@@ -218,7 +220,8 @@ impl<'a> Parser<'a> {
 
     fn literal(&mut self, word: &str, kind: Kind<'a>) -> Result<Kind<'a>, String> {
         for expected in word.bytes() {
-            // At the end of input, Go's scanner feeds itself a space, which then appears in the error message.
+            // At the end of input, Go's scanner feeds itself a space, which then appears in the
+            // error message.
             let byte = self.peek().unwrap_or(b' ');
             if byte != expected {
                 let context = format!("in literal {word} (expecting {})", quote_byte(expected));
@@ -341,7 +344,8 @@ fn unexpected(byte: u8, context: &str) -> String {
     format!("invalid character {} {context}", quote_byte(byte))
 }
 
-/// Quotes a byte as Go's JSON scanner does. A byte above 0x7f is shown as the Latin-1 character with that code.
+/// Quotes a byte as Go's JSON scanner does. A byte above 0x7f is shown as the Latin-1 character
+/// with that code.
 fn quote_byte(byte: u8) -> String {
     match byte {
         b'\'' => r"'\''".to_owned(),

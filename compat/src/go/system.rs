@@ -7,8 +7,8 @@ use std::path::Path;
 #[doc(hidden)]
 pub use self::error_text as words;
 
-/// Returns an I/O error's message as Go words it: without the error number, and with a lower-case first letter unless
-/// the message starts with an abbreviation.
+/// Returns an I/O error's message as Go words it: without the error number, and with a lower-case
+/// first letter unless the message starts with an abbreviation.
 pub fn error_text(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();

@@ -1,7 +1,8 @@
 //! Times and durations as Go prints, parses and adds them.
 //!
-//! As in Go, the local time zone is read once per process. Each thread caches the interval around its last lookup in
-//! which the UTC offset is constant, so formatting many timestamps rarely needs a time zone lookup.
+//! As in Go, the local time zone is read once per process. Each thread caches the interval around
+//! its last lookup in which the UTC offset is constant, so formatting many timestamps rarely needs
+//! a time zone lookup.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -19,8 +20,8 @@ use super::quote::quote_bytes;
 /// Seconds from 0001-01-01T00:00:00Z to 1970-01-01T00:00:00Z.
 const ZERO_SECS: i64 = -62_135_596_800;
 
-/// An instant together with the UTC offset in which it is formatted, like Go's `time.Time` in JSON. The default is Go's
-/// zero time, 0001-01-01T00:00:00Z. Comparisons ignore the offset.
+/// An instant together with the UTC offset in which it is formatted, like Go's `time.Time` in JSON.
+/// The default is Go's zero time, 0001-01-01T00:00:00Z. Comparisons ignore the offset.
 #[derive(Debug, Clone, Copy)]
 pub struct Time {
     secs: i64,
@@ -48,7 +49,8 @@ impl Time {
         Self::from_unix(since.as_secs() as i64, since.subsec_nanos()).local()
     }
 
-    /// Creates a UTC time from seconds and nanoseconds since the Unix epoch. `nanos` must be below 1,000,000,000.
+    /// Creates a UTC time from seconds and nanoseconds since the Unix epoch. `nanos` must be below
+    /// 1,000,000,000.
     pub const fn from_unix(secs: i64, nanos: u32) -> Self {
         Self {
             secs,
@@ -105,7 +107,8 @@ impl Time {
         Self { nanos: 0, ..self }
     }
 
-    /// Adds a duration, which may be negative. The offset is kept, and the result saturates on overflow.
+    /// Adds a duration, which may be negative. The offset is kept, and the result saturates on
+    /// overflow.
     #[allow(
         clippy::should_implement_trait,
         reason = "an operator would hide that it saturates"
@@ -127,8 +130,8 @@ impl Time {
         self.with_offset(local_offset(self.secs))
     }
 
-    /// Parses an RFC 3339 time. Like Go's `time.Parse`, it accepts a one-digit hour and a comma before the fraction.
-    /// Errors are Go's messages.
+    /// Parses an RFC 3339 time. Like Go's `time.Parse`, it accepts a one-digit hour and a comma
+    /// before the fraction. Errors are Go's messages.
     pub fn parse_rfc3339(text: &str) -> Result<Self, String> {
         Parser {
             input: text,
@@ -218,7 +221,8 @@ impl<'de> Deserialize<'de> for Time {
     }
 }
 
-/// A fixed-size buffer for a formatted time. It fits the largest year with nanoseconds and an offset.
+/// A fixed-size buffer for a formatted time. It fits the largest year with nanoseconds and an
+/// offset.
 struct TimeText {
     bytes: [u8; 64],
     len: usize,
@@ -259,7 +263,8 @@ impl fmt::Write for TimeText {
 
 /// Converts days since 1970-01-01 to a year, month and day.
 fn civil_from_days(days: i64) -> (i64, u32, u32) {
-    // The calculation uses 400-year eras whose years start on 1 March, so that a leap day is the last day of its year.
+    // The calculation uses 400-year eras whose years start on 1 March, so that a leap day is the
+    // last day of its year.
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
     let day_of_era = days.rem_euclid(146_097) as u32;
@@ -331,8 +336,8 @@ fn zone_span(zone: &TimeZone, secs: i64) -> ZoneSpan {
         };
     };
     let offset_secs = zone.to_offset(instant).seconds();
-    // The search for the previous offset change excludes its starting time, so it starts one second later to include a
-    // change exactly at `secs`.
+    // The search for the previous offset change excludes its starting time, so it starts one second
+    // later to include a change exactly at `secs`.
     let next = Timestamp::new(secs.saturating_add(1), 0).unwrap_or(instant);
     let from = zone
         .preceding(next)
@@ -349,7 +354,8 @@ fn zone_span(zone: &TimeZone, secs: i64) -> ZoneSpan {
     }
 }
 
-/// A time parser that follows Go's layout `2006-01-02T15:04:05Z07:00` step by step, to produce the same errors.
+/// A time parser that follows Go's layout `2006-01-02T15:04:05Z07:00` step by step, to produce the
+/// same errors.
 struct Parser<'a> {
     input: &'a str,
     rest: &'a str,
@@ -447,7 +453,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Parses an optional fraction after a point or comma, as nanoseconds. Digits after the ninth are ignored.
+    /// Parses an optional fraction after a point or comma, as nanoseconds. Digits after the ninth
+    /// are ignored.
     fn fraction(&mut self) -> u32 {
         if !self.rest.starts_with(['.', ',']) || self.digit(1).is_none() {
             return 0;

@@ -1,10 +1,11 @@
 //! A client stream that keeps reading after a write has failed.
 //!
-//! A server may respond and close the connection before it has read the whole request, for example if its disk is full.
-//! The client's write then fails while the response is still unread, so the write error is deferred: it is reported
-//! only if no response arrives.
+//! A server may respond and close the connection before it has read the whole request, for example
+//! if its disk is full. The client's write then fails while the response is still unread, so the
+//! write error is deferred: it is reported only if no response arrives.
 //!
-//! The stream also records whether any bytes were received, and adds both socket addresses to I/O errors, as Go does.
+//! The stream also records whether any bytes were received, and adds both socket addresses to I/O
+//! errors, as Go does.
 
 use std::io;
 use std::pin::Pin;
@@ -22,7 +23,8 @@ pub struct Attentive<S> {
     stream: S,
     write_state: WriteState,
     has_received: Arc<AtomicBool>,
-    /// Socket addresses for error messages, as in `tcp 127.0.0.1:1->127.0.0.1:2`. Empty if they are unknown.
+    /// Socket addresses for error messages, as in `tcp 127.0.0.1:1->127.0.0.1:2`. Empty if they are
+    /// unknown.
     ends: String,
 }
 
@@ -37,8 +39,8 @@ enum WriteState {
 }
 
 impl<S> Attentive<S> {
-    /// Wraps `stream` so that a server's response can still be read after a write has failed. Error messages do not
-    /// include socket addresses.
+    /// Wraps `stream` so that a server's response can still be read after a write has failed. Error
+    /// messages do not include socket addresses.
     pub fn new(stream: S) -> Self {
         Self::between(stream, String::new())
     }
@@ -79,8 +81,8 @@ impl<S: AsyncWrite + Unpin> Attentive<S> {
         write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if !matches!(self.write_state, WriteState::Open) {
-            // Writes stay pending after a failed write. No waker is needed, because the pending read wakes the task and
-            // ends the connection.
+            // Writes stay pending after a failed write. No waker is needed, because the pending
+            // read wakes the task and ends the connection.
             return Poll::Pending;
         }
         match write(Pin::new(&mut self.stream), cx) {

@@ -1,8 +1,8 @@
 //! Basic authentication and JWTs. (Go: `api/common/api.go`, `authHandler`)
 //!
-//! A JWT's issuer is a user name, and its HMAC key is that user's password. This module accepts exactly the tokens that
-//! golang-jwt 4.5 accepts. To prevent timing attacks, names and passwords are compared by digest, in constant time, and
-//! always against every configured user.
+//! A JWT's issuer is a user name, and its HMAC key is that user's password. This module accepts
+//! exactly the tokens that golang-jwt 4.5 accepts. To prevent timing attacks, names and passwords
+//! are compared by digest, in constant time, and always against every configured user.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -80,7 +80,8 @@ impl User {
         &self.name
     }
 
-    /// Returns a JWT for this user. The token is deterministic and stays valid until the password changes.
+    /// Returns a JWT for this user. The token is deterministic and stays valid until the password
+    /// changes.
     pub fn token(&self) -> String {
         let claims = match self.name.as_str() {
             "" => b"{}".to_vec(),
@@ -103,7 +104,8 @@ impl User {
     }
 }
 
-/// Builds the response to `POST /token`: a JWT for the requesting user. Returns `None` if the request has no [`User`].
+/// Builds the response to `POST /token`: a JWT for the requesting user. Returns `None` if the
+/// request has no [`User`].
 pub fn token(request: &Request) -> Option<Response> {
     #[derive(Serialize)]
     struct Token {
@@ -208,7 +210,8 @@ impl Credentials {
     }
 }
 
-/// Returns a [`Reject`] whose responses have a body built by `document`, a challenge and the `custom` headers.
+/// Returns a [`Reject`] whose responses have a body built by `document`, a challenge and the
+/// `custom` headers.
 pub(super) fn reject(custom: Arc<[(HeaderName, HeaderValue)]>, document: Document) -> Reject {
     Arc::new(move |refusal| {
         let challenges: &[HeaderValue] = match refusal {
@@ -236,13 +239,15 @@ pub(crate) fn password_or_token(line: &[u8]) -> Option<String> {
     Some(String::from_utf8_lossy(&secret).into_owned())
 }
 
-/// Returns the rest of a header value after `scheme`, which must be lower case and end in a space. Ignores case.
+/// Returns the rest of a header value after `scheme`, which must be lower case and end in a space.
+/// Ignores case.
 fn after_scheme<'a>(line: &'a [u8], scheme: &[u8]) -> Option<&'a [u8]> {
     let (start, rest) = line.split_at_checked(scheme.len())?;
     start.eq_ignore_ascii_case(scheme).then_some(rest)
 }
 
-/// Decodes the user name and password of a `Basic` header value. Returns `None` for any other or malformed value.
+/// Decodes the user name and password of a `Basic` header value. Returns `None` for any other or
+/// malformed value.
 fn basic(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let mut user = STANDARD.decode(after_scheme(line, b"basic ")?).ok()?;
     let colon = user.iter().position(|byte| *byte == b':')?;
@@ -302,7 +307,8 @@ impl<'de> Deserialize<'de> for Claims {
     }
 }
 
-/// Decodes JWT claims as Go does: names are case-insensitive, the last duplicate wins, and `null` is accepted.
+/// Decodes JWT claims as Go does: names are case-insensitive, the last duplicate wins, and `null`
+/// is accepted.
 struct ClaimsVisitor;
 
 impl<'de> Visitor<'de> for ClaimsVisitor {
@@ -352,8 +358,8 @@ enum Audience {
     Many(#[allow(dead_code, reason = "only the type is validated")] Vec<String>),
 }
 
-/// A JWT timestamp: a number or a numeric string, rounded down. A value that overflows 64 bits becomes `i64::MIN`, as
-/// in Go.
+/// A JWT timestamp: a number or a numeric string, rounded down. A value that overflows 64 bits
+/// becomes `i64::MIN`, as in Go.
 struct Seconds(i64);
 
 impl<'de> Deserialize<'de> for Seconds {

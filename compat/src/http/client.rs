@@ -1,4 +1,5 @@
-//! An HTTP/1.1 client with a connection pool, over TCP or a Unix socket. Bodies and trailers are streamed.
+//! An HTTP/1.1 client with a connection pool, over TCP or a Unix socket. Bodies and trailers are
+//! streamed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -45,8 +46,8 @@ impl Client {
         Self::with_bodies(endpoint)
     }
 
-    /// Sends a request and returns the response with a streaming body. Dropping the future or the body cancels the
-    /// request.
+    /// Sends a request and returns the response with a streaming body. Dropping the future or the
+    /// body cancels the request.
     pub async fn send(
         &self,
         request: http::Request<ClientBody>,
@@ -54,8 +55,8 @@ impl Client {
         self.send_as_is(to_origin(request)).await
     }
 
-    /// Sends a protocol upgrade request on a dedicated connection, which is driven by a task spawned on `tasks`. The
-    /// response can be passed to [`hyper::upgrade::on`].
+    /// Sends a protocol upgrade request on a dedicated connection, which is driven by a task
+    /// spawned on `tasks`. The response can be passed to [`hyper::upgrade::on`].
     pub async fn send_upgradable(
         &self,
         request: http::Request<ClientBody>,
@@ -65,7 +66,8 @@ impl Client {
         let has_received = stream.has_received();
         let (mut sender, connection) = pool::handshake(stream).await?;
         tasks.spawn(async move {
-            // A connection error also reaches the caller that waits for the response, so it is ignored here.
+            // A connection error also reaches the caller that waits for the response, so it is
+            // ignored here.
             let _ = connection.with_upgrades().await;
         });
         let response = sender.send_request(to_origin(request)).await;
@@ -108,8 +110,8 @@ impl<B: Outgoing> Client<B> {
         Ok(Uri::from_parts(parts)?)
     }
 
-    /// Sends a request without changing its target or headers. The response body is streamed. Dropping the future or
-    /// the body cancels the request.
+    /// Sends a request without changing its target or headers. The response body is streamed.
+    /// Dropping the future or the body cancels the request.
     pub async fn send_as_is(
         &self,
         mut request: http::Request<B>,
@@ -124,14 +126,16 @@ impl<B: Outgoing> Client<B> {
         self.connect().await?.send(request).await
     }
 
-    /// Opens a new connection instead of reusing an idle one. Use it for a request whose body is still being produced.
+    /// Opens a new connection instead of reusing an idle one. Use it for a request whose body is
+    /// still being produced.
     pub async fn connect(&self) -> Result<Link<B>, Error> {
         let stream = dial::connect(&self.0.endpoint).await?;
         Link::of_pool(stream, Arc::downgrade(&self.0.pool)).await
     }
 }
 
-/// Converts the request target to origin form (path and query) and adds a `Host` header if it is missing.
+/// Converts the request target to origin form (path and query) and adds a `Host` header if it is
+/// missing.
 fn to_origin(mut request: http::Request<ClientBody>) -> http::Request<AnyBody> {
     if !request.headers().contains_key(http::header::HOST)
         && let Some(authority) = request.uri().authority()

@@ -7,7 +7,8 @@ use super::dial::{self, Step};
 /// A failed HTTP request. `Display` gives the same message as Go.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The TLS handshake failed, for example because the certificate is not trusted or the server does not speak TLS.
+    /// The TLS handshake failed, for example because the certificate is not trusted or the server
+    /// does not speak TLS.
     #[error("{0}")]
     Tls(String),
     /// No connection could be established.
@@ -29,8 +30,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Classifies a hyper error as a connection that closed before the response (`Ended`) or as a broken one
-    /// (`Broken`).
+    /// Classifies a hyper error as a connection that closed before the response (`Ended`) or as a
+    /// broken one (`Broken`).
     pub(super) fn lost(cause: hyper::Error, has_received: bool) -> Self {
         let is_cut = io_cause(&cause).is_none() && is_closed(&cause);
         if is_cut && !has_received {

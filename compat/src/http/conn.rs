@@ -1,7 +1,9 @@
-//! Server connections: one task each, which runs hyper's HTTP/1.1 server adapted to behave like Go's net/http.
+//! Server connections: one task each, which runs hyper's HTTP/1.1 server adapted to behave like
+//! Go's net/http.
 //!
-//! [`serve`] accepts connections until its token is cancelled. A [`Handler`] receives a [`Request`] and the client's
-//! [`PeerAddr`], and returns a [`Response`]. A panic in a handler closes only that connection.
+//! [`serve`] accepts connections until its token is cancelled. A [`Handler`] receives a [`Request`]
+//! and the client's [`PeerAddr`], and returns a [`Response`]. A panic in a handler closes only that
+//! connection.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -37,27 +39,32 @@ pub use super::stream::PeerAddr;
 use super::tls;
 use super::wire::Wire;
 
-/// Maximum bytes of an unread request body that are discarded to keep the connection alive (Go: 256 KiB).
+/// Maximum bytes of an unread request body that are discarded to keep the connection alive (Go:
+/// 256 KiB).
 const MAX_DRAIN: usize = 256 << 10;
 /// Timeout for discarding a request body that the handler did not read.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum size of hyper's buffer in each direction. A large buffer saves system calls on large bodies.
+/// Maximum size of hyper's buffer in each direction. A large buffer saves system calls on large
+/// bodies.
 const MAX_BUFFER_BYTES: usize = 128 << 10;
 
 /// An HTTP request as passed to a [`Handler`].
 pub type Request = http::Request<RequestBody>;
 
-/// A function that handles HTTP requests. Dropping its future, or the body of its response, cancels the work.
+/// A function that handles HTTP requests. Dropping its future, or the body of its response, cancels
+/// the work.
 pub type Handler = Arc<dyn Fn(Request, PeerAddr) -> BoxFuture<'static, Response> + Send + Sync>;
 
-/// A request extension with the target exactly as the client sent it. Present only if `Request::uri` had to be escaped.
+/// A request extension with the target exactly as the client sent it. Present only if
+/// `Request::uri` had to be escaped.
 #[derive(Debug, Clone)]
 pub struct RawTarget(pub Bytes);
 
 /// Middleware: a function that wraps a [`Handler`] and so sees each request and response.
 pub type Layer = fn(Handler) -> Handler;
 
-/// Serves connections from `listener` until `stop` is cancelled. Requests in flight then get 2 seconds to finish.
+/// Serves connections from `listener` until `stop` is cancelled. Requests in flight then get 2
+/// seconds to finish.
 pub async fn serve(
     listener: Listener,
     handler: Handler,
@@ -85,8 +92,8 @@ pub async fn serve_with_tls(
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(e) => {
-                    // Accepting usually fails because too many files are open. Pause before retrying, so that other
-                    // connections can close.
+                    // Accepting usually fails because too many files are open. Pause before
+                    // retrying, so that other connections can close.
                     error!(address = %listener.local_addr(), "http: Accept error: {e}; retrying");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
@@ -103,7 +110,8 @@ pub async fn serve_with_tls(
                 let Some(tls) = tls else {
                     return serve_shared(stream, peer, handler, options, stop, shared).await;
                 };
-                // The TLS future is boxed so that it does not enlarge the tasks of plain connections.
+                // The TLS future is boxed so that it does not enlarge the tasks of plain
+                // connections.
                 Box::pin(async move {
                     if let Some(Some(stream)) =
                         stop.run_until_cancelled(tls.accept(stream, &options)).await
@@ -259,7 +267,8 @@ async fn handle_request(
         Box::pin(relay.adapt(&mut response, &unread.0.finished)).await;
     }
 
-    // If `100 Continue` was never sent, the client may or may not send the body, so the connection cannot be reused.
+    // If `100 Continue` was never sent, the client may or may not send the body, so the connection
+    // cannot be reused.
     let is_reusable = if expects_continue {
         !unread.has_body()
     } else {
@@ -302,7 +311,8 @@ fn set_reason_phrase(response: &mut Response) {
     }
 }
 
-/// Removes the `TE: trailers` header that the `wire` module inserts into requests to make hyper send trailers.
+/// Removes the `TE: trailers` header that the `wire` module inserts into requests to make hyper
+/// send trailers.
 fn remove_injected_te(headers: &mut HeaderMap) {
     let mut values = headers.get_all(TE).iter();
     let is_alone = values.next().is_some() && values.next().is_none();
@@ -317,8 +327,9 @@ fn remove_injected_te(headers: &mut HeaderMap) {
     }
 }
 
-/// Sorts response headers by name, as Go does. Also renames or adds a `Trailer` header if hyper would otherwise drop
-/// that header or the trailers. Returns the [`Rewrite`] that undoes this change in the bytes that hyper writes.
+/// Sorts response headers by name, as Go does. Also renames or adds a `Trailer` header if hyper
+/// would otherwise drop that header or the trailers. Returns the [`Rewrite`] that undoes this
+/// change in the bytes that hyper writes.
 fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Option<Rewrite> {
     let status = response.status();
     let has_chunked_body = !is_head
@@ -379,9 +390,11 @@ struct UnreadBody(Arc<UnreadBodyState>);
 
 #[derive(Default)]
 struct UnreadBodyState {
-    /// The request body that the handler dropped before reading it to the end. The lock is never held across an await.
+    /// The request body that the handler dropped before reading it to the end. The lock is never
+    /// held across an await.
     body: Mutex<Option<Incoming>>,
-    /// Whether reading the body failed or timed out, so that the start of the next request cannot be found.
+    /// Whether reading the body failed or timed out, so that the start of the next request cannot
+    /// be found.
     is_broken: AtomicBool,
     /// Cancelled when the handler has read the body to its end, or has dropped it.
     finished: CancellationToken,
@@ -400,7 +413,8 @@ impl UnreadBody {
         self.0.is_broken.load(Ordering::Acquire)
     }
 
-    /// Discards the unread body, up to `MAX_DRAIN` and `DRAIN_TIMEOUT`. Returns whether the connection can be reused.
+    /// Discards the unread body, up to `MAX_DRAIN` and `DRAIN_TIMEOUT`. Returns whether the
+    /// connection can be reused.
     async fn drain(&self) -> bool {
         let Some(mut body) = self.0.body.lock().take() else {
             return true;
@@ -427,8 +441,8 @@ impl UnreadBody {
     }
 }
 
-/// A streaming request body. If it is dropped early, the server discards a small remainder to keep the connection
-/// alive.
+/// A streaming request body. If it is dropped early, the server discards a small remainder to keep
+/// the connection alive.
 pub struct RequestBody {
     inner: Inner,
     unread: Option<UnreadBody>,
@@ -510,8 +524,8 @@ impl Drop for RequestBody {
     }
 }
 
-/// A response body that holds the request's [`Exchange`] guard, so that the request counts as in flight until the body
-/// is dropped.
+/// A response body that holds the request's [`Exchange`] guard, so that the request counts as in
+/// flight until the body is dropped.
 struct ResponseBody {
     body: Body,
     gate: Gate,
@@ -545,7 +559,8 @@ impl http_body::Body for ResponseBody {
     }
 }
 
-/// Returns the message of an error from reading a request body: the underlying I/O error, without hyper's wrapper text.
+/// Returns the message of an error from reading a request body: the underlying I/O error, without
+/// hyper's wrapper text.
 pub fn body_error(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = Some(error);
     while let Some(found) = cause {

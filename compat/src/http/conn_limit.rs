@@ -1,7 +1,8 @@
 //! The connection limit of a listener, and the eviction of connections when the limit is reached.
 //!
-//! A new client is accepted first and then evicts another connection, so that idle connections cannot keep it waiting
-//! in the listen backlog. A request that is making progress is never interrupted.
+//! A new client is accepted first and then evicts another connection, so that idle connections
+//! cannot keep it waiting in the listen backlog. A request that is making progress is never
+//! interrupted.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -14,12 +15,14 @@ use tracing::error;
 
 use super::exchange::{MODE_HTTP, Shared};
 
-/// How long a client may delay its first request, or leave a response unread, before its connection is among the first
-/// to be closed at the connection limit.
+/// How long a client may delay its first request, or leave a response unread, before its connection
+/// is among the first to be closed at the connection limit.
 const GRACE: Duration = Duration::from_secs(1);
-/// How long a request may wait for its body or for capacity before its connection may be closed at the connection limit.
+/// How long a request may wait for its body or for capacity before its connection may be closed at
+/// the connection limit.
 const MAX_WAIT: Duration = Duration::from_secs(10);
-/// Interval between searches for a connection to close while the listener is at its connection limit.
+/// Interval between searches for a connection to close while the listener is at its connection
+/// limit.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 /// Minimum length of the connection list before finished connections are pruned from it.
 const PRUNE_THRESHOLD: usize = 64;
@@ -40,10 +43,12 @@ struct Connection {
     opened_at: Instant,
 }
 
-/// How disruptive it is to close a connection in order to admit a new one. `Low` connections are closed first.
+/// How disruptive it is to close a connection in order to admit a new one. `Low` connections are
+/// closed first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum EvictionCost {
-    /// The connection is idle, its request makes no progress, or it carries a resumable subscription.
+    /// The connection is idle, its request makes no progress, or it carries a resumable
+    /// subscription.
     Low,
     /// The connection is idle but new, so its first request may still arrive.
     High,
@@ -86,8 +91,8 @@ impl ConnectionLimiter {
         }
     }
 
-    /// Spawns `serve` as the task of a new connection. At the connection limit, first closes another connection or
-    /// waits for one to end.
+    /// Spawns `serve` as the task of a new connection. At the connection limit, first closes
+    /// another connection or waits for one to end.
     pub(super) async fn admit<F>(&mut self, serve: impl FnOnce(Arc<Shared>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,

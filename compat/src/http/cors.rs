@@ -14,14 +14,16 @@ use http::{Method, StatusCode};
 use super::conn::Handler;
 use super::respond::{self, Response};
 
-/// The entry of a list of origins that matches no origin. An empty list cannot say that, because it allows them all. No
-/// browser sends this origin, so Go peers and earlier releases treat the entry in the same way.
+/// The entry of a list of origins that matches no origin. An empty list cannot say that, because it
+/// allows them all. No browser sends this origin, so Go peers and earlier releases treat the entry
+/// in the same way.
 pub const NO_ORIGIN: &str = "none";
 
 /// The `cors_*` keys of a configuration section. An empty list selects the default of rs/cors.
 #[derive(Debug, Clone, Default)]
 pub struct CorsOptions {
-    /// Allowed origins. Each is `*`, an exact origin, or an origin with one `*` wildcard. Empty allows all origins.
+    /// Allowed origins. Each is `*`, an exact origin, or an origin with one `*` wildcard. Empty
+    /// allows all origins.
     pub allowed_origins: Vec<String>,
     /// Allowed methods. Empty allows GET, POST and HEAD.
     pub allowed_methods: Vec<String>,
@@ -31,7 +33,8 @@ pub struct CorsOptions {
     pub exposed_headers: Vec<String>,
     /// Whether scripts may send credentials.
     pub allow_credentials: bool,
-    /// How long a browser may cache a preflight response. Below one second, `Access-Control-Max-Age` is omitted.
+    /// How long a browser may cache a preflight response. Below one second,
+    /// `Access-Control-Max-Age` is omitted.
     pub max_age: Duration,
 }
 
@@ -211,8 +214,9 @@ impl Cors {
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, value);
     }
 
-    /// Returns whether a web page from `origin` may send a mutating request with `method`. The default policy of
-    /// rs/cors (POST from every origin) does not count: the configuration must list origins or methods explicitly.
+    /// Returns whether a web page from `origin` may send a mutating request with `method`. The
+    /// default policy of rs/cors (POST from every origin) does not count: the configuration must
+    /// list origins or methods explicitly.
     pub(crate) fn allows_write(&self, origin: &HeaderValue, method: &Method) -> bool {
         (self.has_listed_methods || !self.all_origins)
             && self.allows_origin(origin)
@@ -242,8 +246,8 @@ impl Cors {
         method == "OPTIONS" || self.methods.iter().any(|allowed| allowed == method)
     }
 
-    /// Checks a preflight's header names. As in rs/cors, they must be lower case, sorted and unique, as browsers send
-    /// them.
+    /// Checks a preflight's header names. As in rs/cors, they must be lower case, sorted and
+    /// unique, as browsers send them.
     fn allows_headers(&self, requested: &[&HeaderValue]) -> bool {
         let mut next = 0;
         let mut n_empty = 0;

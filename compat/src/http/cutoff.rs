@@ -1,7 +1,7 @@
 //! Ends a request when its token is revoked or expires.
 //!
-//! The guard creates a [`Cutoff`] for each request with a scoped token, and passes it to the connection in the
-//! extensions of the response. Once the cutoff is due:
+//! The guard creates a [`Cutoff`] for each request with a scoped token, and passes it to the
+//! connection in the extensions of the response. Once the cutoff is due:
 //!
 //! | state of the request | what happens | enforced by |
 //! | --- | --- | --- |
@@ -19,8 +19,9 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, poll_fn};
 use parking_lot::Mutex;
 
-/// The moment at which a request loses its authorisation. Clones share their state. Only the task that polled last is
-/// woken, which suffices because one task at a time serves a connection. The lock is never held across an await.
+/// The moment at which a request loses its authorisation. Clones share their state. Only the task
+/// that polled last is woken, which suffices because one task at a time serves a connection. The
+/// lock is never held across an await.
 #[derive(Clone)]
 pub(crate) struct Cutoff(Arc<Mutex<State>>);
 
@@ -58,7 +59,8 @@ impl Cutoff {
         }
     }
 
-    /// Runs `work` until the cutoff is due. Then drops it without polling it again, and returns the reason.
+    /// Runs `work` until the cutoff is due. Then drops it without polling it again, and returns the
+    /// reason.
     pub(super) async fn run<T>(&self, mut work: BoxFuture<'static, T>) -> Result<T, String> {
         poll_fn(|cx| match self.poll_due(cx) {
             Poll::Ready(reason) => Poll::Ready(Err(reason)),

@@ -15,22 +15,26 @@ use super::stream::Stream;
 use super::tls;
 use crate::go::system::error_text;
 
-/// Timeout for a TCP connection, including name resolution and all attempts. (Go: `net/http.DefaultTransport`)
+/// Timeout for a TCP connection, including name resolution and all attempts. (Go:
+/// `net/http.DefaultTransport`)
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Timeout for connecting to a Unix socket. (Go: ipfs-cluster `ipfshttp.go` and `api/rest/client/transports.go`)
+/// Timeout for connecting to a Unix socket. (Go: ipfs-cluster `ipfshttp.go` and
+/// `api/rest/client/transports.go`)
 const UNIX_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout for a TLS handshake. (Go: `net/http.DefaultTransport`)
 const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Delay before the next address is tried in parallel with the current one. (Go: `net.Dialer`, `FallbackDelay`)
+/// Delay before the next address is tried in parallel with the current one. (Go: `net.Dialer`,
+/// `FallbackDelay`)
 const FALLBACK_DELAY: Duration = Duration::from_millis(300);
 
 /// TCP keepalive idle time and probe interval. (Go: `net/http.DefaultTransport`)
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// Number of unanswered TCP keepalive probes after which a connection is dropped. (Go: `net.KeepAliveConfig`)
+/// Number of unanswered TCP keepalive probes after which a connection is dropped. (Go:
+/// `net.KeepAliveConfig`)
 const KEEPALIVE_PROBES: u32 = 9;
 
 /// A failure to connect. `Display` gives the same message as Go.
@@ -96,8 +100,8 @@ impl std::error::Error for Error {}
 pub enum Endpoint {
     /// An IP address and a TCP port.
     Ip(IpAddr, u16),
-    /// A host name, a TCP port and the address family: `Some(true)` for IPv6, `Some(false)` for IPv4, `None` for
-    /// either.
+    /// A host name, a TCP port and the address family: `Some(true)` for IPv6, `Some(false)` for
+    /// IPv4, `None` for either.
     Name(String, u16, Option<bool>),
     /// The path of a Unix socket.
     Unix(PathBuf),
@@ -111,7 +115,8 @@ impl Endpoint {
         Self::Tls(Box::new(self), tls)
     }
 
-    /// Converts the authority of an `http` URL (`host`, `host:port` or `[ip6]:port`). The default port is 80.
+    /// Converts the authority of an `http` URL (`host`, `host:port` or `[ip6]:port`). The default
+    /// port is 80.
     pub fn of_authority(authority: &http::uri::Authority) -> Self {
         let host = authority.host().trim_matches(['[', ']']);
         let port = authority.port_u16().unwrap_or(80);
@@ -142,7 +147,8 @@ impl Endpoint {
     }
 }
 
-/// Converts a TCP or Unix multiaddress to an [`Endpoint`]. Protocols after TCP (`/http`, `/p2p/…`) are ignored.
+/// Converts a TCP or Unix multiaddress to an [`Endpoint`]. Protocols after TCP (`/http`, `/p2p/…`)
+/// are ignored.
 pub fn endpoint(address: &Multiaddr) -> Result<Endpoint, super::Error> {
     let refused = || super::Error::NotListenable(address.clone());
     let mut parts = address.iter();
@@ -208,7 +214,8 @@ fn refused(network: &'static str, address: String, cause: io::Error) -> Error {
     }
 }
 
-/// Connects over TCP to a host name or an IP address. `wants_v6` restricts a name's addresses to IPv6 or IPv4.
+/// Connects over TCP to a host name or an IP address. `wants_v6` restricts a name's addresses to
+/// IPv6 or IPv4.
 pub async fn tcp(host: &str, port: u16, wants_v6: Option<bool>) -> Result<TcpStream, Error> {
     if let Ok(ip) = host.parse() {
         return any(&[SocketAddr::new(ip, port)]).await;
@@ -252,8 +259,8 @@ async fn lookup(
     }
 }
 
-/// Tries the addresses with staggered starts and returns the first connection. If all fail, returns the first address's
-/// error.
+/// Tries the addresses with staggered starts and returns the first connection. If all fail, returns
+/// the first address's error.
 pub async fn any(addresses: &[SocketAddr]) -> Result<TcpStream, Error> {
     race(addresses, Instant::now() + DIAL_TIMEOUT).await
 }
@@ -314,8 +321,8 @@ fn interleave_families(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
     order
 }
 
-/// Disables Nagle's algorithm, which would only delay requests, and enables TCP keepalive to detect dead servers.
-/// Errors are ignored because the connection works without either option.
+/// Disables Nagle's algorithm, which would only delay requests, and enables TCP keepalive to detect
+/// dead servers. Errors are ignored because the connection works without either option.
 fn set_socket_options(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let keepalive = socket2::TcpKeepalive::new()
@@ -393,7 +400,8 @@ mod tests {
         assert_eq!(interleave_families(&[]), []);
     }
 
-    /// Returns a listener with a full backlog, so that new connections are neither accepted nor refused.
+    /// Returns a listener with a full backlog, so that new connections are neither accepted nor
+    /// refused.
     async fn unresponsive_listener() -> (std::net::TcpListener, Vec<TcpStream>) {
         let socket =
             socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();

@@ -1,6 +1,8 @@
-//! State of in-flight requests, shared between a connection's I/O layer (`wire`) and its hyper service (`conn`).
+//! State of in-flight requests, shared between a connection's I/O layer (`wire`) and its hyper
+//! service (`conn`).
 //!
-//! There is one [`Shared`] per connection, and one [`Exchange`] per request until its response is complete.
+//! There is one [`Shared`] per connection, and one [`Exchange`] per request until its response is
+//! complete.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,8 +21,8 @@ use super::cutoff::Cutoff;
 
 /// Temporary name for a `Trailer` header that hyper would drop. `wire` restores the real name.
 pub(super) const RENAMED_TRAILER: &str = "x-kept-trailer";
-/// Name in a placeholder `Trailer` header that is added because hyper only sends announced trailers. The `wire` module
-/// removes that header before the response reaches the client.
+/// Name in a placeholder `Trailer` header that is added because hyper only sends announced
+/// trailers. The `wire` module removes that header before the response reaches the client.
 pub(super) const HIDDEN_TRAILER: &str = "X-Stream-Error";
 
 /// An edit that `wire` applies to the response headers that hyper has serialised.
@@ -34,8 +36,8 @@ pub(super) enum Rewrite {
 }
 
 impl Rewrite {
-    /// Decodes a stored [`Shared::rewrite`] value into the bytes to find in the serialised response headers and the
-    /// bytes to replace them with.
+    /// Decodes a stored [`Shared::rewrite`] value into the bytes to find in the serialised response
+    /// headers and the bytes to replace them with.
     pub(super) fn from_bits(bits: u8) -> Option<(&'static [u8], &'static [u8])> {
         match bits {
             1 => Some((b"X-Kept-Trailer: ", b"Trailer: ")),
@@ -61,12 +63,13 @@ pub(super) struct Shared {
     pub(super) in_flight: AtomicUsize,
     /// The [`Rewrite`] to apply to the next response headers, or 0 for none.
     pub(super) rewrite: AtomicU8,
-    /// The unescaped request targets of the requests that are queued for the hyper service, in order. The lock is never
-    /// held across an await.
+    /// The unescaped request targets of the requests that are queued for the hyper service, in
+    /// order. The lock is never held across an await.
     pub(super) targets: Mutex<VecDeque<Option<Bytes>>>,
     /// Waker of the task that waits for input.
     pub(super) reader: AtomicWaker,
-    /// The time since which writes to the socket have been blocked, if they are. Never locked across an await.
+    /// The time since which writes to the socket have been blocked, if they are. Never locked
+    /// across an await.
     pub(super) blocked_since: Mutex<Option<Instant>>,
     /// Whether the current response is an endless stream that the client can resume
     /// ([`Subscription`](super::respond::Subscription)).
@@ -75,13 +78,14 @@ pub(super) struct Shared {
     pub(super) has_been_served: AtomicBool,
     /// Who the client is, and the capacity that its current request holds.
     pub(super) admission: ClientState,
-    /// The cutoff of the latest request. It outlives the [`Exchange`], because a request body or an upgraded connection
-    /// can outlive the response. The lock is never held across an await.
+    /// The cutoff of the latest request. It outlives the [`Exchange`], because a request body or an
+    /// upgraded connection can outlive the response. The lock is never held across an await.
     cutoff: Mutex<Option<Cutoff>>,
 }
 
 impl Shared {
-    /// Fails if the latest request has lost its authorisation. Otherwise the task is woken when that happens.
+    /// Fails if the latest request has lost its authorisation. Otherwise the task is woken when
+    /// that happens.
     pub(super) fn check_cutoff(&self, cx: &mut Context<'_>) -> io::Result<()> {
         match self
             .cutoff
@@ -110,7 +114,8 @@ impl Shared {
 /// A guard for one in-flight request. It is dropped when the response is complete.
 pub(super) struct Exchange {
     shared: Arc<Shared>,
-    /// The request target as the client sent it. Set only if it had to be percent-encoded for hyper.
+    /// The request target as the client sent it. Set only if it had to be percent-encoded for
+    /// hyper.
     pub raw_target: Option<Bytes>,
 }
 
@@ -121,8 +126,8 @@ impl Exchange {
         self.shared.reader.wake();
     }
 
-    /// Returns the end of a streaming response whose cutoff is due: an error, so that the client does not take the
-    /// response for complete, or `Ok` for a subscription, which never is.
+    /// Returns the end of a streaming response whose cutoff is due: an error, so that the client
+    /// does not take the response for complete, or `Ok` for a subscription, which never is.
     pub(super) fn poll_cutoff(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.shared.check_cutoff(cx) {
             Ok(()) => Poll::Pending,
@@ -139,8 +144,8 @@ impl Exchange {
         }
     }
 
-    /// Records whether the response about to be sent is an endless stream that the client can resume. The connection of
-    /// such a response may be closed to admit another client.
+    /// Records whether the response about to be sent is an endless stream that the client can
+    /// resume. The connection of such a response may be closed to admit another client.
     pub(super) fn set_subscribed(&self, is_subscribed: bool) {
         self.shared
             .is_subscribed

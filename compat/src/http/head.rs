@@ -1,16 +1,17 @@
-//! Validation of a request head (request line and headers) by the rules of Go's net/http, before hyper parses it.
+//! Validation of a request head (request line and headers) by the rules of Go's net/http, before
+//! hyper parses it.
 //!
-//! [`read`] either rejects a head or returns the framing of its body and a modified head for hyper. The modified head
-//! has an extra `TE: trailers` header, without which hyper sends no trailers. Bytes of the target that Go accepts but
-//! `http::Uri` rejects are percent-encoded.
+//! [`read`] either rejects a head or returns the framing of its body and a modified head for hyper.
+//! The modified head has an extra `TE: trailers` header, without which hyper sends no trailers.
+//! Bytes of the target that Go accepts but `http::Uri` rejects are percent-encoded.
 
 use bytes::{Bytes, BytesMut};
 
 /// The header that is inserted first into every HTTP/1.1 request, so that hyper sends trailers.
 const TE_LINE: &[u8] = b"TE: trailers\r\n";
 
-/// Maximum number of request headers. With [`TE_LINE`] this is 100, the most that hyper parses without a heap
-/// allocation. The size limit is usually reached first.
+/// Maximum number of request headers. With [`TE_LINE`] this is 100, the most that hyper parses
+/// without a heap allocation. The size limit is usually reached first.
 const MAX_LINES: usize = 99;
 
 /// How the end of a request body is determined.
@@ -31,7 +32,8 @@ pub(super) struct Head {
     pub framing: Framing,
     /// Whether the request is a CONNECT or has an `Upgrade` header.
     pub upgrade: bool,
-    /// The request target as the client sent it. Set only if it had to be percent-encoded for hyper.
+    /// The request target as the client sent it. Set only if it had to be percent-encoded for
+    /// hyper.
     pub raw_target: Option<Bytes>,
 }
 
@@ -79,13 +81,14 @@ impl HeadError {
         let body = self.body.unwrap_or(self.status);
         let status = self.status;
         Bytes::from(format!(
-            "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n{body}"
+            "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: \
+             close\r\n\r\n{body}"
         ))
     }
 }
 
-/// Returns the length of the request head at the start of `input`, or `None` if the head is incomplete. The first
-/// `scanned` bytes were searched before.
+/// Returns the length of the request head at the start of `input`, or `None` if the head is
+/// incomplete. The first `scanned` bytes were searched before.
 pub(super) fn end_of_head(input: &[u8], scanned: usize) -> Option<usize> {
     let mut at = scanned.saturating_sub(3);
     while let Some(found) = input[at..].iter().position(|byte| *byte == b'\n') {
@@ -103,7 +106,8 @@ pub(super) fn end_of_head(input: &[u8], scanned: usize) -> Option<usize> {
     None
 }
 
-/// Rejects an incomplete request head that already has a malformed line. The first `scanned` bytes were checked before.
+/// Rejects an incomplete request head that already has a malformed line. The first `scanned` bytes
+/// were checked before.
 pub(super) fn early_refusal(input: &[u8], scanned: usize) -> Option<HeadError> {
     let last = scanned + input[scanned..].iter().rposition(|byte| *byte == b'\n')?;
     read(&input[..=last])
@@ -252,8 +256,8 @@ fn parse_length(value: &[u8]) -> Result<u64, HeadError> {
     }
 }
 
-/// Checks a request target as Go's URL parser does: it must be `*`, a path or an absolute URL, with valid
-/// percent-escapes in the path.
+/// Checks a request target as Go's URL parser does: it must be `*`, a path or an absolute URL, with
+/// valid percent-escapes in the path.
 fn check_target(method: &[u8], target: &[u8]) -> Result<(), HeadError> {
     if target.is_empty() || target.iter().any(|byte| *byte < b' ' || *byte == 0x7f) {
         return Err(BAD_REQUEST);
@@ -291,8 +295,8 @@ fn check_target(method: &[u8], target: &[u8]) -> Result<(), HeadError> {
     Ok(())
 }
 
-/// Percent-encodes the bytes of a target that `http::Uri` rejects or truncates at (`#`). Returns `None` if there are
-/// none.
+/// Percent-encodes the bytes of a target that `http::Uri` rejects or truncates at (`#`). Returns
+/// `None` if there are none.
 fn escape_target(target: &[u8]) -> Option<Vec<u8>> {
     let is_plain = |byte: u8| matches!(byte, b'!' | b'$'..=b';' | b'=' | b'?'..=b'[' | b']' | b'_' | b'a'..=b'z' | b'~');
     if target.iter().all(|byte| is_plain(*byte)) {

@@ -1,12 +1,13 @@
-//! Decompression of gzip responses, which a web server or a reverse proxy in front of Kubo may send.
+//! Decompression of gzip responses, which a web server or a reverse proxy in front of Kubo may
+//! send.
 
 use std::io::{self, Write};
 
 use bytes::{Buf, Bytes};
 use flate2::write::MultiGzDecoder;
 
-/// Number of compressed bytes that are decoded in one step. This bounds memory, since gzip can expand data about a
-/// thousandfold.
+/// Number of compressed bytes that are decoded in one step. This bounds memory, since gzip can
+/// expand data about a thousandfold.
 const STEP_BYTES: usize = 4 * 1024;
 
 /// A streaming gzip decoder that returns at most a few megabytes at a time.
@@ -31,7 +32,8 @@ impl Inflate {
         self.compressed = chunk;
     }
 
-    /// Returns the next decompressed bytes, or an empty buffer if more input is needed. Errors use Go's wording.
+    /// Returns the next decompressed bytes, or an empty buffer if more input is needed. Errors use
+    /// Go's wording.
     pub fn decode(&mut self) -> Result<Bytes, String> {
         while self.compressed.has_remaining() {
             let step = self

@@ -20,11 +20,13 @@ const BACKLOG: i32 = 4096;
 /// Idle time before TCP keepalive probes are sent to a client, as in Go.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// Maximum bytes of a response that wait in the kernel to be sent. Bytes that are in flight do not count.
+/// Maximum bytes of a response that wait in the kernel to be sent. Bytes that are in flight do not
+/// count.
 #[cfg(target_os = "linux")]
 const MAX_UNSENT_BYTES: u32 = 128 << 10;
 
-/// A listening socket. Connections wait in its backlog until [`serve`](super::conn::serve) accepts them.
+/// A listening socket. Connections wait in its backlog until [`serve`](super::conn::serve) accepts
+/// them.
 #[derive(Debug)]
 pub struct Listener {
     socket: Socket,
@@ -38,8 +40,9 @@ enum Socket {
 }
 
 impl Listener {
-    /// Binds a socket to `address`. A Unix socket on which nothing listens is replaced, and any other existing file
-    /// is an error. The file that this call creates is removed when the listener is dropped.
+    /// Binds a socket to `address`. A Unix socket on which nothing listens is replaced, and any
+    /// other existing file is an error. The file that this call creates is removed when the
+    /// listener is dropped.
     pub async fn bind(address: &Multiaddr) -> Result<Self, Error> {
         let failed = |source| Error::Bind {
             address: address.clone(),
@@ -75,7 +78,8 @@ impl Listener {
             Some(socket2::Protocol::TCP),
         )?;
         if address.is_ipv6() {
-            // An IPv6 socket must not accept IPv4, so that `/ip4/0.0.0.0` can be bound to the same port.
+            // An IPv6 socket must not accept IPv4, so that `/ip4/0.0.0.0` can be bound to the same
+            // port.
             socket.set_only_v6(true)?;
         }
         socket.set_reuse_address(true)?;
@@ -87,7 +91,8 @@ impl Listener {
         Ok((Socket::Tcp(listener), address))
     }
 
-    /// Returns the bound address. If port 0 was requested, it contains the port that the system chose.
+    /// Returns the bound address. If port 0 was requested, it contains the port that the system
+    /// chose.
     pub fn local_addr(&self) -> Multiaddr {
         self.address.clone()
     }
@@ -97,12 +102,14 @@ impl Listener {
         match &self.socket {
             Socket::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                // Responses are written in complete pieces, so Nagle's algorithm would only delay them.
+                // Responses are written in complete pieces, so Nagle's algorithm would only delay
+                // them.
                 let _ = stream.set_nodelay(true);
                 // TCP keepalive detects dead clients, whose long polls would otherwise never end.
                 let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE);
                 let _ = socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive);
-                // Otherwise the kernel takes megabytes for a client that does not read, and a slow client looks stalled.
+                // Otherwise the kernel takes megabytes for a client that does not read, and a slow
+                // client looks stalled.
                 #[cfg(target_os = "linux")]
                 let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
                 Ok((Stream::Tcp(stream), PeerAddr::Ip(peer.ip())))

@@ -1,10 +1,11 @@
 //! The access log, in the Common Log Format.
 //!
-//! A request's line is written when the last byte of its response has been passed to the connection. An aborted
-//! response is not logged.
+//! A request's line is written when the last byte of its response has been passed to the
+//! connection. An aborted response is not logged.
 //!
-//! In the process's log, successful polls of the REST API have the level `debug`, so that they do not drown other
-//! lines. An access log file gets every line, so a client cannot keep its requests out of it.
+//! In the process's log, successful polls of the REST API have the level `debug`, so that they do
+//! not drown other lines. An access log file gets every line, so a client cannot keep its requests
+//! out of it.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -57,8 +58,8 @@ pub enum Facility {
 }
 
 impl AccessLog {
-    /// Opens an access log that appends to `file` (created with mode 0600), or that writes to `facility` if `file` is
-    /// `None`.
+    /// Opens an access log that appends to `file` (created with mode 0600), or that writes to
+    /// `facility` if `file` is `None`.
     pub fn open(file: Option<&Path>, facility: Facility) -> io::Result<Self> {
         let sink = match file {
             None => Sink::Facility(facility),
@@ -104,8 +105,8 @@ impl Sink {
                     tracing::error!("http: cannot write the access log: {e}");
                 }
             }
-            // The access log line is already escaped, so it is logged verbatim. It keeps its line feed, as in the Go
-            // implementation.
+            // The access log line is already escaped, so it is logged verbatim. It keeps its line
+            // feed, as in the Go implementation.
             Self::Facility(Facility::RestApi) if is_routine => {
                 debug!(target: "restapilog", multiline = true, "{line}");
             }
@@ -130,7 +131,8 @@ fn is_poll(request: &Request) -> bool {
             || PROBES.contains(&request.uri().path()))
 }
 
-/// Formats the access log fields that are known before the response. Also returns the byte range of the user field.
+/// Formats the access log fields that are known before the response. Also returns the byte range of
+/// the user field.
 fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
     let user = request
         .uri()
@@ -162,7 +164,8 @@ fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
 }
 
 thread_local! {
-    /// The Unix second of the last log line and its formatted timestamp, cached to format it only once per second.
+    /// The Unix second of the last log line and its formatted timestamp, cached to format it only
+    /// once per second.
     static TIMESTAMP: RefCell<(u64, String)> = const { RefCell::new((0, String::new())) };
 }
 

@@ -1,4 +1,5 @@
-//! A parser for `type/subtype; key=value` that matches Go's `mime.ParseMediaType`. Parameter values are bytes.
+//! A parser for `type/subtype; key=value` that matches Go's `mime.ParseMediaType`. Parameter values
+//! are bytes.
 
 use std::collections::BTreeMap;
 
@@ -124,8 +125,8 @@ fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
         rest = after;
         match rest {
             [b'"', after @ ..] => return Some((value, after)),
-            // A backslash only escapes special characters. Before a letter it is kept, because it may be part of a
-            // Windows path.
+            // A backslash only escapes special characters. Before a letter it is kept, because it
+            // may be part of a Windows path.
             [b'\\', escaped, after @ ..] if is_special(*escaped) => {
                 value.push(*escaped);
                 rest = after;
@@ -139,7 +140,8 @@ fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     }
 }
 
-/// Decodes an RFC 2231 parameter: `name*`, or the continuations `name*0`, `name*1*`, … up to the first gap.
+/// Decodes an RFC 2231 parameter: `name*`, or the continuations `name*0`, `name*1*`, … up to the
+/// first gap.
 fn joined(name: &str, pieces: &Params) -> Option<Vec<u8>> {
     if let Some(value) = pieces.get(&format!("{name}*")) {
         return extended(value);
@@ -158,7 +160,8 @@ fn joined(name: &str, pieces: &Params) -> Option<Vec<u8>> {
     value
 }
 
-/// Decodes an RFC 2231 `charset'language'percent-encoded` value. The charset must be UTF-8 or ASCII.
+/// Decodes an RFC 2231 `charset'language'percent-encoded` value. The charset must be UTF-8 or
+/// ASCII.
 fn extended(value: &[u8]) -> Option<Vec<u8>> {
     let mut pieces = value.splitn(3, |byte| *byte == b'\'');
     let (charset, _, text) = (pieces.next()?, pieces.next()?, pieces.next()?);

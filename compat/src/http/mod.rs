@@ -6,13 +6,15 @@
 //!                           timeouts               order                                     uploads: `multipart`
 //! ```
 //!
-//! - hyper handles framing and keep-alive. `wire` and `conn` correct its differences from Go's server: unrequested
-//!   trailers, timeouts, error responses and header order.
-//! - Each API supplies its own routes. [`server`] assembles the middleware from the configuration section that the REST
-//!   API and the pinning service have in common.
+//! - hyper handles framing and keep-alive. `wire` and `conn` correct its differences from Go's
+//!   server: unrequested trailers, timeouts, error responses and header order.
+//! - Each API supplies its own routes. [`server`] assembles the middleware from the configuration
+//!   section that the REST API and the pinning service have in common.
 //! - This module imports [`config`](crate::config), and `config` does not import this module.
-//! - Memory per connection is bounded: headers have a size limit, and bodies are streamed with backpressure.
-//! - Dropping a response body, for example because the client disconnected, cancels the work that produces it.
+//! - Memory per connection is bounded: headers have a size limit, and bodies are streamed with
+//!   backpressure.
+//! - Dropping a response body, for example because the client disconnected, cancels the work that
+//!   produces it.
 
 pub mod admission;
 pub mod attentive;

@@ -1,10 +1,12 @@
 //! A streaming parser for multipart uploads that matches Go's `mime/multipart` and boxo's `files`.
 //!
-//! [`Multipart`] yields one entry per part, in order. It buffers at most the headers of one part or one piece of the
-//! body. File names and symlink targets may be any bytes. The importer, not this parser, builds the directory tree.
+//! [`Multipart`] yields one entry per part, in order. It buffers at most the headers of one part or
+//! one piece of the body. File names and symlink targets may be any bytes. The importer, not this
+//! parser, builds the directory tree.
 //!
-//! A part without a valid `Content-Disposition`, or a body that ends in the headers of its first part, is a
-//! [`BadRequest`](crate::api::ErrorKind::BadRequest). Other parse errors are internal errors with Go's message.
+//! A part without a valid `Content-Disposition`, or a body that ends in the headers of its first
+//! part, is a [`BadRequest`](crate::api::ErrorKind::BadRequest). Other parse errors are internal
+//! errors with Go's message.
 
 mod quoted_printable;
 
@@ -30,9 +32,11 @@ const MAX_PART_HEAD: usize = 256 << 10;
 /// Maximum length of a symlink target. Operating systems allow at most 4096 bytes.
 const MAX_TARGET: usize = 64 << 10;
 
-/// The error message for a request whose content type is not multipart. (Go: net/http `ErrNotMultipart`)
+/// The error message for a request whose content type is not multipart. (Go: net/http
+/// `ErrNotMultipart`)
 pub const NOT_MULTIPART: &str = "request Content-Type isn't multipart/form-data";
-/// The error message for a multipart content type without a boundary. (Go: net/http `ErrMissingBoundary`)
+/// The error message for a multipart content type without a boundary. (Go: net/http
+/// `ErrMissingBoundary`)
 pub const NO_BOUNDARY: &str = "no multipart boundary param in Content-Type";
 /// The error message for a body that ends before its closing boundary.
 const TRUNCATED: &str = "multipart: NextPart: EOF";
@@ -68,14 +72,16 @@ enum State {
     End,
 }
 
-/// Completes when the first entry of an upload has been parsed, so that a handler can delay its response until then.
+/// Completes when the first entry of an upload has been parsed, so that a handler can delay its
+/// response until then.
 pub type Started = oneshot::Receiver<()>;
 
 impl<B> Multipart<B>
 where
     B: Body<Data = Bytes> + Unpin + Send,
 {
-    /// Creates a reader for `body` from the request's headers. The error is [`NOT_MULTIPART`] or [`NO_BOUNDARY`].
+    /// Creates a reader for `body` from the request's headers. The error is [`NOT_MULTIPART`] or
+    /// [`NO_BOUNDARY`].
     pub fn new(headers: &HeaderMap, body: B) -> std::result::Result<(Self, Started), &'static str> {
         let content_type = headers
             .get(CONTENT_TYPE)
@@ -114,7 +120,8 @@ where
                 self.is_ended = true;
                 break;
             };
-            // A body error means that the client disconnected. Go's server reports the same message.
+            // A body error means that the client disconnected. Go's server reports the same
+            // message.
             let frame = frame.map_err(|_| Error::internal("unexpected EOF"))?;
             let Ok(data) = frame.into_data() else {
                 continue;
@@ -125,8 +132,8 @@ where
             self.buffer = if self.buffer.is_empty() {
                 data
             } else {
-                // The buffer is extended in place if possible, so that input in single bytes does not cause a copy for
-                // each byte.
+                // The buffer is extended in place if possible, so that input in single bytes does
+                // not cause a copy for each byte.
                 let mut joined = std::mem::take(&mut self.buffer)
                     .try_into_mut()
                     .unwrap_or_else(|shared| BytesMut::from(&shared[..]));
@@ -138,8 +145,8 @@ where
         Ok(false)
     }
 
-    /// Reads a line of at most `limit` bytes, with its line ending. At the end of the body, returns the remaining
-    /// bytes.
+    /// Reads a line of at most `limit` bytes, with its line ending. At the end of the body, returns
+    /// the remaining bytes.
     async fn line(&mut self, limit: usize) -> Result<Bytes> {
         let mut searched = 0;
         loop {
@@ -148,8 +155,8 @@ where
                 return Ok(self.buffer.split_to(at + 1));
             }
             searched = self.buffer.len();
-            // The line length is also checked before the line is complete, so that the result does not depend on how
-            // the body is split into pieces.
+            // The line length is also checked before the line is complete, so that the result does
+            // not depend on how the body is split into pieces.
             if searched > limit {
                 return Err(Error::internal("multipart: NextPart: bufio: buffer full"));
             }
@@ -270,7 +277,8 @@ where
         }
     }
 
-    /// Returns the next piece of the current part with quoted-printable encoding removed, or `None` at the part's end.
+    /// Returns the next piece of the current part with quoted-printable encoding removed, or `None`
+    /// at the part's end.
     async fn read_decoded(&mut self) -> Result<Option<Bytes>> {
         loop {
             let piece = self.read_part().await?;
@@ -296,7 +304,8 @@ where
             let State::Part { is_fresh } = self.state else {
                 return Ok(None);
             };
-            // In an empty part, the boundary may follow the headers without a preceding line ending.
+            // In an empty part, the boundary may follow the headers without a preceding line
+            // ending.
             if is_fresh {
                 let n = self.dash_boundary.len();
                 while self.buffer.len() < n + 2
@@ -359,8 +368,8 @@ where
         }
     }
 
-    /// Returns whether the bytes at offset `at` may follow a multipart boundary (whitespace, `--` or the end of the
-    /// body), or `None` if more input is needed.
+    /// Returns whether the bytes at offset `at` may follow a multipart boundary (whitespace, `--`
+    /// or the end of the body), or `None` if more input is needed.
     fn ends_here(&self, at: usize) -> Option<bool> {
         match &self.buffer[at..] {
             [] => self.is_ended.then_some(true),
@@ -428,15 +437,16 @@ impl PartHeaders {
         Ok(())
     }
 
-    /// Returns whether the part is quoted-printable. All other transfer encodings are passed through undecoded.
+    /// Returns whether the part is quoted-printable. All other transfer encodings are passed
+    /// through undecoded.
     fn is_quoted_printable(&self) -> bool {
         self.transfer_encoding
             .as_ref()
             .is_some_and(|name| name.eq_ignore_ascii_case(b"quoted-printable"))
     }
 
-    /// Builds the upload entry from the part's headers. The caller fills in the target of a symlink. The part's form
-    /// name is written to `form_name`.
+    /// Builds the upload entry from the part's headers. The caller fills in the target of a
+    /// symlink. The part's form name is written to `form_name`.
     fn entry(&self, form_name: &mut Vec<u8>) -> Result<Entry> {
         let kind = match self.essence()?.as_deref() {
             Some("multipart/form-data" | "application/x-directory") => EntryKind::Directory,
@@ -469,7 +479,8 @@ impl PartHeaders {
 
     fn essence(&self) -> Result<Option<String>> {
         match self.content_type.as_deref() {
-            // Fast path: nearly every part has no content type or `application/octet-stream`, which needs no parsing.
+            // Fast path: nearly every part has no content type or `application/octet-stream`, which
+            // needs no parsing.
             None | Some([] | b"application/octet-stream") => Ok(None),
             Some(text) => media_type::parse(text)
                 .map(|parsed| Some(parsed.essence))
@@ -528,8 +539,8 @@ where
     }
 }
 
-/// Parses a form name such as `file?mode=0644&mtime=1604320482&mtime-nsecs=5`. As in Kubo, an unreadable value counts as
-/// absent, and a query without `mtime` means the Unix epoch.
+/// Parses a form name such as `file?mode=0644&mtime=1604320482&mtime-nsecs=5`. As in Kubo, an
+/// unreadable value counts as absent, and a query without `mtime` means the Unix epoch.
 fn metadata_of(form_name: &[u8]) -> FileMetadata {
     const NANOS: i64 = 1_000_000_000;
     let Some(at) = memchr::memchr(b'?', form_name) else {

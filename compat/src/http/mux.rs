@@ -52,12 +52,14 @@ enum Segment {
     Rest(&'static str, bool),
 }
 
-/// The path parameters that a route captured. Each invalid UTF-8 byte is replaced by U+FFFD, as Go prints it.
+/// The path parameters that a route captured. Each invalid UTF-8 byte is replaced by U+FFFD, as Go
+/// prints it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Params(Vec<(&'static str, String)>);
 
 impl Params {
-    /// Returns the value of the path parameter `name`, or the empty string if the route has no such parameter.
+    /// Returns the value of the path parameter `name`, or the empty string if the route has no such
+    /// parameter.
     pub fn get(&self, name: &str) -> &str {
         self.0
             .iter()
@@ -97,8 +99,8 @@ impl<T> Mux<T> {
         }
     }
 
-    /// Marks the routes from index `first` on as additions to the Go implementation's. Such routes do not affect the
-    /// choice between 404 and 405 for requests that they do not match.
+    /// Marks the routes from index `first` on as additions to the Go implementation's. Such routes
+    /// do not affect the choice between 404 and 405 for requests that they do not match.
     #[must_use]
     pub fn with_additions_from(self, first: usize) -> Self {
         Self {
@@ -109,8 +111,8 @@ impl<T> Mux<T> {
 
     /// Finds the route for a method and a percent-decoded path.
     ///
-    /// As in gorilla/mux, a path that matches with the wrong method gives 404 rather than 405 if any later route has
-    /// the request's method.
+    /// As in gorilla/mux, a path that matches with the wrong method gives 404 rather than 405 if
+    /// any later route has the request's method.
     pub fn find(&self, method: &Method, path: &[u8]) -> Found<'_, T> {
         let mut is_known_path = false;
         for (at, route) in self.routes.iter().enumerate() {
@@ -157,8 +159,8 @@ impl<T> Compiled<T> {
         let mut params = Params::default();
         for (i, segment) in self.segments.iter().enumerate() {
             if let Segment::Rest(name, takes_line_feeds) = segment {
-                // A `{name:.*}` segment does not match a path with a line feed, because `.` does not match one in Go's
-                // regular expressions.
+                // A `{name:.*}` segment does not match a path with a line feed, because `.` does
+                // not match one in Go's regular expressions.
                 if !takes_line_feeds && rest.contains(&b'\n') {
                     return None;
                 }
@@ -205,26 +207,28 @@ pub fn method_not_allowed() -> Response {
     respond::empty(StatusCode::METHOD_NOT_ALLOWED)
 }
 
-/// Returns a 307 redirect that removes a trailing slash from the path. Returns `None` for `/` and for paths without
-/// one.
+/// Returns a 307 redirect that removes a trailing slash from the path. Returns `None` for `/` and
+/// for paths without one.
 pub fn slash_redirect(method: &Method, uri: &Uri) -> Option<Response> {
     slash_redirect_to(method, uri, query(uri).as_bytes())
 }
 
-/// Returns the [`slash_redirect`] or [`clean_redirect`] that a request needs, if any. The query is kept as it was sent.
+/// Returns the [`slash_redirect`] or [`clean_redirect`] that a request needs, if any. The query is
+/// kept as it was sent.
 pub fn redirect_of<B>(request: &http::Request<B>) -> Option<Response> {
     let query = sent_query(request);
     slash_redirect_to(request.method(), request.uri(), &query)
         .or_else(|| clean_redirect_to(request.uri(), &query))
 }
 
-/// Returns a 301 redirect to the cleaned path, like [`clean_redirect`], but keeps the query exactly as the client sent
-/// it.
+/// Returns a 301 redirect to the cleaned path, like [`clean_redirect`], but keeps the query exactly
+/// as the client sent it.
 pub fn clean_redirect_of<B>(request: &http::Request<B>) -> Option<Response> {
     clean_redirect_to(request.uri(), &sent_query(request))
 }
 
-/// Returns the query as the client sent it, including its `?` and without the escaping added for [`Uri`].
+/// Returns the query as the client sent it, including its `?` and without the escaping added for
+/// [`Uri`].
 fn sent_query<B>(request: &http::Request<B>) -> Vec<u8> {
     match request.extensions().get::<RawTarget>() {
         Some(RawTarget(raw)) => {
@@ -261,7 +265,8 @@ fn slash_redirect_to(method: &Method, uri: &Uri, query: &[u8]) -> Option<Respons
             .headers_mut()
             .insert(http::header::CONTENT_TYPE, html);
     }
-    // The Go implementation escapes non-ASCII bytes in the `Location` of a 307, but not in that of a 301.
+    // The Go implementation escapes non-ASCII bytes in the `Location` of a 307, but not in that of
+    // a 301.
     let location: Vec<u8> = location.bytes().flat_map(escape_beyond_ascii).collect();
     insert_location(&mut response, &location);
     Some(response)

@@ -1,6 +1,7 @@
 //! The OpenAPI documents of the APIs, maintained as YAML and served as JSON.
 //!
-//! The test `openapi` checks the documents against the route tables and the parameters that the parsers read.
+//! The test `openapi` checks the documents against the route tables and the parameters that the
+//! parsers read.
 
 use std::sync::OnceLock;
 

@@ -1,8 +1,10 @@
-//! A client stream that reads a long response in large batches, like interrupt coalescing in a network driver.
+//! A client stream that reads a long response in large batches, like interrupt coalescing in a
+//! network driver.
 //!
-//! Kubo writes file content 4 KiB at a time, and every write wakes the reader. These wakeups cost more than copying the
-//! data. So if a long and fast response has drained the socket, the socket leaves the runtime's poller for a
-//! millisecond, and the kernel collects the next batch. Short or slow responses are never delayed.
+//! Kubo writes file content 4 KiB at a time, and every write wakes the reader. These wakeups cost
+//! more than copying the data. So if a long and fast response has drained the socket, the socket
+//! leaves the runtime's poller for a millisecond, and the kernel collects the next batch. Short or
+//! slow responses are never delayed.
 
 use std::io;
 use std::pin::Pin;
@@ -93,7 +95,8 @@ impl AsyncRead for Paced {
             self.n_until_pause = self
                 .n_until_pause
                 .saturating_sub(buf.filled().len() - n_before);
-            // A task that has used up its budget must yield, although the socket may have more data.
+            // A task that has used up its budget must yield, although the socket may have more
+            // data.
             if read.is_ready()
                 || self.n_until_pause > 0
                 || !tokio::task::coop::has_budget_remaining()
@@ -147,7 +150,8 @@ mod tests {
 
     use super::*;
 
-    /// Transfers `n_bytes` from the server, and returns whether the client pauses once it has drained its socket.
+    /// Transfers `n_bytes` from the server, and returns whether the client pauses once it has
+    /// drained its socket.
     async fn pauses_after(n_bytes: usize, client: &mut Paced, server: &mut TcpStream) -> bool {
         let sent: Vec<u8> = (0..n_bytes).map(|i| (i % 251) as u8).collect();
         let mut received = vec![0; n_bytes];

@@ -1,9 +1,10 @@
 //! Client connections and the pool of idle connections.
 //!
-//! A connection has no task of its own. The request that borrowed the connection polls it while waiting for the
-//! response. This avoids task switches and keeps data that was read together in one piece. Dropping a request or its
-//! response closes the connection, which tells the server to cancel. Idle connections are not polled, so a closed one
-//! is only detected when it is taken from the pool.
+//! A connection has no task of its own. The request that borrowed the connection polls it while
+//! waiting for the response. This avoids task switches and keeps data that was read together in one
+//! piece. Dropping a request or its response closes the connection, which tells the server to
+//! cancel. Idle connections are not polled, so a closed one is only detected when it is taken from
+//! the pool.
 
 use std::fmt;
 use std::future::Future;
@@ -33,8 +34,8 @@ const MAX_IDLE_TIME: Duration = Duration::from_secs(90);
 const MAX_IDLE: usize = 64;
 /// Size of the read buffer, which also limits the size of response headers.
 const MAX_READ_AHEAD: usize = 256 << 10;
-/// Maximum number of response headers: slightly more than the Go implementation was observed to forward. hyper
-/// allocates space for this many with every response.
+/// Maximum number of response headers: slightly more than the Go implementation was observed to
+/// forward. hyper allocates space for this many with every response.
 const MAX_HEADERS: usize = 320;
 
 /// An error that ends a streaming body early.
@@ -43,7 +44,8 @@ pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 /// The boxed body of an outgoing request.
 pub type ClientBody = UnsyncBoxBody<Bytes, BodyError>;
 
-/// The bounds that the body type of an outgoing request must meet. Implemented for every type that meets them.
+/// The bounds that the body type of an outgoing request must meet. Implemented for every type that
+/// meets them.
 pub trait Outgoing:
     Body<Data = Bytes, Error: Into<BodyError>> + fmt::Debug + Send + Unpin + 'static
 {
@@ -54,8 +56,8 @@ impl<B> Outgoing for B where
 {
 }
 
-/// A newtype around [`ClientBody`]. It hides the lifetime in the boxed error type, which prevents the compiler from
-/// proving that a future with a generic connection is `Send`.
+/// A newtype around [`ClientBody`]. It hides the lifetime in the boxed error type, which prevents
+/// the compiler from proving that a future with a generic connection is `Send`.
 #[derive(Debug)]
 pub struct AnyBody(pub(super) ClientBody);
 
@@ -82,7 +84,8 @@ impl Body for AnyBody {
 /// Idle connections to one server.
 #[derive(Debug)]
 pub(super) struct Pool<B: Outgoing> {
-    /// A stack of idle connections, most recently used last. The lock is never held across an await.
+    /// A stack of idle connections, most recently used last. The lock is never held across an
+    /// await.
     #[allow(
         clippy::vec_box,
         reason = "a connection stays in its box while it goes from the pool to a reply and back"
@@ -141,7 +144,8 @@ pub struct Link<B: Outgoing = AnyBody> {
     pool: Weak<Pool<B>>,
 }
 
-/// A hyper HTTP/1.1 client connection: the handle that sends requests and the future that performs the I/O.
+/// A hyper HTTP/1.1 client connection: the handle that sends requests and the future that performs
+/// the I/O.
 #[derive(Debug)]
 struct Http1<B: Outgoing> {
     sender: SendRequest<B>,
@@ -224,7 +228,8 @@ impl<B: Outgoing> Link<B> {
     ) -> Result<Response<Reply<B>>, SendError<B>> {
         let http = &mut *self.http;
         http.has_received.store(false, Ordering::Relaxed);
-        // If the task has used up its Tokio budget, a response that has arrived would look pending, and so look lost.
+        // If the task has used up its Tokio budget, a response that has arrived would look pending,
+        // and so look lost.
         let mut response = std::pin::pin!(tokio::task::unconstrained(
             http.sender.try_send_request(request)
         ));
@@ -305,7 +310,8 @@ impl<B: Outgoing> Http1<B> {
 #[derive(Debug)]
 pub struct Reply<B: Outgoing = AnyBody> {
     body: Incoming,
-    /// The connection. `None` after the body has ended, or if a separate task drives the connection.
+    /// The connection. `None` after the body has ended, or if a separate task drives the
+    /// connection.
     link: Option<Link<B>>,
 }
 
@@ -352,7 +358,8 @@ impl<B: Outgoing> Body for Reply<B> {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Some(Err(failure))) => {
                 this.link = None;
-                // The connection's error is preferred, because the body's error lacks the underlying cause.
+                // The connection's error is preferred, because the body's error lacks the
+                // underlying cause.
                 Poll::Ready(Some(Err(error_text(&cause.unwrap_or(failure)).into())))
             }
             Poll::Ready(frame) => {

@@ -60,7 +60,8 @@ impl ByteRange {
     }
 }
 
-/// Builds the 416 response for a range that starts after the last byte. `refusal` makes it from a message.
+/// Builds the 416 response for a range that starts after the last byte. `refusal` makes it from a
+/// message.
 pub fn not_satisfiable(size: u64, refusal: impl FnOnce(&str) -> Response) -> Response {
     let mut response = refusal(&format!("invalid range: there are {size} bytes"));
     if let Ok(value) = HeaderValue::try_from(format!("bytes */{size}")) {
@@ -69,15 +70,17 @@ pub fn not_satisfiable(size: u64, refusal: impl FnOnce(&str) -> Response) -> Res
     response
 }
 
-/// Returns whether the `If-Range` header is absent or matches a strong `etag`. Dates never match, because they are too
-/// coarse to prove that the client's partial copy is current. See RFC 9110, section 13.1.5.
+/// Returns whether the `If-Range` header is absent or matches a strong `etag`. Dates never match,
+/// because they are too coarse to prove that the client's partial copy is current. See RFC 9110,
+/// section 13.1.5.
 fn if_range_matches(headers: &HeaderMap, etag: &str) -> bool {
     headers.get(IF_RANGE).is_none_or(|client_tags| {
         client_tags.as_bytes() == etag.as_bytes() && !etag.starts_with("W/")
     })
 }
 
-/// Returns the first satisfiable range of a `Range` header, `None` if it is malformed, or an error if no range fits.
+/// Returns the first satisfiable range of a `Range` header, `None` if it is malformed, or an error
+/// if no range fits.
 fn range_of(text: &str, size: u64) -> Result<Option<Range<u64>>, ()> {
     let Some(specs) = text.strip_prefix("bytes=") else {
         return Ok(None);

@@ -8,10 +8,12 @@ use super::conn::RawTarget;
 use crate::go::query::unescape;
 use crate::types::TOKEN_PREFIX;
 
-/// The query parameter in which the `ipfs` command sends the secret of its `--api-auth` option with every request.
+/// The query parameter in which the `ipfs` command sends the secret of its `--api-auth` option with
+/// every request.
 const API_AUTH: &str = "api-auth=";
 
-/// Returns the request target with each scoped token and each `api-auth` value replaced by `REDACTED`.
+/// Returns the request target with each scoped token and each `api-auth` value replaced by
+/// `REDACTED`.
 pub fn redact(target: &str) -> Cow<'_, str> {
     let mut text = Cow::Borrowed(target);
     // The parameter's name may be percent-encoded.
@@ -49,8 +51,8 @@ pub fn redact(target: &str) -> Cow<'_, str> {
     text
 }
 
-/// Removes `api-auth` from the query of a request. The `Authorization` header has the same secret, and daemons and
-/// other peers may log the query.
+/// Removes `api-auth` from the query of a request. The `Authorization` header has the same secret,
+/// and daemons and other peers may log the query.
 pub(super) fn remove_api_auth<B>(request: &mut http::Request<B>) {
     let uri = request.uri();
     let Some(query) = uri
@@ -65,7 +67,8 @@ pub(super) fn remove_api_auth<B>(request: &mut http::Request<B>) {
     parts.path_and_query = format!("{}{separator}{}", uri.path(), kept.join("&"))
         .parse()
         .ok();
-    // Removing parameters cannot make a target invalid. If it did, the default target would not match a route.
+    // Removing parameters cannot make a target invalid. If it did, the default target would not
+    // match a route.
     *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
     request.extensions_mut().remove::<RawTarget>();
 }

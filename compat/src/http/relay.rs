@@ -1,9 +1,11 @@
-//! Adapts streamed responses to reverse proxies, which may be half-duplex and may drop HTTP trailers.
+//! Adapts streamed responses to reverse proxies, which may be half-duplex and may drop HTTP
+//! trailers.
 //!
-//! - nginx and Caddy stop forwarding a request body when the response begins. Behind a proxy, the response is therefore
-//!   buffered until the handler has read the request.
-//! - nginx drops the trailer that reports a late error. A client that sends `Prefer: stream-end` gets the outcome as the
-//!   last line of the body too. For other clients the response is aborted, so that it does not look complete.
+//! - nginx and Caddy stop forwarding a request body when the response begins. Behind a proxy, the
+//!   response is therefore buffered until the handler has read the request.
+//! - nginx drops the trailer that reports a late error. A client that sends `Prefer: stream-end`
+//!   gets the outcome as the last line of the body too. For other clients the response is aborted,
+//!   so that it does not look complete.
 //!
 //! Responses to direct clients that state no preference are unchanged.
 
@@ -31,8 +33,8 @@ pub(crate) const PREFERENCE_APPLIED: &str = "preference-applied";
 /// The request header with which a reverse proxy declares that it drops trailers.
 const X_DROPS_TRAILERS: &str = "x-drops-trailers";
 
-/// Request headers that reveal a reverse proxy. `X-Forwarded-For` is left out, because the peer's own IPFS proxy, which
-/// is full-duplex, sends it to the embedded node.
+/// Request headers that reveal a reverse proxy. `X-Forwarded-For` is left out, because the peer's
+/// own IPFS proxy, which is full-duplex, sends it to the embedded node.
 const PROXY_HEADERS: [&str; 5] = [
     "forwarded",
     "via",
@@ -41,7 +43,8 @@ const PROXY_HEADERS: [&str; 5] = [
     "x-real-ip",
 ];
 
-/// Maximum size of the output that is buffered for [`HALF_DUPLEX`] if no proxy is evident, enough for about 30,000 files.
+/// Maximum size of the output that is buffered for [`HALF_DUPLEX`] if no proxy is evident, enough
+/// for about 30,000 files.
 const MAX_PREFERRED_BYTES: usize = 8 << 20;
 
 /// The last line of a stream of JSON documents.
@@ -69,10 +72,12 @@ impl StreamEnd {
     }
 }
 
-/// What the path to a client needs. It is a request extension if it differs from the default, a direct connection.
+/// What the path to a client needs. It is a request extension if it differs from the default, a
+/// direct connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Relay {
-    /// How much output is buffered while the request is being read. Beyond it, the response begins anyway.
+    /// How much output is buffered while the request is being read. Beyond it, the response begins
+    /// anyway.
     max_held_bytes: usize,
     wants_end_line: bool,
     /// Whether the client would never learn of an error in a trailer.
@@ -98,7 +103,8 @@ impl Relay {
         }
     }
 
-    /// Adapts a streamed response. `request_read` is cancelled when the handler is done with the request body.
+    /// Adapts a streamed response. `request_read` is cancelled when the handler is done with the
+    /// request body.
     pub(super) async fn adapt(self, response: &mut Response, request_read: &CancellationToken) {
         if response.status() != StatusCode::OK || response.body().size_hint().exact().is_some() {
             return;
@@ -133,8 +139,9 @@ pub(crate) fn prefers(headers: &HeaderMap, preference: &str) -> bool {
         .any(|one| one.trim().eq_ignore_ascii_case(preference))
 }
 
-/// Recognises nginx in its default configuration, which adds no header that names it. It writes its own
-/// `Connection: close` before the client's headers, whereas Go, Python and curl write `User-Agent` first.
+/// Recognises nginx in its default configuration, which adds no header that names it. It writes its
+/// own `Connection: close` before the client's headers, whereas Go, Python and curl write
+/// `User-Agent` first.
 fn is_from_nginx(headers: &HeaderMap) -> bool {
     headers
         .get(CONNECTION)
@@ -193,7 +200,8 @@ fn with_end_line(body: Body) -> Body {
     }))
 }
 
-/// Replaces an error trailer with a failure of the body, which closes the connection before the last chunk.
+/// Replaces an error trailer with a failure of the body, which closes the connection before the
+/// last chunk.
 fn aborting_on_error(body: Body) -> Body {
     Body::frames(BodyStream::new(body).then(|frame| async move {
         let frame = frame?;

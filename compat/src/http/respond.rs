@@ -1,7 +1,8 @@
 //! Response bodies and helpers for JSON and streaming responses. (Go: `api/common/api.go`)
 //!
-//! A body is empty, a single buffer, or a stream of frames. Each data frame becomes one HTTP chunk, and frames that are
-//! ready together are sent in one write. A stream may end with trailers, which a `Trailer` header announces.
+//! A body is empty, a single buffer, or a stream of frames. Each data frame becomes one HTTP chunk,
+//! and frames that are ready together are sent in one write. A stream may end with trailers, which
+//! a `Trailer` header announces.
 
 use std::fmt;
 use std::pin::Pin;
@@ -20,8 +21,8 @@ use super::upstream::Upstream;
 use crate::api;
 use crate::types::Document;
 
-/// Maximum size of a buffered (not streamed) response to an upload, enough for about two million files. The limit is
-/// needed because a small upload can produce long paths in the response.
+/// Maximum size of a buffered (not streamed) response to an upload, enough for about two million
+/// files. The limit is needed because a small upload can produce long paths in the response.
 pub(crate) const MAX_COLLECTED_BYTES: usize = 512 << 20;
 
 /// Returns the error message for a buffered response that exceeds `limit` bytes.
@@ -29,10 +30,12 @@ pub(crate) fn too_large_to_collect(limit: usize) -> String {
     format!("the answer has more than {limit} bytes: ask for stream-channels=true")
 }
 
-/// Maximum size of a body that is sent with `Content-Length`. As in Go, longer bodies use chunked encoding.
+/// Maximum size of a body that is sent with `Content-Length`. As in Go, longer bodies use chunked
+/// encoding.
 const MAX_LENGTH: usize = 2048;
 
-/// The trailer (sometimes a header) that reports an error that occurred after a streaming response began.
+/// The trailer (sometimes a header) that reports an error that occurred after a streaming response
+/// began.
 pub const X_STREAM_ERROR: HeaderName = HeaderName::from_static("x-stream-error");
 
 /// The response header with the cursor of the next page. It is absent on the last page.
@@ -45,17 +48,18 @@ const APPLICATION_JSON: HeaderValue = HeaderValue::from_static("application/json
 /// An HTTP response as returned by a handler.
 pub type Response = HttpResponse<Body>;
 
-/// A response extension that allows the body to end with an `X-Stream-Error` trailer that no `Trailer` header
-/// announces.
+/// A response extension that allows the body to end with an `X-Stream-Error` trailer that no
+/// `Trailer` header announces.
 #[derive(Debug, Clone, Copy)]
 pub struct UnannouncedTrailers;
 
-/// A response extension that marks an endless stream which the client can resume. A listener at its connection limit
-/// may close such a response to admit another client.
+/// A response extension that marks an endless stream which the client can resume. A listener at its
+/// connection limit may close such a response to admit another client.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Subscription;
 
-/// A callback that receives a body's size in bytes after the whole body has been passed to the connection.
+/// A callback that receives a body's size in bytes after the whole body has been passed to the
+/// connection.
 type Finish = Box<dyn FnOnce(u64) + Send>;
 
 /// A response body: empty, buffered or streamed.
@@ -94,7 +98,8 @@ impl Body {
         )
     }
 
-    /// Returns a streaming body. Each data frame is sent as one chunk, and a trailers frame ends the body.
+    /// Returns a streaming body. Each data frame is sent as one chunk, and a trailers frame ends
+    /// the body.
     pub fn frames(
         frames: impl futures::Stream<Item = Result<Frame<Bytes>, BodyError>> + Send + 'static,
     ) -> Self {
@@ -106,7 +111,8 @@ impl Body {
         Self::new(Inner::Upstream(Box::new(Upstream::new(body))), 0)
     }
 
-    /// Like [`Self::upstream`], but first sends `first`, a piece that the caller has already read from `body`.
+    /// Like [`Self::upstream`], but first sends `first`, a piece that the caller has already read
+    /// from `body`.
     pub fn upstream_behind(first: &Bytes, body: Reply) -> Self {
         Self::new(
             Inner::Upstream(Box::new(Upstream::with_prefix(first, body))),
@@ -122,8 +128,8 @@ impl Body {
         }
     }
 
-    /// Registers a callback that receives the body's size in bytes after the whole body has been sent. It is not called
-    /// if the body is aborted. Callbacks run in the order of registration.
+    /// Registers a callback that receives the body's size in bytes after the whole body has been
+    /// sent. It is not called if the body is aborted. Callbacks run in the order of registration.
     #[must_use]
     pub fn on_finish(mut self, finish: impl FnOnce(u64) + Send + 'static) -> Self {
         self.finish = Some(match self.finish.take() {
@@ -156,7 +162,8 @@ impl Default for Body {
 
 impl Drop for Body {
     fn drop(&mut self) {
-        // hyper may never poll an empty body or the body of a HEAD response, so completion is detected on drop.
+        // hyper may never poll an empty body or the body of a HEAD response, so completion is
+        // detected on drop.
         let is_complete = match &self.inner {
             Inner::Empty | Inner::Buffered(_) | Inner::Ended => true,
             Inner::Upstream(body) => http_body::Body::is_end_stream(&**body),
@@ -233,7 +240,8 @@ pub fn empty(status: StatusCode) -> Response {
     response
 }
 
-/// Builds a response without a body but with a JSON content type, as the Go APIs do for 202 and 204.
+/// Builds a response without a body but with a JSON content type, as the Go APIs do for 202
+/// and 204.
 pub fn empty_json(status: StatusCode) -> Response {
     let mut response = empty(status);
     response
@@ -265,8 +273,9 @@ pub fn json<T: serde::Serialize>(status: StatusCode, value: &T) -> Response {
 
 /// Builds a streaming response with one line of JSON per item.
 ///
-/// The status is 204 if there are no items. If the first item is an error, the status is 500 and `error_document`
-/// builds the body. Otherwise the status is 200, and later errors are reported in the `X-Stream-Error` trailer.
+/// The status is 204 if there are no items. If the first item is an error, the status is 500 and
+/// `error_document` builds the body. Otherwise the status is 200, and later errors are reported in
+/// the `X-Stream-Error` trailer.
 pub async fn stream<T>(
     mut items: api::Items<T>,
     error_document: impl FnOnce(StatusCode, &str) -> Bytes,
@@ -389,8 +398,8 @@ impl Lines {
     }
 }
 
-/// A stream adapter that regroups frames into chunks of 2048 bytes, the size of Go's buffer. It is for responses that
-/// are not flushed after each item.
+/// A stream adapter that regroups frames into chunks of 2048 bytes, the size of Go's buffer. It is
+/// for responses that are not flushed after each item.
 pub struct Coalesce<S> {
     frames: Option<S>,
     buffer: BytesMut,
@@ -444,8 +453,8 @@ where
     }
 }
 
-/// Converts a message to a header value: line breaks become spaces, other control bytes except tabs are removed, and
-/// the result is trimmed.
+/// Converts a message to a header value: line breaks become spaces, other control bytes except tabs
+/// are removed, and the result is trimmed.
 pub fn header_safe(message: &str) -> HeaderValue {
     let bytes: Vec<u8> = message
         .bytes()
@@ -461,7 +470,8 @@ pub fn header_safe(message: &str) -> HeaderValue {
     HeaderValue::from_bytes(bytes.trim_ascii()).unwrap_or(HeaderValue::from_static(""))
 }
 
-/// Inserts the `custom` headers before a response's own, as the Go APIs do. (Go: `api/common/api.go`, `SetHeaders`)
+/// Inserts the `custom` headers before a response's own, as the Go APIs do. (Go:
+/// `api/common/api.go`, `SetHeaders`)
 pub fn add_custom(response: &mut Response, custom: &[(HeaderName, HeaderValue)]) {
     if custom.is_empty() {
         return;

@@ -1,12 +1,13 @@
-//! The HTTP server of one API: a configuration section and a route table, served on any number of listeners.
+//! The HTTP server of one API: a configuration section and a route table, served on any number of
+//! listeners.
 //!
 //! ```text
 //!  listeners ─ TLS ─ conn ── log ── hosts ── guard ── cors ── redirects ── routes ── origin ── Site::answer
 //!                                   403      401, 403         307, 301     404, 405  403       configured headers
 //! ```
 //!
-//! The REST API and the pinning service differ only in their routes, handlers and error format, which a [`Site`]
-//! provides.
+//! The REST API and the pinning service differ only in their routes, handlers and error format,
+//! which a [`Site`] provides.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -59,7 +60,8 @@ macro_rules! api {
                 Self(self.0.layered(layer))
             }
 
-            /// Returns the underlying server, for example to serve connections that do not come from a listener.
+            /// Returns the underlying server, for example to serve connections that do not come
+            /// from a listener.
             pub fn server(&self) -> &$crate::http::server::Server {
                 &self.0
             }
@@ -70,7 +72,8 @@ macro_rules! api {
                 self.server()
             }
 
-            /// Serves all `listeners` until `stop` is cancelled, then shuts down the open connections.
+            /// Serves all `listeners` until `stop` is cancelled, then shuts down the open
+            /// connections.
             pub async fn serve(
                 self,
                 listeners: Vec<$crate::http::listen::Listener>,
@@ -100,20 +103,23 @@ impl Call {
     }
 }
 
-/// A function that handles a routed request for an endpoint `E`. Dropping its future cancels the work.
+/// A function that handles a routed request for an endpoint `E`. Dropping its future cancels the
+/// work.
 pub type Answer<E> = Arc<dyn Fn(E, Call) -> BoxFuture<'static, Response> + Send + Sync>;
 
 /// The definition of an API: its routes, handler and error format.
 pub struct Site<E: 'static> {
     /// The log facility for the access log, used if no log file is configured.
     pub facility: Facility,
-    /// The method, path pattern and endpoint of each route. Their order affects the choice between 404 and 405.
+    /// The method, path pattern and endpoint of each route. Their order affects the choice between
+    /// 404 and 405.
     pub routes: &'static [(&'static str, &'static str, E)],
     /// The function that handles every request that has matched a route.
     pub answer: Answer<E>,
     /// Builds an error body, including its final line feed, and logs the error.
     pub document: Document,
-    /// Optional middleware that runs after the access log and the host check, but before authentication.
+    /// Optional middleware that runs after the access log and the host check, but before
+    /// authentication.
     pub front: Option<Layer>,
 }
 
@@ -133,7 +139,8 @@ pub enum Error {
     },
 }
 
-/// A response extension that makes the response's headers replace configured headers of the same name.
+/// A response extension that makes the response's headers replace configured headers of the same
+/// name.
 #[derive(Debug, Clone, Copy)]
 pub struct ReplacesConfigured;
 
@@ -148,8 +155,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server for `site` that does not accept scoped tokens. Relative paths in `config` start at
-    /// `config_dir`.
+    /// Creates a server for `site` that does not accept scoped tokens. Relative paths in `config`
+    /// start at `config_dir`.
     pub fn new<E: Copy + Send + Sync>(
         config: &HttpApi,
         config_dir: &Path,
@@ -164,7 +171,8 @@ impl Server {
         Self::with_permissions(config, config_dir, site, None, permissions)
     }
 
-    /// As [`Server::new`], but accepts the scoped tokens of `cluster` for the routes that their scopes permit.
+    /// As [`Server::new`], but accepts the scoped tokens of `cluster` for the routes that their
+    /// scopes permit.
     pub(crate) fn with_permissions<E: Copy + Send + Sync>(
         config: &HttpApi,
         config_dir: &Path,
@@ -220,7 +228,8 @@ impl Server {
         self
     }
 
-    /// Returns the request handler with all its middleware, including the access log, for use in a custom server.
+    /// Returns the request handler with all its middleware, including the access log, for use in a
+    /// custom server.
     pub fn handler(&self) -> Handler {
         Arc::clone(&self.handler)
     }
@@ -248,7 +257,8 @@ impl Server {
         join_all(serving).await;
     }
 
-    /// Serves one connection that does not come from a listener, until it ends or `stop` is cancelled.
+    /// Serves one connection that does not come from a listener, until it ends or `stop` is
+    /// cancelled.
     pub async fn serve_stream<S>(&self, stream: S, peer: PeerAddr, stop: CancellationToken)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -272,12 +282,13 @@ impl Server {
         conn::serve_streams(streams, self.handler(), options, stop).await;
     }
 
-    /// Logs a warning that other machines can reach the API at `address`, unless it needs credentials.
+    /// Logs a warning that other machines can reach the API at `address`, unless it needs
+    /// credentials.
     pub fn warn_of_open_access(&self, address: &Multiaddr) {
         let text = |section: &str| {
             format!(
-                "{address} needs no credentials, so everyone who can reach it controls the cluster: set \
-                 api.{section}.basic_auth_credentials or require_token"
+                "{address} needs no credentials, so everyone who can reach it controls the \
+                 cluster: set api.{section}.basic_auth_credentials or require_token"
             )
         };
         match self.facility {
@@ -304,8 +315,8 @@ impl Server {
     }
 }
 
-/// Path of the first route that the Go implementation lacks, in the route tables of both the REST API and the pinning
-/// service.
+/// Path of the first route that the Go implementation lacks, in the route tables of both the REST
+/// API and the pinning service.
 const FIRST_ADDED: &str = "/openapi.json";
 
 /// Builds the handler for `site` with all middleware except the access log.
@@ -363,8 +374,8 @@ fn handler<E: Copy + Send + Sync>(
         cors: Arc::clone(&cors),
         reject: Arc::clone(&reject),
     };
-    // A request that matches no route must authenticate before it gets its redirect, 404 or 405. Only OPTIONS requests
-    // need no credentials.
+    // A request that matches no route must authenticate before it gets its redirect, 404 or 405.
+    // Only OPTIONS requests need no credentials.
     let permission_of = move |request: &Request| match permissions
         .find(request.method(), &mux::decoded_path(request.uri()))
     {
@@ -386,7 +397,8 @@ fn handler<E: Copy + Send + Sync>(
     access::host_layer(handler, &config.allowed_hosts, reject)
 }
 
-/// Parses the configured response headers. Invalid names and values are skipped, as Go's server does.
+/// Parses the configured response headers. Invalid names and values are skipped, as Go's server
+/// does.
 fn custom_headers(config: &HttpApi) -> Vec<(HeaderName, HeaderValue)> {
     let pairs = config
         .headers

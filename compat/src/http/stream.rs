@@ -9,7 +9,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::client::TlsStream;
 
-/// The address of the client that sent a request. `Display` gives the first field of the access log.
+/// The address of the client that sent a request. `Display` gives the first field of the access
+/// log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerAddr {
     /// The IP address of a TCP client.
@@ -48,7 +49,8 @@ pub trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Duplex for S {}
 
-/// A type-erased byte stream supplied by the caller, for transports that [`Stream`] has no variant for.
+/// A type-erased byte stream supplied by the caller, for transports that [`Stream`] has no variant
+/// for.
 pub struct Given(pub Box<dyn Duplex>);
 
 impl fmt::Debug for Given {
@@ -58,7 +60,8 @@ impl fmt::Debug for Given {
 }
 
 impl Stream {
-    /// Returns the local and remote socket addresses of a TCP connection, or `None` for other transports.
+    /// Returns the local and remote socket addresses of a TCP connection, or `None` for other
+    /// transports.
     pub fn ends(&self) -> Option<(SocketAddr, SocketAddr)> {
         match self {
             Self::Tcp(stream) => Some((stream.local_addr().ok()?, stream.peer_addr().ok()?)),
@@ -67,8 +70,8 @@ impl Stream {
         }
     }
 
-    /// Formats both socket addresses as Go does in errors: `tcp 127.0.0.1:1->127.0.0.1:2` or `unix @->/run/api`.
-    /// Returns the empty string if they are unknown.
+    /// Formats both socket addresses as Go does in errors: `tcp 127.0.0.1:1->127.0.0.1:2` or
+    /// `unix @->/run/api`. Returns the empty string if they are unknown.
     pub(super) fn names(&self) -> String {
         if let Self::Unix(stream) = self {
             let remote = stream.peer_addr().ok();
@@ -82,7 +85,8 @@ impl Stream {
             .unwrap_or_default()
     }
 
-    /// Returns the IP address that a local client should dial to reach `ip`. Unspecified addresses become loopback.
+    /// Returns the IP address that a local client should dial to reach `ip`. Unspecified addresses
+    /// become loopback.
     pub fn reachable(ip: IpAddr) -> IpAddr {
         match ip {
             IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),

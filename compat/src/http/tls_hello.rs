@@ -1,14 +1,16 @@
 //! Detection of a TLS ClientHello on a plain HTTP port.
 //!
-//! A ClientHello may contain no line feed, so a line-based parser could wait forever. The server instead reads to the
-//! end of the first TLS record and responds with 400, which lets the client report that the server speaks plain HTTP.
+//! A ClientHello may contain no line feed, so a line-based parser could wait forever. The server
+//! instead reads to the end of the first TLS record and responds with 400, which lets the client
+//! report that the server speaks plain HTTP.
 
 /// Length of a TLS record header: content type, version and length.
 const TLS_HEADER_LEN: usize = 5;
 /// Length of an SSL 2 record header, including the message type.
 const SSL2_HEADER_LEN: usize = 3;
 
-/// Returns how many bytes of the first TLS record are still missing, or `None` if `input` does not look like TLS.
+/// Returns how many bytes of the first TLS record are still missing, or `None` if `input` does not
+/// look like TLS.
 pub(super) fn missing_bytes(input: &[u8]) -> Option<usize> {
     let length = |high: u8, low: u8| usize::from(u16::from_be_bytes([high, low]));
     let record_len = match *input {

@@ -1,10 +1,12 @@
 //! Forwarding of an upstream server's response body, with small pieces coalesced.
 //!
-//! Kubo writes some responses a few bytes at a time. Forwarding each piece as a chunk would cost one write per piece,
-//! and waiting for more data would delay long polls. So after a small piece the task yields up to twice, which lets the
-//! connection deliver only the data that has already arrived.
+//! Kubo writes some responses a few bytes at a time. Forwarding each piece as a chunk would cost
+//! one write per piece, and waiting for more data would delay long polls. So after a small piece
+//! the task yields up to twice, which lets the connection deliver only the data that has already
+//! arrived.
 //!
-//! Kubo sends file content in pieces of 4 KiB. In a long body, the pieces that have arrived together are coalesced too.
+//! Kubo sends file content in pieces of 4 KiB. In a long body, the pieces that have arrived
+//! together are coalesced too.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -18,8 +20,8 @@ use super::pool::{BodyError, Reply};
 
 /// Pieces of at least this size are forwarded without copying if nothing is buffered.
 const LARGE: usize = 2048;
-/// Number of buffered body bytes at which they are forwarded without waiting for more. It equals the buffer size of
-/// Go's reverse proxy.
+/// Number of buffered body bytes at which they are forwarded without waiting for more. It equals
+/// the buffer size of Go's reverse proxy.
 const MAX_JOINED: usize = 32 << 10;
 /// The same limit for a long body, which is one that has exceeded [`BULK_BYTES`].
 const MAX_JOINED_IN_BULK: usize = 256 << 10;

@@ -1,15 +1,18 @@
 //! An I/O adapter between a socket and hyper that makes the server behave like Go's.
 //!
-//! [`Wire`] buffers each request head until it is complete, validates it as Go's server does, and passes it to hyper
-//! with a `TE: trailers` header (see [`head`](super::head)). Request bodies pass through unchanged, and only their end
-//! is tracked. In responses, `Wire` restores the `Trailer` header that hyper removes if the body is not chunked. It
-//! also enforces the connection's timeouts, which hyper lacks.
+//! [`Wire`] buffers each request head until it is complete, validates it as Go's server does, and
+//! passes it to hyper with a `TE: trailers` header (see [`head`](super::head)). Request bodies pass
+//! through unchanged, and only their end is tracked. In responses, `Wire` restores the `Trailer`
+//! header that hyper removes if the body is not chunked. It also enforces the connection's
+//! timeouts, which hyper lacks.
 //!
-//! hyper cancels a request at end of input, but a client may half-close the connection and wait for the response. So
-//! `Wire` withholds the end of input while a response is in flight, until nothing has been written for
-//! `half_closed_grace`. The work for a disconnected client ends with that timeout or with a failed write.
+//! hyper cancels a request at end of input, but a client may half-close the connection and wait for
+//! the response. So `Wire` withholds the end of input while a response is in flight, until nothing
+//! has been written for `half_closed_grace`. The work for a disconnected client ends with that
+//! timeout or with a failed write.
 //!
-//! `Wire` and the hyper service communicate through [`Shared`] and [`Exchange`](super::exchange::Exchange).
+//! `Wire` and the hyper service communicate through [`Shared`] and
+//! [`Exchange`](super::exchange::Exchange).
 
 use std::io;
 use std::pin::Pin;
@@ -29,9 +32,11 @@ use super::tls_hello;
 
 /// Bytes by which a request head may exceed `max_header_bytes`, as in Go's server.
 const HEAD_SLACK: usize = 4096;
-/// Number of bytes read from the socket at a time while the request line and headers are incomplete.
+/// Number of bytes read from the socket at a time while the request line and headers are
+/// incomplete.
 const HEAD_READ: usize = 8192;
-/// How long a connection that closes with unread input stays half open, so that the last response is not lost.
+/// How long a connection that closes with unread input stays half open, so that the last response
+/// is not lost.
 const LINGER: Duration = Duration::from_millis(500);
 /// How long to wait for the rest of a TLS ClientHello before responding with 400.
 const TLS_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,10 +50,11 @@ enum Input {
     Chunked(ChunkScanner),
     /// The connection has been upgraded to another protocol, so its bytes pass through unparsed.
     Raw,
-    /// The request head was invalid. The error response is sent once all earlier responses have been written.
+    /// The request head was invalid. The error response is sent once all earlier responses have
+    /// been written.
     Refused(HeadError),
-    /// Closing: writing the rest of the error response, shutting down the write side, then waiting for the client to
-    /// close.
+    /// Closing: writing the rest of the error response, shutting down the write side, then waiting
+    /// for the client to close.
     Ending { left: Bytes, closed: bool },
     /// The connection is finished, and no more input is read from it.
     Closed,
@@ -75,7 +81,8 @@ pub(super) struct Wire<S> {
     ready: usize,
     input: Input,
     is_first: bool,
-    /// Set once the client has half-closed: the time of the end of input, or of the latest write after it.
+    /// Set once the client has half-closed: the time of the end of input, or of the latest write
+    /// after it.
     half_closed: Option<Instant>,
     head_since: Instant,
     timer: Option<(Timeout, Pin<Box<Sleep>>)>,
@@ -107,8 +114,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// Polls the read timer for the timeout kind `limit`. The timer is set to the deadline `at` unless it is already
-    /// running for that kind.
+    /// Polls the read timer for the timeout kind `limit`. The timer is set to the deadline `at`
+    /// unless it is already running for that kind.
     fn poll_timeout(
         &mut self,
         cx: &mut Context<'_>,
@@ -140,8 +147,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Poll::Ready(Ok(self.buffer.len() - before))
     }
 
-    /// Continues reading and validating the request line and headers. Returns true to continue and false to report end
-    /// of input.
+    /// Continues reading and validating the request line and headers. Returns true to continue and
+    /// false to report end of input.
     fn poll_head(&mut self, cx: &mut Context<'_>, scanned: usize) -> Poll<io::Result<bool>> {
         match self.shared.mode.load(Ordering::Acquire) {
             MODE_RAW => {
@@ -197,12 +204,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// Withholds the end of input from hyper while a response is in flight and still making progress.
+    /// Withholds the end of input from hyper while a response is in flight and still making
+    /// progress.
     fn poll_half_closed(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let grace = self.options.half_closed_grace;
         while self.shared.in_flight.load(Ordering::Acquire) > 0 {
             let since = *self.half_closed.get_or_insert_with(Instant::now);
-            // A write may have moved the deadline since the timer was set, so the elapsed time is checked again.
+            // A write may have moved the deadline since the timer was set, so the elapsed time is
+            // checked again.
             ready!(self.poll_timeout(cx, Timeout::HalfClosed, Some(since + grace)));
             self.timer = None;
             if since.elapsed() >= grace {
@@ -216,7 +225,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         self.options.max_header_bytes + HEAD_SLACK
     }
 
-    /// Enforces the idle timeout and the header timeout. Both are suspended while a response is in flight.
+    /// Enforces the idle timeout and the header timeout. Both are suspended while a response is in
+    /// flight.
     fn poll_head_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         if self.shared.in_flight.load(Ordering::Acquire) > 0 {
             self.timer = None;
@@ -254,7 +264,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         self.poll_half_closed(cx)
     }
 
-    /// Replaces the request head at the start of the buffer by the modified one, and marks it as ready for hyper.
+    /// Replaces the request head at the start of the buffer by the modified one, and marks it as
+    /// ready for hyper.
     fn hand_over(&mut self, head: Head, end: usize) {
         self.ready = head.bytes.len();
         let rest = self.buffer.split_off(end);
@@ -266,7 +277,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             Framing::Chunked => Input::Chunked(ChunkScanner::START),
         };
         if self.is_first || !matches!(self.timer, Some((Timeout::Head, _))) {
-            // `read_timeout` counts from the start of the request head, or from the accept for the first request.
+            // `read_timeout` counts from the start of the request head, or from the accept for the
+            // first request.
             self.head_since = if self.is_first {
                 self.head_since
             } else {
@@ -349,7 +361,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// Writes the error response, shuts down the write side, and waits up to `LINGER` for the client to close.
+    /// Writes the error response, shuts down the write side, and waits up to `LINGER` for the
+    /// client to close.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Input::Ending { left, closed } = &mut self.input else {
             return Poll::Ready(Ok(()));
@@ -388,7 +401,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         if self.shared.mode.load(Ordering::Acquire) == MODE_RAW {
             return authorised;
         }
-        // After the cutoff, only a client that keeps reading gets the refusal or the end of its subscription.
+        // After the cutoff, only a client that keeps reading gets the refusal or the end of its
+        // subscription.
         if self.is_stalled {
             authorised?;
         }
@@ -414,7 +428,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// Records since when writes have been blocked. The listener uses that time to choose a connection to evict.
+    /// Records since when writes have been blocked. The listener uses that time to choose a
+    /// connection to evict.
     fn note_progress<T>(&mut self, polled: Poll<T>) -> Poll<T> {
         if std::mem::replace(&mut self.is_stalled, polled.is_pending()) != polled.is_pending() {
             *self.shared.blocked_since.lock() = polled.is_pending().then(Instant::now);
@@ -422,15 +437,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         polled
     }
 
-    /// Restarts the inactivity timeout of a half-closed connection. Called after a successful write.
+    /// Restarts the inactivity timeout of a half-closed connection. Called after a successful
+    /// write.
     fn extend_half_closed_grace(&mut self) {
         if let Some(since) = &mut self.half_closed {
             *since = Instant::now();
         }
     }
 
-    /// Records whether a write was complete. If writes become unblocked, wakes the reader, which may be waiting to send
-    /// an error response.
+    /// Records whether a write was complete. If writes become unblocked, wakes the reader, which
+    /// may be waiting to send an error response.
     fn record_write(
         &mut self,
         polled: Poll<io::Result<usize>>,
@@ -457,7 +473,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
         let this = self.get_mut();
         this.shared.reader.register(cx.waker());
         loop {
-            // A request head that is ready belongs to the next request, to which the cutoff does not apply.
+            // A request head that is ready belongs to the next request, to which the cutoff does
+            // not apply.
             if this.ready == 0
                 && matches!(this.input, Input::Sized(_) | Input::Chunked(_) | Input::Raw)
             {
@@ -518,8 +535,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
                     _ => Poll::Ready(Ok(bytes.len())),
                 };
             }
-            // This write does not contain the response header that must be rewritten. Buffer the bytes unchanged and
-            // look for the header again in the next write.
+            // This write does not contain the response header that must be rewritten. Buffer the
+            // bytes unchanged and look for the header again in the next write.
             this.output.extend_from_slice(bytes);
             return Poll::Ready(Ok(bytes.len()));
         }
@@ -561,8 +578,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         let this = self.get_mut();
         ready!(this.poll_output(cx))?;
         match this.input {
-            // The request body is unread. Closing now would reset the connection, and the client could lose the
-            // response.
+            // The request body is unread. Closing now would reset the connection, and the client
+            // could lose the response.
             Input::Sized(_) | Input::Chunked(_) => {
                 this.timer = None;
                 this.input = Input::Ending {

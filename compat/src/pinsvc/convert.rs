@@ -6,7 +6,8 @@ use super::types::{Filters, Pin, PinStatus, Status};
 use crate::go::time::{Duration, Time};
 use crate::types::{self, Cid, PinOptions, ReplicaCount, Threshold, TrackerStatus};
 
-/// Returns the status of a pin. Clients delete failed pins, so any doubt counts as an unfinished pin.
+/// Returns the status of a pin. Clients delete failed pins, so any doubt counts as an unfinished
+/// pin.
 pub(super) fn status_of(count: &ReplicaCount) -> Status {
     let awaits_offline_peer =
         count.has(Threshold::One) && count.has_status(TrackerStatus::CLUSTER_ERROR);
@@ -90,9 +91,9 @@ pub(super) fn is_listed(
         && filters.match_pin(&info.name, info.metadata.as_ref())
 }
 
-/// Returns whether a pin's `created` time `at` is later than the `after` parameter. Clients send back the `created`
-/// time of a pin, which they may have truncated to milliseconds or microseconds. That pin must not match, so times are
-/// compared at the precision of the bound.
+/// Returns whether a pin's `created` time `at` is later than the `after` parameter. Clients send
+/// back the `created` time of a pin, which they may have truncated to milliseconds or microseconds.
+/// That pin must not match, so times are compared at the precision of the bound.
 fn is_after(at: Time, after: Time) -> bool {
     let unit = [MILLISECOND, 1000]
         .into_iter()
@@ -100,8 +101,9 @@ fn is_after(at: Time, after: Time) -> bool {
     after.is_zero() || at >= after.add(Duration(unit.map_or(1, i64::from)))
 }
 
-/// Returns whether a pin's `created` time `at` satisfies the `before` parameter. As in Go, the bound is inclusive if it
-/// is a whole second. A bound with a fraction is the `created` time of a pin on the previous page, so it is exclusive.
+/// Returns whether a pin's `created` time `at` satisfies the `before` parameter. As in Go, the
+/// bound is inclusive if it is a whole second. A bound with a fraction is the `created` time of a
+/// pin on the previous page, so it is exclusive.
 fn is_before(at: Time, before: Time) -> bool {
     if before.is_zero() {
         true
@@ -117,19 +119,22 @@ pub(super) const MILLISECOND: u32 = 1_000_000;
 
 /// Returns the `created` time that the API reports for a pin, which is also the sort key of lists.
 ///
-/// Clients request the next page by the `created` time of the oldest pin received, but the pinset stores only whole
-/// seconds. To break ties, a fraction derived from the CID is added, which is the same on all peers. It is at least one
-/// millisecond, so it stays nonzero in clients that truncate to milliseconds.
+/// Clients request the next page by the `created` time of the oldest pin received, but the pinset
+/// stores only whole seconds. To break ties, a fraction derived from the CID is added, which is the
+/// same on all peers. It is at least one millisecond, so it stays nonzero in clients that truncate
+/// to milliseconds.
 pub(super) fn list_time(created: Time, cid: &Cid) -> Time {
     let span = u64::from(1_000_000_000 - MILLISECOND);
     let nanos = u64::from(MILLISECOND) + hash(cid) % span;
     created.truncate_to_secs().add(Duration(nanos as i64))
 }
 
-/// Hashes a CID with FNV-1a and a final mixing step. Clients' page cursors depend on the result, so it must not change.
+/// Hashes a CID with FNV-1a and a final mixing step. Clients' page cursors depend on the result, so
+/// it must not change.
 fn hash(cid: &Cid) -> u64 {
     let mut bytes = [0; 96];
-    // The buffer fits any binary CID: version (1 byte), codec (10), hash code (10), digest length (1) and digest (64).
+    // The buffer fits any binary CID: version (1 byte), codec (10), hash code (10), digest length
+    // (1) and digest (64).
     let len = cid.write_bytes(&mut bytes[..]).unwrap_or(0);
     let hash = bytes[..len]
         .iter()
@@ -192,8 +197,8 @@ mod tests {
             list_time(created.add(Duration(5)), &cid),
             list_time(created, &cid)
         );
-        // The `created` time of a pin without a timestamp also gets a CID-derived fraction of a second, because the
-        // zero time cannot serve as a page cursor.
+        // The `created` time of a pin without a timestamp also gets a CID-derived fraction of a
+        // second, because the zero time cannot serve as a page cursor.
         assert_eq!(
             list_time(Time::ZERO, &cid).to_string(),
             "0001-01-01T00:00:00.642751889Z"

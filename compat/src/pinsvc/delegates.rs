@@ -1,7 +1,9 @@
-//! Chooses the `delegates` of a pin: the addresses of the IPFS daemons to which a client can offer the content.
+//! Chooses the `delegates` of a pin: the addresses of the IPFS daemons to which a client can offer
+//! the content.
 //!
-//! The specification demands 1 to 20 distinct addresses that end in a peer ID. Peers do not announce loopback
-//! addresses, so the contacted peer's own daemon stands in if no allocated peer has announced any.
+//! The specification demands 1 to 20 distinct addresses that end in a peer ID. Peers do not
+//! announce loopback addresses, so the contacted peer's own daemon stands in if no allocated peer
+//! has announced any.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -26,7 +28,8 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The peer ID and the addresses of an IPFS daemon.
 type Daemon = (Option<PeerId>, Vec<Multiaddr>);
 
-/// Chooses delegates among the addresses of some daemons. Each daemon gets one address before any gets a second.
+/// Chooses delegates among the addresses of some daemons. Each daemon gets one address before any
+/// gets a second.
 pub(super) fn choose(daemons: impl Iterator<Item = Daemon>) -> Vec<Multiaddr> {
     let mut ranked = Vec::new();
     for (id, mut addrs) in daemons {
@@ -60,7 +63,8 @@ fn distance_rank(addr: &Multiaddr) -> u8 {
     }
 }
 
-/// Chooses delegates among the daemons that a new pin is allocated to, as announced in their peers' ping metrics.
+/// Chooses delegates among the daemons that a new pin is allocated to, as announced in their peers'
+/// ping metrics.
 pub(super) async fn of_new_pin(api: &dyn ClusterApi, pin: &Pin) -> Vec<Multiaddr> {
     let pings = api.metrics("ping").await.unwrap_or_else(|failure| {
         error!(target: "pinsvcapi", "cannot read the addresses of the other peers' daemons: {failure}");
@@ -99,11 +103,13 @@ fn announced(ping: &str) -> Daemon {
     (parse_peer_id(&ping.ipfs_id).ok(), addrs.collect())
 }
 
-/// The last known addresses of the local daemon, and when they expire. The lock is never held across an await.
+/// The last known addresses of the local daemon, and when they expire. The lock is never held
+/// across an await.
 #[derive(Default)]
 pub(super) struct LocalDaemon(Mutex<(Vec<Multiaddr>, Option<Instant>)>);
 
-/// Returns the local daemon's addresses as delegates. The list is empty only if the daemon has never reported any.
+/// Returns the local daemon's addresses as delegates. The list is empty only if the daemon has
+/// never reported any.
 pub(super) async fn local(shared: &Shared) -> Vec<Multiaddr> {
     let (known, expires_at) = shared.local_daemon.0.lock().clone();
     if expires_at.is_some_and(|at| Instant::now() < at) {

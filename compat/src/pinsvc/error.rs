@@ -46,7 +46,8 @@ impl Failure {
         respond::document(self.status, document(self.status, &self.reason))
     }
 
-    /// Merges several errors of one request. The result has the status of the first error and the reasons of all.
+    /// Merges several errors of one request. The result has the status of the first error and the
+    /// reasons of all.
     pub(super) fn joined(failures: Vec<Self>) -> Option<Self> {
         let reasons: Vec<&str> = failures
             .iter()

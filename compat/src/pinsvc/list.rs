@@ -34,10 +34,12 @@ use crate::types::{Cid, FirstPage, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerSt
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
 
-/// Maximum size of a page built in memory. It is also the largest limit that the API specification allows.
+/// Maximum size of a page built in memory. It is also the largest limit that the API specification
+/// allows.
 const MAX_PAGE: usize = 1000;
 
-/// Pins with more excess bytes are listed only by a scan, which bounds the size of a page, and never from cached keys.
+/// Pins with more excess bytes are listed only by a scan, which bounds the size of a page, and
+/// never from cached keys.
 const MAX_CACHED_EXCESS_BYTES: usize = 4096;
 
 /// Cost of looking up one pin's status, relative to the cost per pin of a full scan.
@@ -58,8 +60,8 @@ pub(super) async fn list(call: Call) -> Answer {
             .cache
             .take(&options.filters, options.before, Instant::now())
     {
-        // Replace `before` by the exact time at which the previous page ended, because the client may have truncated
-        // that time.
+        // Replace `before` by the exact time at which the previous page ended, because the client
+        // may have truncated that time.
         options.before = cached.boundary;
         let is_cheaper_than_scan = cached.n_left > (page_size * LOOKUP_COST) as u64;
         if is_cheaper_than_scan
@@ -123,7 +125,8 @@ async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Fa
     Ok(PinList { count, results })
 }
 
-/// Builds the next page of a cached listing by looking up only its pins. Returns `None` if too few keys are cached.
+/// Builds the next page of a cached listing by looking up only its pins. Returns `None` if too few
+/// keys are cached.
 async fn next_page(
     shared: &Shared,
     lookup: &Lookup,
@@ -148,7 +151,8 @@ async fn next_page(
         while let Some(status) = statuses.try_next().await? {
             match status {
                 Some(status) => results.push(status),
-                // The pin no longer matches the filters, although it did when the listing was cached.
+                // The pin no longer matches the filters, although it did when the listing was
+                // cached.
                 None => list.n_left = list.n_left.saturating_sub(1),
             }
         }
@@ -172,8 +176,8 @@ fn entry(cid: Cid, found: Found, filters: &Filters, before: Time) -> Option<PinS
     is_listed(&found, at, filters, before).then(|| to_pin_status(cid, found))
 }
 
-/// Finds candidate pins through the index and streams their statuses. Returns `None` if no filter can use the index, or
-/// if there are so many matches that a full scan is cheaper.
+/// Finds candidate pins through the index and streams their statuses. Returns `None` if no filter
+/// can use the index, or if there are so many matches that a full scan is cheaper.
 async fn search_index(
     lookup: &Lookup,
     filters: &Filters,
@@ -205,8 +209,8 @@ async fn search_index(
     ))
 }
 
-/// Streams the statuses of all pins that the client sees. The status of a pin depends on all of its peers, so they
-/// cannot filter their lists.
+/// Streams the statuses of all pins that the client sees. The status of a pin depends on all of its
+/// peers, so they cannot filter their lists.
 fn scan(lookup: &Lookup) -> Items<Found> {
     let infos = lookup.api.status_all(TrackerStatus::UNDEFINED, false);
     let lookup = lookup.clone();
@@ -237,7 +241,8 @@ async fn is_larger_than(lookup: &Lookup, n_pins: usize) -> Result<bool, Failure>
 struct SearchResult {
     count: u64,
     results: Vec<PinStatus>,
-    /// The `created` time of the oldest pin to return. Set only if the request's limit exceeds [`MAX_PAGE`].
+    /// The `created` time of the oldest pin to return. Set only if the request's limit exceeds
+    /// [`MAX_PAGE`].
     oldest: Time,
 }
 
@@ -303,8 +308,9 @@ async fn search(
     })
 }
 
-/// Streams a list of more than [`MAX_PAGE`] pins in pinset order. A mid-stream error aborts the connection, because the
-/// count has already been sent. `local` has the delegates for pins that have none.
+/// Streams a list of more than [`MAX_PAGE`] pins in pinset order. A mid-stream error aborts the
+/// connection, because the count has already been sent. `local` has the delegates for pins that
+/// have none.
 fn stream_list(
     lookup: &Lookup,
     options: &ListOptions,

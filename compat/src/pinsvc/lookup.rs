@@ -1,5 +1,5 @@
-//! Combines the local pinset with the peers' statuses. The pinset decides whether a pin exists and what its options are,
-//! because other peers may not have received the latest write yet.
+//! Combines the local pinset with the peers' statuses. The pinset decides whether a pin exists and
+//! what its options are, because other peers may not have received the latest write yet.
 
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use super::types::Status;
 use crate::api::{ClusterApi, ErrorKind, Result};
 use crate::types::{Cid, GlobalPinInfo, Party, Pin};
 
-/// A pin with the options that one client sees, its statuses on the peers, and its status in this API.
+/// A pin with the options that one client sees, its statuses on the peers, and its status in this
+/// API.
 pub(super) struct Found {
     pub(super) info: GlobalPinInfo,
     pub(super) status: Status,
@@ -23,7 +24,8 @@ pub(super) struct Lookup {
 }
 
 impl Lookup {
-    /// Returns a pin with the options of the client's own claim, if it has one, and without the marks of claims.
+    /// Returns a pin with the options of the client's own claim, if it has one, and without the
+    /// marks of claims.
     pub(super) fn shown(&self, mut pin: Pin) -> Pin {
         if pin.options.has_marks() {
             let mut claims = pin.claims();

@@ -1,4 +1,5 @@
-//! Server for the IPFS Pinning Service API (port 9097), which Kubo and other clients use for remote pinning.
+//! Server for the IPFS Pinning Service API (port 9097), which Kubo and other clients use for remote
+//! pinning.
 //!
 //! ```text
 //!  http::server ── ROUTES ─┬─ pins   one pin: add, get, replace, remove
@@ -6,10 +7,11 @@
 //! ```
 //!
 //! - The request ID of a pin is its CID, so all clients share one pin request per CID.
-//! - Handlers validate all parameters before they call the cluster, so a rejected request has no side effects.
+//! - Handlers validate all parameters before they call the cluster, so a rejected request has no
+//!   side effects.
 //! - Each response is a single JSON document. Lists of more than 1,000 pins are streamed.
-//! - The only state between requests is a cache for pagination (`page_cache`) and the local daemon's addresses
-//!   (`delegates`).
+//! - The only state between requests is a cache for pagination (`page_cache`) and the local
+//!   daemon's addresses (`delegates`).
 
 mod convert;
 mod delegates;
@@ -43,7 +45,8 @@ use crate::http::server::{self, Server, Site};
 use crate::http::{auth, openapi};
 use crate::types::{Party, Scope};
 
-/// The preference (RFC 7240) that an older Rust peer needs to list the roots of sharded pins in `GET /pins`.
+/// The preference (RFC 7240) that an older Rust peer needs to list the roots of sharded pins in
+/// `GET /pins`.
 pub const PREFERS_SHARDED: &str = "sharded-pins";
 
 /// The result of a request handler.
@@ -89,14 +92,14 @@ const ROUTES: [(&str, &str, Endpoint); 8] = [
     ("DELETE", "/pins/{requestID}", Endpoint::Remove),
     ("POST", "/token", Endpoint::Token),
     ("GET", "/health", Endpoint::Health),
-    // The Go implementation lacks this route. It comes last, so that it does not affect the response for any other
-    // path.
+    // The Go implementation lacks this route. It comes last, so that it does not affect the
+    // response for any other path.
     ("GET", "/openapi.json", Endpoint::OpenApi),
 ];
 
 impl Endpoint {
-    /// Returns the permission that the endpoint requires. The `match` is exhaustive, so a new endpoint cannot be added
-    /// without choosing its permission.
+    /// Returns the permission that the endpoint requires. The `match` is exhaustive, so a new
+    /// endpoint cannot be added without choosing its permission.
     const fn permission(self) -> Permission {
         Permission::Needs(match self {
             Self::Health => return Permission::Public,
@@ -131,7 +134,8 @@ impl Endpoint {
 pub struct PinSvc(Server);
 
 impl PinSvc {
-    /// Creates a server on top of `api`. Relative paths in `config` are resolved against `base_dir`.
+    /// Creates a server on top of `api`. Relative paths in `config` are resolved against
+    /// `base_dir`.
     pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
         let shared = Arc::new(Shared {

@@ -1,8 +1,9 @@
 //! Top-k selection of the newest pins, and a cache that speeds up pagination.
 //!
-//! The pinset is not stored in list order, so finding a page takes a full scan. The scan also yields the sort keys of
-//! the following pages, which are cached briefly. Requests for those pages then look up only the pins they return. The
-//! cache is only an optimisation: a miss causes a new scan.
+//! The pinset is not stored in list order, so finding a page takes a full scan. The scan also
+//! yields the sort keys of the following pages, which are cached briefly. Requests for those pages
+//! then look up only the pins they return. The cache is only an optimisation: a miss causes a new
+//! scan.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -31,8 +32,8 @@ pub(super) type SortKey = (Time, Cid);
 pub(super) struct TopK<K, T> {
     limit: usize,
     items: Vec<(K, T)>,
-    /// Items with a key at or below this value are discarded, because `limit` items with keys at least as great are
-    /// already held.
+    /// Items with a key at or below this value are discarded, because `limit` items with keys at
+    /// least as great are already held.
     floor: Option<K>,
 }
 
@@ -79,23 +80,25 @@ impl<K: Ord + Copy, T> TopK<K, T> {
     }
 }
 
-/// The cached position and upcoming sort keys of a paginated `GET /pins` listing, used to serve its next page.
+/// The cached position and upcoming sort keys of a paginated `GET /pins` listing, used to serve its
+/// next page.
 #[derive(Debug)]
 pub(super) struct CachedListing {
-    /// The filters of the request that started the listing. The cached listing is used only for requests with the same
-    /// filters.
+    /// The filters of the request that started the listing. The cached listing is used only for
+    /// requests with the same filters.
     pub(super) filters: Filters,
     /// The `created` time of the last pin of the previous page.
     pub(super) boundary: Time,
     /// Sort keys of the next pins, newest first. They may not cover all remaining pins.
     pub(super) next: VecDeque<SortKey>,
-    /// Number of matching pins that remain for later pages, including those whose sort keys are not cached.
+    /// Number of matching pins that remain for later pages, including those whose sort keys are not
+    /// cached.
     pub(super) n_left: u64,
 }
 
 impl CachedListing {
-    /// Returns whether the request's `before` time is the time at which the previous page ended. The client may have
-    /// truncated it to milliseconds or microseconds.
+    /// Returns whether the request's `before` time is the time at which the previous page ended.
+    /// The client may have truncated it to milliseconds or microseconds.
     fn continues_at(&self, before: Time) -> bool {
         let cut = |unit: u32| {
             let nanos = self.boundary.subsec_nanos();
@@ -113,8 +116,8 @@ pub(super) struct PageCache {
 }
 
 impl PageCache {
-    /// Removes and returns the cached listing whose previous page ended at the time `before`. A repeated request for
-    /// the same page therefore misses the cache.
+    /// Removes and returns the cached listing whose previous page ended at the time `before`. A
+    /// repeated request for the same page therefore misses the cache.
     pub(super) fn take(
         &self,
         filters: &Filters,
@@ -132,7 +135,8 @@ impl PageCache {
         cached.remove(at).map(|(_, list)| list)
     }
 
-    /// Caches the remainder of a listing for the next page request, unless it has no sort keys left.
+    /// Caches the remainder of a listing for the next page request, unless it has no sort keys
+    /// left.
     pub(super) fn put(&self, list: CachedListing, now: Instant) {
         if list.next.is_empty() {
             return;

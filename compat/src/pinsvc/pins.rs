@@ -29,9 +29,9 @@ pub(super) async fn add(call: Call) -> Answer {
     accepted(&call.shared, &call.lookup, pin).await
 }
 
-/// Handles `POST /pins/{requestID}`. The new pin has the metadata and origins of the request, and inherits the old
-/// pin's replication factors and expiry time, unless the client already has a stronger claim on the new CID. If the CID
-/// is unchanged, the pin is overwritten in place.
+/// Handles `POST /pins/{requestID}`. The new pin has the metadata and origins of the request, and
+/// inherits the old pin's replication factors and expiry time, unless the client already has a
+/// stronger claim on the new CID. If the CID is unchanged, the pin is overwritten in place.
 pub(super) async fn replace(call: Call) -> Answer {
     let id = call.params.get("requestID").to_owned();
     let (cid, wanted) = match body(call.request).await? {
@@ -74,8 +74,8 @@ pub(super) async fn replace(call: Call) -> Answer {
     if wanted.options.name.is_empty() {
         wanted.options.name = replaced.options.name;
     }
-    // The peers of the old pin are preferred, because they have the blocks that both DAGs share. `pin_update` would
-    // choose them too, but it also copies the metadata and origins.
+    // The peers of the old pin are preferred, because they have the blocks that both DAGs share.
+    // `pin_update` would choose them too, but it also copies the metadata and origins.
     wanted.options.user_allocations = replaced.allocations.filter(|peers| !peers.is_empty());
     let pin = api.pin(wanted).await?;
     match api.release_pin_for(old, cid, Requester::User).await {
@@ -113,7 +113,8 @@ fn request_id(text: &str) -> Result<Cid, Failure> {
 
 enum Body {
     Pin(Cid, Pin),
-    /// The body could not be read. The response closes the connection, so the rest is not parsed as a new request.
+    /// The body could not be read. The response closes the connection, so the rest is not parsed as
+    /// a new request.
     Refused(Response),
 }
 

@@ -1,7 +1,8 @@
 //! Request and response types of the Pinning Service API.
 //!
-//! Request bodies are parsed like Go's JSON decoder parses them: only the first value is read, field names are
-//! case-insensitive, the last duplicate wins, unknown fields are ignored, and error messages match Go's.
+//! Request bodies are parsed like Go's JSON decoder parses them: only the first value is read,
+//! field names are case-insensitive, the last duplicate wins, unknown fields are ignored, and error
+//! messages match Go's.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ use crate::types::{
     AddrsJson, Cid, CidJson, Multiaddr, NameMatch, PinQuery, folded, parse_cid, parse_multiaddr,
 };
 
-/// Maximum length in bytes of a pin name in a query, or of the raw JSON string (without quotes) in a body.
+/// Maximum length in bytes of a pin name in a query, or of the raw JSON string (without quotes) in
+/// a body.
 const MAX_NAME_BYTES: usize = 255;
 
 /// Page size if the request has no `limit`.
@@ -59,7 +61,8 @@ impl Status {
         self.0 & status.0 != 0
     }
 
-    /// Parses a comma-separated filter, ignoring spaces and unknown names. Returns `None` if no name is known.
+    /// Parses a comma-separated filter, ignoring spaces and unknown names. Returns `None` if no
+    /// name is known.
     fn parse_filter(text: &str) -> Option<Self> {
         let text = text.replace(' ', "");
         let known = text
@@ -135,7 +138,8 @@ pub(super) struct ListOptions {
 }
 
 impl ListOptions {
-    /// Parses the query parameters in the same order as Go, so that the same error is reported first.
+    /// Parses the query parameters in the same order as Go, so that the same error is reported
+    /// first.
     pub(super) fn from_query(query: &Query) -> Result<Self, String> {
         let cids = match query.get("cid") {
             "" => Vec::new(),
@@ -199,7 +203,8 @@ impl ListOptions {
 }
 
 impl Filters {
-    /// Returns whether a pin matches the name and metadata filters. A missing metadata key equals an empty value.
+    /// Returns whether a pin matches the name and metadata filters. A missing metadata key equals
+    /// an empty value.
     pub(super) fn match_pin(&self, name: &str, meta: Option<&BTreeMap<String, String>>) -> bool {
         let value = |key: &String| {
             meta.and_then(|meta| meta.get(key))
@@ -208,8 +213,8 @@ impl Filters {
         self.match_name(name) && self.meta.iter().all(|(key, wanted)| value(key) == wanted)
     }
 
-    /// Returns an index query for a superset of the matching pins, or `None` if no filter can use the index. `before`
-    /// is the list request's upper time bound.
+    /// Returns an index query for a superset of the matching pins, or `None` if no filter can use
+    /// the index. `before` is the list request's upper time bound.
     pub(super) fn to_query(&self, before: Time) -> Option<PinQuery> {
         let (name, matching) = match self.matching {
             Matching::Exact => (self.name.clone(), NameMatch::Exact),
@@ -217,16 +222,16 @@ impl Filters {
             Matching::Partial => (self.name.clone(), NameMatch::Partial),
             Matching::Ipartial => (without_i(&self.name), NameMatch::Ipartial),
         };
-        // The pin index stores whole seconds, while the API's `created` times have a fraction, so the time range is
-        // widened to whole seconds.
+        // The pin index stores whole seconds, while the API's `created` times have a fraction, so
+        // the time range is widened to whole seconds.
         let after = self.after.truncate_to_secs();
         let before = if before.is_zero() {
             before
         } else {
             before.truncate_to_secs().add(Duration::from_secs(1))
         };
-        // Metadata filters with an empty value are left out of the index query. They also match pins without that key,
-        // which the index would not find.
+        // Metadata filters with an empty value are left out of the index query. They also match
+        // pins without that key, which the index would not find.
         let metadata = self
             .meta
             .clone()
@@ -259,8 +264,9 @@ impl Filters {
     }
 }
 
-/// Lowercases `text` and returns its longest substring without an `i`, for use as an index search term. The letter is
-/// avoided because [`to_lower`] maps U+0130 (dotted capital I) to `i`, but the pin index does not.
+/// Lowercases `text` and returns its longest substring without an `i`, for use as an index search
+/// term. The letter is avoided because [`to_lower`] maps U+0130 (dotted capital I) to `i`, but the
+/// pin index does not.
 fn without_i(text: &str) -> String {
     let lower = to_lower(text);
     lower
@@ -312,8 +318,8 @@ fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
     failure.map_or(Ok(meta), Err)
 }
 
-/// An error in one field of a request body. `Value` aborts parsing. `Type` is a type mismatch, which is reported only
-/// if no `Value` error follows.
+/// An error in one field of a request body. `Value` aborts parsing. `Type` is a type mismatch,
+/// which is reported only if no `Value` error follows.
 enum FieldError {
     Value(String),
     Type(String),

@@ -4,8 +4,9 @@
 //!  request ── host check ── origin check ── authentication ── add the daemon's secret ── intercept or forward
 //! ```
 //!
-//! The daemon does not know the proxy's credentials or allowed origins. If the proxy has checked either of them itself,
-//! it replaces or removes the corresponding headers. All other headers are passed on for the daemon to check.
+//! The daemon does not know the proxy's credentials or allowed origins. If the proxy has checked
+//! either of them itself, it replaces or removes the corresponding headers. All other headers are
+//! passed on for the daemon to check.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -80,8 +81,8 @@ pub(super) fn layer(
     access::host_layer(handler, &config.allowed_hosts, reject)
 }
 
-/// Builds rejections in Kubo's format. If passwords are configured, a 401 carries a Basic challenge, as on the other
-/// APIs.
+/// Builds rejections in Kubo's format. If passwords are configured, a 401 carries a Basic
+/// challenge, as on the other APIs.
 fn reject(has_passwords: bool) -> Reject {
     Arc::new(move |refusal| {
         let (status, message) = refusal.status_and_message();
@@ -95,7 +96,8 @@ fn reject(has_passwords: bool) -> Reject {
     })
 }
 
-/// Admits requests from the `allowed` origins and rejects other origins. If the list is empty, the daemon decides.
+/// Admits requests from the `allowed` origins and rejects other origins. If the list is empty, the
+/// daemon decides.
 fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
     if allowed.is_empty() {
         return handler;
@@ -134,7 +136,8 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
     })
 }
 
-/// Handles a request with its browser headers removed, and strips the daemon's CORS headers from the response.
+/// Handles a request with its browser headers removed, and strips the daemon's CORS headers from
+/// the response.
 async fn handle_as_non_browser(
     mut request: Request,
     peer: PeerAddr,

@@ -1,7 +1,7 @@
 //! The intercepted `add` command, which adds files to the cluster instead of the IPFS daemon.
 //!
-//! Progress is streamed, but CIDs are held back until the content is stored and pinned. Many clients cannot read HTTP
-//! trailers, and would take a CID as proof of success.
+//! Progress is streamed, but CIDs are held back until the content is stored and pinned. Many
+//! clients cannot read HTTP trailers, and would take a CID as proof of success.
 
 use std::collections::VecDeque;
 
@@ -32,8 +32,8 @@ use crate::types::{AddParams, Cid, ImportEvent, PinOptions};
 
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
 
-/// Maximum size of the held lines that are not about roots, which is enough for about 300,000 files. Beyond it, the
-/// oldest of them are sent early.
+/// Maximum size of the held lines that are not about roots, which is enough for about 300,000
+/// files. Beyond it, the oldest of them are sent early.
 const MAX_HELD_BYTES: usize = 32 << 20;
 
 /// Handles Kubo's `add` command by adding the uploaded files to the cluster.
@@ -78,7 +78,8 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         return error::from_api(&cause);
     }
     let provide = Provide::of(&context.query);
-    // Unpinned blocks and MFS depend on this daemon, so it is used for them even if it was too slow for the access check.
+    // Unpinned blocks and MFS depend on this daemon, so it is used for them even if it was too slow
+    // for the access check.
     let needs_daemon = params.no_pin || to_files.is_some();
     let is_down =
         !context.is_daemon_up && (!needs_daemon || context.shared.daemon.connect().await.is_err());
@@ -189,7 +190,8 @@ async fn parse_like_kubo(context: &Context) -> Result<(AddRequest, Option<Instan
     }
 }
 
-/// Parses a request in the default mode, which also accepts what only the Go implementation accepts.
+/// Parses a request in the default mode, which also accepts what only the Go implementation
+/// accepts.
 #[expect(
     clippy::result_large_err,
     reason = "the error is the response, which is returned at once"

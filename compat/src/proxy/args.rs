@@ -1,5 +1,5 @@
-//! Arguments of `pin/add` and `pin/rm`. They come from the query and then from the lines of an uploaded file, which is
-//! how Kubo's CLI sends its standard input.
+//! Arguments of `pin/add` and `pin/rm`. They come from the query and then from the lines of an
+//! uploaded file, which is how Kubo's CLI sends its standard input.
 
 use super::{error, path};
 use crate::api::{EntryKind, Upload};
@@ -11,7 +11,8 @@ use crate::http::respond::Response;
 /// Maximum size of an uploaded argument file, enough for about 250,000 CIDs.
 const MAX_FILE_BYTES: usize = 16 << 20;
 
-/// Parses all arguments as content paths, or returns an error response. No arguments count as one empty argument.
+/// Parses all arguments as content paths, or returns an error response. No arguments count as one
+/// empty argument.
 pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>, Response> {
     let mut args: Vec<String> = query.get_all("arg").map(str::to_string).collect();
     let lines = lines(request).await;

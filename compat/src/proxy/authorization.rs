@@ -1,13 +1,16 @@
 //! Checks whether the IPFS daemon would have authorised a request that the proxy intercepts.
 //!
-//! The peer executes such a request with its own secret, so the daemon never sees the client. The proxy therefore
-//! probes the daemon with the client's headers, using requests that have no side effects:
+//! The peer executes such a request with its own secret, so the daemon never sees the client. The
+//! proxy therefore probes the daemon with the client's headers, using requests that have no side
+//! effects:
 //!
-//! - `OPTIONS` for the command. Kubo checks `API.Authorizations` and their allowed paths before it checks the method.
-//! - `POST /api/v0/version`, if `OPTIONS` is not conclusive. Kubo checks origins only for POST, and a reverse proxy in
-//!   front of Kubo may allow every `OPTIONS` request.
+//! - `OPTIONS` for the command. Kubo checks `API.Authorizations` and their allowed paths before it
+//!   checks the method.
+//! - `POST /api/v0/version`, if `OPTIONS` is not conclusive. Kubo checks origins only for POST, and
+//!   a reverse proxy in front of Kubo may allow every `OPTIONS` request.
 //!
-//! If the daemon does not respond, its last cached verdict applies. If there is none, the request is rejected.
+//! If the daemon does not respond, its last cached verdict applies. If there is none, the request
+//! is rejected.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -33,11 +36,12 @@ use crate::http::respond::{Body, Response};
 const VERSION_PATH: &str = "/api/v0/version";
 /// Maximum number of cached (client, command) pairs. The cache is cleared when it is full.
 const MAX_CACHED_VERDICTS: usize = 4096;
-/// Interval between attempts to learn whether the IPFS daemon requires a secret, until it responds for the first time.
+/// Interval between attempts to learn whether the IPFS daemon requires a secret, until it responds
+/// for the first time.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
-const NO_VERDICT: &str = "the IPFS daemon does not respond, so the proxy cannot check whether it would allow this \
-                          request; start the daemon, or use a scoped token";
+const NO_VERDICT: &str = "the IPFS daemon does not respond, so the proxy cannot check whether it \
+    would allow this request; start the daemon, or use a scoped token";
 
 /// The request headers that can affect whether the IPFS daemon authorises a request.
 const DECISIVE_HEADERS: [HeaderName; 4] = [AUTHORIZATION, ORIGIN, REFERER, USER_AGENT];
@@ -52,8 +56,8 @@ pub(super) struct Verdicts {
 
 #[derive(Default)]
 struct VerdictCache {
-    /// Whether the daemon allows clients without a secret. If so, it allows every non-browser client. `None` if
-    /// unknown.
+    /// Whether the daemon allows clients without a secret. If so, it allows every non-browser
+    /// client. `None` if unknown.
     is_open: Option<bool>,
     /// Digests of the [`AccessRequest`]s that the daemon has allowed.
     allowed: HashSet<[u8; 32]>,
@@ -105,7 +109,8 @@ impl Verdicts {
             .headers
             .for_response(preflight.as_ref().map(http::Response::headers))
             .await;
-        // A proxy between this peer and its daemon responds with a server error while the daemon is down.
+        // A proxy between this peer and its daemon responds with a server error while the daemon is
+        // down.
         let is_daemon_up = preflight
             .as_ref()
             .is_some_and(|response| !matches!(response.status().as_u16(), 502..=504));
@@ -114,8 +119,8 @@ impl Verdicts {
             None => Verdict::Unknown,
             Some(Verdict::Allowed) if !needs_post => Verdict::Allowed,
             Some(refused @ Verdict::Refused(_)) => refused,
-            // The OPTIONS probe got a server error, which may hide a rejection of this command. Probing
-            // `/api/v0/version` instead would not reveal that, so the result stays unknown.
+            // The OPTIONS probe got a server error, which may hide a rejection of this command.
+            // Probing `/api/v0/version` instead would not reveal that, so the result stays unknown.
             Some(Verdict::Unknown) => Verdict::Unknown,
             Some(Verdict::Allowed | Verdict::Unsupported) => {
                 let response = self
@@ -164,7 +169,8 @@ impl Verdicts {
         is_allowed
     }
 
-    /// Caches the daemon's verdict on a forwarded request, in case the daemon is down when the client repeats it.
+    /// Caches the daemon's verdict on a forwarded request, in case the daemon is down when the
+    /// client repeats it.
     pub(super) fn observe(&self, access: &AccessRequest, status: StatusCode) {
         let is_refused = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
         if !access.headers.is_empty() && (is_refused || status.is_success()) {
@@ -172,8 +178,8 @@ impl Verdicts {
         }
     }
 
-    /// Probes the IPFS daemon until it is known whether it allows clients without a secret. The result is cached, in
-    /// case the daemon goes down before the first client request.
+    /// Probes the IPFS daemon until it is known whether it allows clients without a secret. The
+    /// result is cached, in case the daemon goes down before the first client request.
     pub(super) async fn get_first_verdict(&self) {
         while self.cache.lock().is_open.is_none() {
             let response = self
@@ -192,9 +198,9 @@ impl Verdicts {
 impl VerdictCache {
     fn record(&mut self, access: &AccessRequest, is_allowed: bool) {
         if !access.is_browser() {
-            // A daemon that requires no secret allows every non-browser client, even one with a wrong secret. A
-            // rejection therefore means that the daemon now requires a secret, so the cached authorisations are
-            // invalid.
+            // A daemon that requires no secret allows every non-browser client, even one with a
+            // wrong secret. A rejection therefore means that the daemon now requires a secret, so
+            // the cached authorisations are invalid.
             if !is_allowed && self.is_open.replace(false) == Some(true) {
                 self.allowed.clear();
             }
@@ -245,8 +251,8 @@ impl AccessRequest {
             is_authenticated,
         };
         if !access.is_browser() {
-            // Kubo rejects the user agent of a different Kubo version, but intercepted commands work with every
-            // version.
+            // Kubo rejects the user agent of a different Kubo version, but intercepted commands
+            // work with every version.
             access.headers.remove(USER_AGENT);
         }
         access
@@ -281,7 +287,8 @@ impl AccessRequest {
     }
 }
 
-/// Classifies the response to a probe. A rejection is kept, so that it can be relayed to the client.
+/// Classifies the response to a probe. A rejection is kept, so that it can be relayed to the
+/// client.
 fn verdict_of(response: http::Response<Bytes>) -> Verdict {
     match response.status() {
         status if status.is_success() => Verdict::Allowed,

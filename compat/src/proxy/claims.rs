@@ -10,11 +10,12 @@ use crate::api::{ClusterApi, ErrorKind, PinRequest, Requester, Result};
 use crate::http::conn::Request;
 use crate::types::{Cid, Party, Pin, PinMode, PinOptions, PinType, parse_cid};
 
-/// A client whose credentials do not allow this command cannot remove pins, so it is a party of its own.
+/// A client whose credentials do not allow this command cannot remove pins, so it is a party of its
+/// own.
 const PIN_RM: &str = "/api/v0/pin/rm";
 
-/// The name of the party of all restricted secrets that only the daemon knows. The proxy cannot learn their names, and
-/// a hash in the pinset would help to guess them.
+/// The name of the party of all restricted secrets that only the daemon knows. The proxy cannot
+/// learn their names, and a hash in the pinset would help to guess them.
 const DAEMON_SECRETS: &str = "(daemon)";
 
 /// Returns the cluster with the permissions and the party of a request's client.
@@ -75,7 +76,8 @@ pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether a pin has the claim of the upper peers that do not identify themselves. It is named after this peer.
+/// Returns whether a pin has the claim of the upper peers that do not identify themselves. It is
+/// named after this peer.
 fn has_anonymous_claim(api: &dyn ClusterApi, pin: &Pin) -> bool {
     let party = api
         .daemon_peers()
@@ -87,8 +89,8 @@ fn has_anonymous_claim(api: &dyn ClusterApi, pin: &Pin) -> bool {
         .any(|claim| Some(claim.party) == party)
 }
 
-/// Makes the claim of a Go peer that asks with `pin/ls` whether its daemon has a pin. Such a peer asks only about pins
-/// that it needs, and sends no `pin/add` if another party has the pin already.
+/// Makes the claim of a Go peer that asks with `pin/ls` whether its daemon has a pin. Such a peer
+/// asks only about pins that it needs, and sends no `pin/add` if another party has the pin already.
 pub(super) async fn claim_listed(context: &Context) -> Result<()> {
     let api = &context.api;
     let Ok(cid) = parse_cid(context.query.get("arg")) else {

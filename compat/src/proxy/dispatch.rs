@@ -64,7 +64,8 @@ impl Command {
     }
 }
 
-/// The HTTP methods that are intercepted for each path. Like Kubo, `kubo` mode runs commands only for `POST`.
+/// The HTTP methods that are intercepted for each path. Like Kubo, `kubo` mode runs commands only
+/// for `POST`.
 const METHODS: [&str; 3] = ["POST", "GET", "PUT"];
 const PATHS: [(&str, Target); 14] = [
     ("/api/v0/pin/add/{arg}", Target::Command(Command::PinAdd)),
@@ -113,7 +114,8 @@ struct Matched {
 pub(super) struct Dispatcher {
     shared: Arc<Shared>,
     mux: Mux<(Target, &'static str)>,
-    /// The commands and options that have been logged as needing `kubo` mode. The lock is never held across an await.
+    /// The commands and options that have been logged as needing `kubo` mode. The lock is never
+    /// held across an await.
     logged: Mutex<HashSet<(&'static str, &'static str)>>,
 }
 
@@ -139,7 +141,8 @@ impl Dispatcher {
         }
     }
 
-    /// Each kind of request has its own boxed future, so that the common case, forwarding, needs a small allocation.
+    /// Each kind of request has its own boxed future, so that the common case, forwarding, needs a
+    /// small allocation.
     pub(super) fn handle(
         &self,
         mut request: Request,
@@ -198,7 +201,8 @@ impl Dispatcher {
             Target::Put(put) if !put.may_pin(&query) => forward(shared, request, peer),
             // A follower cannot pin in the cluster, and its daemon holds its owner's own content.
             Target::Put(Put::Import) if shared.is_follower => forward(shared, request, peer),
-            // Requests that the Go implementation does not intercept keep the daemon's response headers.
+            // Requests that the Go implementation does not intercept keep the daemon's response
+            // headers.
             Target::Put(put)
                 if is_kubo_mode
                     || put == Put::Import
@@ -247,13 +251,15 @@ impl Dispatcher {
             .filter(|(_, is_set)| *is_set && requester == Requester::User)
         {
             if self.logged.lock().insert((path, name)) {
-                warn!(target: "ipfsproxy", "a client sent {path} with the option {name}, which has an effect only if api.ipfsproxy.mode is \"kubo\"");
+                warn!(target: "ipfsproxy", "a client sent {path} with the option {name}, which has \
+                    an effect only if api.ipfsproxy.mode is \"kubo\"");
             }
         }
     }
 }
 
-/// Matches a command that pins and has one more path segment. Kubo runs such a request, so it must not be forwarded.
+/// Matches a command that pins and has one more path segment. Kubo runs such a request, so it must
+/// not be forwarded.
 fn with_extra_segment(path: &str) -> Option<Matched> {
     let (parent, arg) = path.rsplit_once('/')?;
     let (path, target) = PATHS.into_iter().find(|(pattern, _)| *pattern == parent)?;
@@ -288,7 +294,8 @@ async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Res
     if let Some(cid) = linked.filter(|_| response.status() == StatusCode::OK) {
         shared.api.on_mfs_link(cid).await;
     }
-    // A command that fails with status 500 may have changed MFS in part. With another error it has not run.
+    // A command that fails with status 500 may have changed MFS in part. With another error it has
+    // not run.
     if matches!(
         response.status(),
         StatusCode::OK | StatusCode::INTERNAL_SERVER_ERROR
@@ -300,8 +307,8 @@ async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Res
 
 /// Runs a command in the cluster if the daemon would allow it.
 async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Request) -> Response {
-    // Refuse a cross-site GET without `Origin`, which an image or link on another site can trigger. Kubo would not run a
-    // command for such a request either.
+    // Refuse a cross-site GET without `Origin`, which an image or link on another site can trigger.
+    // Kubo would not run a command for such a request either.
     if request.method() == Method::GET
         && !request.headers().contains_key(ORIGIN)
         && is_cross_origin(request.headers())

@@ -24,7 +24,8 @@ pub(super) fn internal(message: &str) -> Response {
     with_status(StatusCode::INTERNAL_SERVER_ERROR, message)
 }
 
-/// Returns the 502 response for a request that the daemon did not answer. `detail` continues the first sentence.
+/// Returns the 502 response for a request that the daemon did not answer. `detail` continues the
+/// first sentence.
 pub(super) fn daemon_is_down(cause: &str, detail: &str) -> Response {
     with_status(
         StatusCode::BAD_GATEWAY,

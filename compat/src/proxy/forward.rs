@@ -56,7 +56,8 @@ impl ReverseProxy {
         }
     }
 
-    /// Forwards a request and returns the daemon's response, or a 502 if the daemon does not respond.
+    /// Forwards a request and returns the daemon's response, or a 502 if the daemon does not
+    /// respond.
     pub(super) async fn send(&self, request: Request, peer: &PeerAddr) -> Response {
         self.try_send(request, peer)
             .await
@@ -90,8 +91,8 @@ impl ReverseProxy {
         })
     }
 
-    /// Builds the request for the daemon. The flag is `true` if the proxy added `Accept-Encoding: gzip` and must
-    /// therefore decompress the response.
+    /// Builds the request for the daemon. The flag is `true` if the proxy added
+    /// `Accept-Encoding: gzip` and must therefore decompress the response.
     fn outgoing(
         &self,
         request: Request,
@@ -175,7 +176,8 @@ impl ReverseProxy {
     }
 }
 
-/// Sets `Host` from an absolute request target. An empty `Host` is removed, so that the daemon's address is used.
+/// Sets `Host` from an absolute request target. An empty `Host` is removed, so that the daemon's
+/// address is used.
 fn set_host(target: &Uri, headers: &mut HeaderMap) -> Result<(), http::Error> {
     if let Some(authority) = target.authority() {
         let host = authority.as_str().rsplit('@').next().unwrap_or_default();
@@ -193,7 +195,8 @@ pub(super) fn keep_first_agent(headers: &mut HeaderMap) {
     }
 }
 
-/// Adds `Accept-Encoding: gzip` in the cases in which Go's HTTP client does. Returns whether it was added.
+/// Adds `Accept-Encoding: gzip` in the cases in which Go's HTTP client does. Returns whether it was
+/// added.
 pub(super) fn add_accept_encoding(method: &Method, headers: &mut HeaderMap) -> bool {
     let has = |name: HeaderName| headers.get(name).is_some_and(|value| !value.is_empty());
     let asks = !has(ACCEPT_ENCODING) && !has(RANGE) && method != Method::HEAD;
@@ -203,7 +206,8 @@ pub(super) fn add_accept_encoding(method: &Method, headers: &mut HeaderMap) -> b
     asks
 }
 
-/// Converts the client's body for forwarding, and sets `Content-Length` or `Transfer-Encoding` to match.
+/// Converts the client's body for forwarding, and sets `Content-Length` or `Transfer-Encoding` to
+/// match.
 pub(super) fn client_body(
     method: &Method,
     headers: &mut HeaderMap,
@@ -225,8 +229,8 @@ pub(super) fn client_body(
     body.map_err(BodyError::from).boxed_unsync()
 }
 
-/// Validates and normalises the framing headers of a response. If two parsers disagreed on the body length, one would
-/// read part of the body as the next response (response smuggling).
+/// Validates and normalises the framing headers of a response. If two parsers disagreed on the body
+/// length, one would read part of the body as the next response (response smuggling).
 pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Response<Reply>, String> {
     let has_body = !matches!(
         response.status(),
@@ -331,7 +335,8 @@ fn decompress(body: Reply) -> Frames {
         last: None,
     };
     let frames = futures::stream::try_unfold(gzip, |mut gzip| async move {
-        // Yield so that the headers are sent first. Corrupt data then aborts the body, not the entire response.
+        // Yield so that the headers are sent first. Corrupt data then aborts the body, not the
+        // entire response.
         tokio::task::yield_now().await;
         Ok(gzip.next().await?.map(|frame| (frame, gzip)))
     });
@@ -395,8 +400,9 @@ fn bad_gateway(cause: &str) -> Response {
     )
 }
 
-/// Removes the standard hop-by-hop headers and those listed in `Connection`. For `Connection: close` in a response, the
-/// caller removes that header first, as Go's HTTP client does.
+/// Removes the standard hop-by-hop headers and those listed in `Connection`. For
+/// `Connection: close` in a response, the caller removes that header first, as Go's HTTP client
+/// does.
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let listed: Vec<HeaderName> = headers
         .get_all(CONNECTION)

@@ -1,8 +1,8 @@
 //! Fetches from the IPFS daemon the headers that it would have sent for an intercepted request. Go:
 //! `api/ipfsproxy/headers.go`.
 //!
-//! CORS headers come from a preflight request that is sent for each intercepted request. The other headers rarely
-//! change and are cached. Headers that cannot be obtained are omitted.
+//! CORS headers come from a preflight request that is sent for each intercepted request. The other
+//! headers rarely change and are cached. Headers that cannot be obtained are omitted.
 
 use std::time::{Duration, Instant};
 
@@ -70,7 +70,8 @@ impl DaemonHeaders {
         })
     }
 
-    /// Returns the headers for an intercepted response, given the daemon's response to the preflight.
+    /// Returns the headers for an intercepted response, given the daemon's response to the
+    /// preflight.
     pub(super) async fn for_response(&self, preflight: Option<&HeaderMap>) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for name in CORS_HEADERS {
@@ -86,8 +87,8 @@ impl DaemonHeaders {
         headers
     }
 
-    /// Returns whether the IPFS daemon rejected the proxy's last attempt to fetch its response headers. That request is
-    /// sent without credentials.
+    /// Returns whether the IPFS daemon rejected the proxy's last attempt to fetch its response
+    /// headers. That request is sent without credentials.
     pub(super) fn was_refused(&self) -> bool {
         self.cache.lock().was_refused
     }
@@ -130,8 +131,9 @@ impl DaemonHeaders {
     }
 }
 
-/// Removes the CORS headers if the command's path argument has a space, a control character or an invalid `%` escape.
-/// The Go implementation omits them in that case, because its preflight request to the daemon has an invalid URL.
+/// Removes the CORS headers if the command's path argument has a space, a control character or an
+/// invalid `%` escape. The Go implementation omits them in that case, because its preflight request
+/// to the daemon has an invalid URL.
 pub(super) fn match_go_for_path_argument(headers: &mut HeaderMap, argument: &str) {
     let is_escape = |rest: &str| {
         rest.get(..2)

@@ -121,7 +121,8 @@ impl<'a> Daemons<'a> {
         self.first_that_succeeds(peers, &pin_lookup(pin)).await
     }
 
-    /// Like [`Self::one_with_pin`], but gives the daemons time to catch up with a pin that has just been made.
+    /// Like [`Self::one_with_pin`], but gives the daemons time to catch up with a pin that has just
+    /// been made.
     pub(super) async fn wait_for_one_with_pin(&self, pin: &Pin) -> Option<PeerId> {
         let age = Time::now()
             .unix_nanos()
@@ -142,7 +143,8 @@ impl<'a> Daemons<'a> {
             .await
     }
 
-    /// Returns the daemon that is best suited to read a content path. It is `None` if no daemon has the root block.
+    /// Returns the daemon that is best suited to read a content path. It is `None` if no daemon has
+    /// the root block.
     pub(super) async fn holder_of(&self, path: &str) -> Option<PeerId> {
         // An IPNS name has no root block, and any daemon can resolve it.
         let Some(root) = root_of(path) else {
@@ -169,10 +171,11 @@ impl<'a> Daemons<'a> {
         complete.first().or(peers.first()).copied()
     }
 
-    /// Resolves a content path, preferably on a daemon that has its root. Returns `None` if no daemon responds.
+    /// Resolves a content path, preferably on a daemon that has its root. Returns `None` if no
+    /// daemon responds.
     async fn resolve(&self, path: &str, is_offline: bool) -> Option<Result<Cid>> {
-        // Without `cid-base`, the daemon would convert the result to the CID version of the path's root. With it, Kubo 0.40
-        // converts to version 1 unless it is told not to.
+        // Without `cid-base`, the daemon would convert the result to the CID version of the path's
+        // root. With it, Kubo 0.40 converts to version 1 unless it is told not to.
         let options =
             format!("offline={is_offline}&cid-base=base58btc&upgrade-cidv0-in-output=false");
         let command = format!("resolve?arg={}&{options}", query_escape(path));
@@ -233,7 +236,8 @@ pub(super) async fn resolve(api: &dyn ClusterApi, path: &str) -> Result<Cid> {
     }
 }
 
-/// Resolves a content path as Kubo's pin commands do. With `is_offline`, no daemon downloads blocks for it.
+/// Resolves a content path as Kubo's pin commands do. With `is_offline`, no daemon downloads blocks
+/// for it.
 pub(super) async fn resolve_like_kubo(
     api: &dyn ClusterApi,
     path: &str,
@@ -251,7 +255,8 @@ pub(super) async fn resolve_like_kubo(
     })
 }
 
-/// Returns the daemon's own words from an error of the cluster, or `None` if the daemon did not send that error.
+/// Returns the daemon's own words from an error of the cluster, or `None` if the daemon did not
+/// send that error.
 pub(super) fn daemon_message(message: &str) -> Option<&str> {
     Some(
         message

@@ -33,14 +33,15 @@ impl ImportSettings {
         }
     }
 
-    /// Reads the settings at startup. Outside `kubo` mode they are not applied, so a difference is logged.
+    /// Reads the settings at startup. Outside `kubo` mode they are not applied, so a difference is
+    /// logged.
     pub(super) async fn learn(&self, is_kubo_mode: bool) {
         match self.read().await.map(|settings| settings.changed_keys()) {
             Ok(keys) if is_kubo_mode || keys.is_empty() => {}
             Ok(keys) => warn!(
                 target: "ipfsproxy",
-                "add through the proxy gives other CIDs than on the IPFS daemon, which sets {}; to use the daemon's \
-                 settings, set api.ipfsproxy.mode to \"kubo\"",
+                "add through the proxy gives other CIDs than on the IPFS daemon, which sets {}; \
+                 to use the daemon's settings, set api.ipfsproxy.mode to \"kubo\"",
                 keys.join(", ")
             ),
             Err(cause) => {
@@ -49,7 +50,8 @@ impl ImportSettings {
         }
     }
 
-    /// Returns the daemon's current settings. While it is down, they are its last known ones, or else another peer's.
+    /// Returns the daemon's current settings. While it is down, they are its last known ones, or
+    /// else another peer's.
     pub(super) async fn current(
         &self,
         api: &dyn ClusterApi,
@@ -106,7 +108,8 @@ impl ImportSettings {
     }
 }
 
-/// Returns whether an error means that the daemon lacks a configuration key, and therefore uses Kubo's default.
+/// Returns whether an error means that the daemon lacks a configuration key, and therefore uses
+/// Kubo's default.
 fn is_absent(message: &str) -> bool {
     message.contains("not found")
 }

@@ -8,7 +8,8 @@ use http_body::Frame;
 
 use crate::http::respond::{Body, BodyError, Coalesce, Response};
 
-/// Returns a 200 response that streams `frames`, coalescing small writes, and announces the error trailer.
+/// Returns a 200 response that streams `frames`, coalescing small writes, and announces the error
+/// trailer.
 pub(super) fn streamed(
     frames: impl futures::Stream<Item = Result<Frame<Bytes>, BodyError>> + Send + 'static,
 ) -> Response {

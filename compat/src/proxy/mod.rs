@@ -1,4 +1,5 @@
-//! The IPFS proxy (port 9095). It serves Kubo's RPC API, but redirects pins and uploads to the cluster.
+//! The IPFS proxy (port 9095). It serves Kubo's RPC API, but redirects pins and uploads to the
+//! cluster.
 //!
 //! ```text
 //!  request ── log ── access rules ── dispatch ──┬─ pins, add, repo   handled through ClusterApi, if the daemon would allow it
@@ -7,10 +8,13 @@
 //!                                               └─ forward           everything else
 //! ```
 //!
-//! - Bodies are streamed in both directions. Only a listing that the client wants as one document is collected.
+//! - Bodies are streamed in both directions. Only a listing that the client wants as one document
+//!   is collected.
 //! - No CID is reported before it is stored and pinned.
-//! - While the daemon is down, intercepted commands and reads still work for the clients that it allowed before.
-//! - By default, intercepted commands respond like the Go implementation. In `kubo` mode they respond like Kubo.
+//! - While the daemon is down, intercepted commands and reads still work for the clients that it
+//!   allowed before.
+//! - By default, intercepted commands respond like the Go implementation. In `kubo` mode they
+//!   respond like Kubo.
 
 mod access_control;
 mod add;
@@ -74,7 +78,8 @@ pub enum Error {
     /// The daemon's address is neither TCP nor a Unix socket.
     #[error("cannot reach the daemon at {0}: neither a TCP nor a unix address")]
     Node(crate::types::Multiaddr),
-    /// The proxy's certificate cannot be loaded, or `node_https` is set and the system has no certificates to trust.
+    /// The proxy's certificate cannot be loaded, or `node_https` is set and the system has no
+    /// certificates to trust.
     #[error("ipfsproxy: HTTPS: {0}")]
     Https(crate::http::tls::Error),
     /// An entry of `extract_headers_extra` is not a valid header name.
@@ -97,12 +102,14 @@ pub type IsCluster = Arc<dyn Fn() -> bool + Send + Sync>;
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Daemon {
-    /// The peer's own `Authorization` header for the daemon. It is sent for clients that the proxy has authenticated.
+    /// The peer's own `Authorization` header for the daemon. It is sent for clients that the proxy
+    /// has authenticated.
     pub secret: Option<HeaderValue>,
-    /// The `api_token` of the embedded IPFS node, which the proxy then requires too. Empty if there is none.
+    /// The `api_token` of the embedded IPFS node, which the proxy then requires too. Empty if there
+    /// is none.
     pub api_token: String,
-    /// Whether the cluster's scoped tokens must not grant access to the IPFS daemon. Set for a peer in follower mode,
-    /// which cannot change the pinset.
+    /// Whether the cluster's scoped tokens must not grant access to the IPFS daemon. Set for a peer
+    /// in follower mode, which cannot change the pinset.
     pub is_private: bool,
     /// Returns whether the daemon is currently known to be the IPFS proxy of a lower cluster.
     pub is_cluster: Option<IsCluster>,
@@ -137,8 +144,8 @@ struct Shared {
 }
 
 impl Proxy {
-    /// Creates a proxy in front of the daemon named in `config`. Intercepted commands go to `api`. Relative paths in
-    /// `config` are resolved against `base_dir`.
+    /// Creates a proxy in front of the daemon named in `config`. Intercepted commands go to `api`.
+    /// Relative paths in `config` are resolved against `base_dir`.
     pub fn new(
         config: &config::Proxy,
         base_dir: &Path,
@@ -216,7 +223,8 @@ impl Proxy {
             ..ConnOptions::default()
         };
         if shared.is_kubo_mode {
-            // Kubo cancels a command as soon as its client closes the connection, for example after Ctrl-C.
+            // Kubo cancels a command as soon as its client closes the connection, for example after
+            // Ctrl-C.
             options.half_closed_grace = std::time::Duration::from_millis(100);
         }
         Ok(Self {
@@ -229,9 +237,10 @@ impl Proxy {
         })
     }
 
-    /// Probes the daemon until it is known whether it requires a secret. Without this call, if the daemon goes down
-    /// before the first request, the proxy serves only the clients that it can authenticate itself.
-    /// Then reads the daemon's `Import` settings, and warns if `add` does not follow them.
+    /// Probes the daemon until it is known whether it requires a secret. Without this call, if the
+    /// daemon goes down before the first request, the proxy serves only the clients that it can
+    /// authenticate itself. Then reads the daemon's `Import` settings, and warns if `add` does not
+    /// follow them.
     pub async fn learn_daemon_rules(self) {
         self.shared.verdicts.get_first_verdict().await;
         self.shared
@@ -256,8 +265,8 @@ impl Proxy {
         }
     }
 
-    /// Serves all `listeners` until `stop` is cancelled, then cancels the remaining background tasks and waits for
-    /// them.
+    /// Serves all `listeners` until `stop` is cancelled, then cancels the remaining background
+    /// tasks and waits for them.
     pub async fn serve(self, listeners: Vec<Listener>, stop: CancellationToken) {
         let mut servers = JoinSet::new();
         for listener in listeners {
@@ -265,9 +274,9 @@ impl Proxy {
             if self.is_open && !listen::is_local(&listener.local_addr()) {
                 warn!(
                     target: "ipfsproxy",
-                    "{} needs no credentials, so everyone who can reach it controls the pinset and the IPFS daemon, \
-                     unless the daemon asks for a secret: set api.ipfsproxy.authorizations, basic_auth_credentials or \
-                     require_token",
+                    "{} needs no credentials, so everyone who can reach it controls the pinset \
+                     and the IPFS daemon, unless the daemon asks for a secret: set \
+                     api.ipfsproxy.authorizations, basic_auth_credentials or require_token",
                     listener.local_addr()
                 );
             }
@@ -287,7 +296,8 @@ impl Proxy {
     }
 }
 
-/// Merges the response headers. In rising precedence: the daemon's, the proxy's defaults, the handler's.
+/// Merges the response headers. In rising precedence: the daemon's, the proxy's defaults, the
+/// handler's.
 fn with_headers(mut headers: HeaderMap, mut response: Response) -> Response {
     headers.insert(
         http::header::CONTENT_TYPE,

@@ -1,5 +1,6 @@
-//! Parses query options the way Kubo does: short names are accepted, booleans are case-insensitive, and a boolean
-//! without a value is true. The Go implementation accepts only lower case, so it unpins despite `unpin=False`.
+//! Parses query options the way Kubo does: short names are accepted, booleans are case-insensitive,
+//! and a boolean without a value is true. The Go implementation accepts only lower case, so it
+//! unpins despite `unpin=False`.
 
 use tokio::time::Instant;
 
@@ -17,7 +18,8 @@ pub(super) fn text<'a>(query: &'a Query, names: &[&str]) -> &'a str {
         .unwrap_or_default()
 }
 
-/// Parses a boolean option that affects what is stored. Invalid or repeated values are rejected with Kubo's message.
+/// Parses a boolean option that affects what is stored. Invalid or repeated values are rejected
+/// with Kubo's message.
 pub(super) fn switch(query: &Query, names: &[&str]) -> Result<Option<bool>, String> {
     let mut found: Option<(&str, &str)> = None;
     for (key, value) in query.iter().filter(|(key, _)| names.contains(key)) {
@@ -52,15 +54,17 @@ pub(super) fn switch(query: &Query, names: &[&str]) -> Result<Option<bool>, Stri
     parse_switch(value).map(Some).ok_or_else(unreadable)
 }
 
-/// Parses a boolean option that affects only the output. As in the Go implementation, an invalid value is false.
+/// Parses a boolean option that affects only the output. As in the Go implementation, an invalid
+/// value is false.
 pub(super) fn is_on(query: &Query, names: &[&str]) -> bool {
     names
         .iter()
         .any(|name| query.contains(name) && parse_switch(query.get(name)) == Some(true))
 }
 
-/// Parses a boolean option that the Go implementation compares with the string `true`. Unlike in [`is_on`], the value
-/// `1` counts as false, which Go's clients rely on. The option is also false if any of its names is set to false.
+/// Parses a boolean option that the Go implementation compares with the string `true`. Unlike in
+/// [`is_on`], the value `1` counts as false, which Go's clients rely on. The option is also false
+/// if any of its names is set to false.
 pub(super) fn is_on_strict(query: &Query, names: &[&str]) -> bool {
     let given = || {
         names
@@ -84,8 +88,8 @@ pub(super) fn deadline(query: &Query) -> Result<Option<Instant>, Failure> {
     }
 }
 
-/// Rewrites a boolean option to its long name and to `true` or `false`. An invalid value is kept, so that it is
-/// rejected later.
+/// Rewrites a boolean option to its long name and to `true` or `false`. An invalid value is kept,
+/// so that it is rejected later.
 pub(super) fn normalize_bool(query: &mut Query, names: &[&str]) {
     let Some(given) = names.iter().find(|name| query.contains(name)) else {
         return;

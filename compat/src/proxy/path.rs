@@ -1,9 +1,11 @@
-//! Parsing of arguments that are CIDs or content paths. Go: `pathOrCidPath` in `api/ipfsproxy/ipfsproxy.go`.
+//! Parsing of arguments that are CIDs or content paths. Go: `pathOrCidPath` in
+//! `api/ipfsproxy/ipfsproxy.go`.
 
 use crate::go::path::{from_uri, parse_below_ipfs};
 use crate::types::parse_cid;
 
-/// Parses `text` as a content path or URI, or else with `/ipfs/` prepended. If both fail, returns the first error.
+/// Parses `text` as a content path or URI, or else with `/ipfs/` prepended. If both fail, returns
+/// the first error.
 pub(super) fn parse(text: &str) -> Result<String, String> {
     parse_below_ipfs(&from_uri(text), true, parse_cid)
 }

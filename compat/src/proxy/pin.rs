@@ -1,7 +1,7 @@
 //! The intercepted commands `pin/add`, `pin/rm` and `pin/ls`.
 //!
-//! Like Kubo, the proxy supports multiple `arg` values, paths, `type`, `name`, `names`, and `recursive=false` for a
-//! direct pin. The Go implementation reads only the first `arg`.
+//! Like Kubo, the proxy supports multiple `arg` values, paths, `type`, `name`, `names`, and
+//! `recursive=false` for a direct pin. The Go implementation reads only the first `arg`.
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -109,7 +109,8 @@ async fn remove(context: &Context, path: &str, recursive: Option<bool>) -> Resul
         check_direct(api, cid).await?;
     }
     match claims::release(context, cid).await {
-        // An upper cluster unpins every CID on all of its peers, and tolerates only Kubo's message for a missing pin.
+        // An upper cluster unpins every CID on all of its peers, and tolerates only Kubo's message
+        // for a missing pin.
         Err(cause)
             if cause.kind == ErrorKind::NotFound
                 && context.requester == Requester::UpperCluster =>
@@ -129,7 +130,8 @@ fn failure(cause: Error, done: &[Cid]) -> Response {
     })
 }
 
-/// Fails with Kubo's message if `cid` is pinned recursively. A missing pin is left for the unpin call to report.
+/// Fails with Kubo's message if `cid` is pinned recursively. A missing pin is left for the unpin
+/// call to report.
 async fn check_direct(api: &dyn ClusterApi, cid: Cid) -> Result<(), Error> {
     match api.allocation_for_write(cid).await {
         Ok(pin) if mode(&pin) == PinMode::Recursive || pin.pin_type == PinType::Meta => {
@@ -150,7 +152,8 @@ struct Filter {
     encoder: Encoder,
 }
 
-/// Returns whether `pin/ls` asks for indirect pins. The cluster has none, so such a request is forwarded.
+/// Returns whether `pin/ls` asks for indirect pins. The cluster has none, so such a request is
+/// forwarded.
 pub(super) fn lists_indirect_pins(query: &Query) -> bool {
     options::text(query, &["type", "t"]) == "indirect"
 }
@@ -305,8 +308,8 @@ async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, S
         (Err(_), Ok(path)) => resolve(api, &path)
             .await
             .map_err(|e| daemon_message(&e.message).unwrap_or(&e.message).to_owned())?,
-        // If the argument is neither a CID nor a path, report the CID parser's error, because the Go implementation
-        // accepts only CIDs here.
+        // If the argument is neither a CID nor a path, report the CID parser's error, because the
+        // Go implementation accepts only CIDs here.
         (Err(error), Err(_)) => return Err(error),
     };
     match api.allocation(cid).await {

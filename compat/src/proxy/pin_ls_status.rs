@@ -1,8 +1,8 @@
 //! `pin/ls` with pin statuses, for an outer cluster that uses this proxy as its IPFS daemon.
 //!
-//! A plain `pin/ls` reports every pin in the pinset as pinned. With `cluster-status=true`, which Kubo's clients never
-//! send, each line also carries the [verdict](ReplicaCount::verdict) on the pin, which is the state of the outer
-//! peer's replica.
+//! A plain `pin/ls` reports every pin in the pinset as pinned. With `cluster-status=true`, which
+//! Kubo's clients never send, each line also carries the [verdict](ReplicaCount::verdict) on the
+//! pin, which is the state of the outer peer's replica.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ use crate::types::{Cid, GlobalPinInfo, Purpose, ReplicaCount, Threshold, Tracker
 /// The query option with which a client asks `pin/ls` to include each pin's cluster status.
 const OPTION: &str = "cluster-status";
 
-/// The query option with which a client asks for a replica that has been read, because it will release its own.
+/// The query option with which a client asks for a replica that has been read, because it will
+/// release its own.
 const VERIFY_OPTION: &str = "cluster-verify";
 
 /// Maximum number of listed pins whose replicas are counted concurrently.
@@ -100,7 +101,8 @@ async fn count(api: Arc<dyn ClusterApi>, info: GlobalPinInfo) -> api::Result<Opt
     Ok(api.replica_counts(&[cid], Purpose::Report).await?.pop())
 }
 
-/// Streams all pins with their statuses. All are reported as recursive, so a list of direct pins is empty.
+/// Streams all pins with their statuses. All are reported as recursive, so a list of direct pins is
+/// empty.
 pub(super) fn all(api: Arc<dyn ClusterApi>, is_direct: bool) -> Response {
     let infos = if is_direct {
         stream::empty().boxed()

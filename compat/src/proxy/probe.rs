@@ -15,8 +15,8 @@ use crate::http::client::{Client, no_body};
 
 /// Timeout of a request that the proxy itself sends to the IPFS daemon.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of bytes read from the body of the IPFS daemon's response. Reading the body allows the connection to
-/// be reused.
+/// Maximum number of bytes read from the body of the IPFS daemon's response. Reading the body
+/// allows the connection to be reused.
 const MAX_BODY_BYTES: usize = 64 << 10;
 
 /// Sends requests without a body, with the default headers of Go's HTTP client.
@@ -34,8 +34,8 @@ impl Prober {
         }
     }
 
-    /// Sends a request without a body to the IPFS daemon and returns the response. On an error or timeout, logs it and
-    /// returns `None`.
+    /// Sends a request without a body to the IPFS daemon and returns the response. On an error or
+    /// timeout, logs it and returns `None`.
     pub(super) async fn send(
         &self,
         method: Method,

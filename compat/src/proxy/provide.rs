@@ -1,7 +1,8 @@
-//! The options `fast-provide-root`, `fast-provide-dag` and `fast-provide-wait` of the commands that pin.
+//! The options `fast-provide-root`, `fast-provide-dag` and `fast-provide-wait` of the commands that
+//! pin.
 //!
-//! Every daemon announces its pins as its own configuration says. These options add an immediate announcement by this
-//! peer's daemon. As in Kubo, its failure does not fail the command.
+//! Every daemon announces its pins as its own configuration says. These options add an immediate
+//! announcement by this peer's daemon. As in Kubo, its failure does not fail the command.
 
 use std::time::Duration;
 
@@ -50,7 +51,8 @@ impl Provide {
         let roots = roots.to_vec();
         let work = async move {
             for root in roots {
-                // A daemon announces only what it has, so it first fetches the root from the cluster.
+                // A daemon announces only what it has, so it first fetches the root from the
+                // cluster.
                 let announced = async {
                     daemon
                         .call(&format!("block/stat?arg={root}"), TIMEOUT)

@@ -1,6 +1,8 @@
-//! `block/put`, `dag/put` and `dag/import`: the daemon stores the blocks, and the cluster pins what the daemon reports.
+//! `block/put`, `dag/put` and `dag/import`: the daemon stores the blocks, and the cluster pins what
+//! the daemon reports.
 //!
-//! The daemon's output is relayed unchanged, but a line is held back until its CID is pinned in the cluster.
+//! The daemon's output is relayed unchanged, but a line is held back until its CID is pinned in the
+//! cluster.
 
 use std::sync::Arc;
 
@@ -24,7 +26,8 @@ use crate::rpc::encoder::Encoder;
 use crate::rpc::lines::{lines, parse_line};
 use crate::types::{Cid, Pin, parse_cid};
 
-/// Maximum size of an error body that is buffered and sent with `Content-Length`. Larger ones are streamed.
+/// Maximum size of an error body that is buffered and sent with `Content-Length`. Larger ones are
+/// streamed.
 const MAX_BUFFERED_ERROR_BYTES: usize = 2048;
 
 /// Maximum size of the output of one `dag/put` request, which is enough for about 200,000 nodes.
@@ -68,8 +71,9 @@ impl Put {
             || options::is_on_strict(query, &["pin"])
     }
 
-    /// Returns whether the daemon must not pin the blocks itself. It would not fetch the blocks that they link to. Such
-    /// a pin would pass for a complete replica, and would make the daemon's garbage collection fail.
+    /// Returns whether the daemon must not pin the blocks itself. It would not fetch the blocks
+    /// that they link to. Such a pin would pass for a complete replica, and would make the daemon's
+    /// garbage collection fail.
     fn needs_fetching(self, query: &Query) -> bool {
         let is_raw = |names: &[&str]| matches!(options::text(query, names), "" | "raw");
         self == Self::Dag
@@ -109,15 +113,17 @@ struct Pinner {
     requester: Requester,
     is_kubo_mode: bool,
     is_text: bool,
-    /// Whether the client wants no output. The daemon is asked for it anyway, because it names the CIDs.
+    /// Whether the client wants no output. The daemon is asked for it anyway, because it names the
+    /// CIDs.
     is_silent: bool,
-    /// The client's format of CIDs, if it may turn a CIDv0 into a CIDv1. The two are different pins, so the daemon is
-    /// asked for the true version, and the proxy converts it.
+    /// The client's format of CIDs, if it may turn a CIDv0 into a CIDv1. The two are different
+    /// pins, so the daemon is asked for the true version, and the proxy converts it.
     encoder: Option<Encoder>,
 }
 
 impl Pinner {
-    /// Reads what it needs from a request, and adjusts the request so that the daemon's output can be read.
+    /// Reads what it needs from a request, and adjusts the request so that the daemon's output can
+    /// be read.
     fn new(
         shared: &Shared,
         api: Arc<dyn ClusterApi>,
@@ -130,7 +136,8 @@ impl Pinner {
             "text" => true,
             other => {
                 let message = format!(
-                    "option \"encoding\" is not supported with the value {other:?} for a command that pins; use json or text"
+                    "option \"encoding\" is not supported with the value {other:?} for a command \
+                     that pins; use json or text"
                 );
                 return Err(Box::new(error::with_status(
                     StatusCode::BAD_REQUEST,
@@ -208,16 +215,19 @@ impl Pinner {
         Ok(if self.is_silent { Bytes::new() } else { line })
     }
 
-    /// Converts the daemon's output to the frames for the client, or to an error response if the first line fails.
+    /// Converts the daemon's output to the frames for the client, or to an error response if the
+    /// first line fails.
     async fn relay(self, body: Frames) -> Result<Frames, Response> {
         let pinner = Arc::new(self);
         let mut output = lines(data_of(body));
         if pinner.put == Put::Dag {
-            // Kubo reports the nodes of `dag/put` before it stores them, and stores none if a later one is invalid.
+            // Kubo reports the nodes of `dag/put` before it stores them, and stores none if a later
+            // one is invalid.
             output = stream::once(hold_back(output)).try_flatten().boxed();
         }
         let pinned = output.map_ok(move |line| Arc::clone(&pinner).pin(line));
-        // A failure of the daemon is passed on in order, so that the lines before it are pinned and sent first.
+        // A failure of the daemon is passed on in order, so that the lines before it are pinned and
+        // sent first.
         let mut pinned = pinned
             .map(|pin| async { pin?.await })
             .buffered(MAX_CONCURRENT_PINS);
@@ -275,7 +285,8 @@ async fn hold_back(mut lines: Items<Bytes>) -> api::Result<Items<Bytes>> {
         n_bytes += line.len();
         if n_bytes > MAX_HELD_BYTES {
             let message = format!(
-                "the output of dag/put exceeds {MAX_HELD_BYTES} bytes; pin fewer nodes in one request"
+                "the output of dag/put exceeds {MAX_HELD_BYTES} bytes; pin fewer nodes in one \
+                 request"
             );
             return Err(api::Error::internal(message));
         }
@@ -284,7 +295,8 @@ async fn hold_back(mut lines: Items<Bytes>) -> api::Result<Items<Bytes>> {
     Ok(stream::iter(held).boxed())
 }
 
-/// Forwards the request like any other, so the daemon checks the client's access and chooses the response headers.
+/// Forwards the request like any other, so the daemon checks the client's access and chooses the
+/// response headers.
 pub(super) async fn forwarded(
     shared: Arc<Shared>,
     put: Put,

@@ -33,12 +33,14 @@ pub(super) const PATHS: [&str; 10] = [
     "/api/v0/refs",
 ];
 
-/// How long the daemon may take to respond before the proxy looks for the reason. The interval then doubles.
+/// How long the daemon may take to respond before the proxy looks for the reason. The interval then
+/// doubles.
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(2);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Forwards a command of [`PATHS`] to this peer's daemon. If that is down or stalls, a peer that has the content serves it. In
-/// `kubo` mode, the same is true for an `offline` request, because this daemon need not have a replica.
+/// Forwards a command of [`PATHS`] to this peer's daemon. If that is down or stalls, a peer that
+/// has the content serves it. In `kubo` mode, the same is true for an `offline` request, because
+/// this daemon need not have a replica.
 pub(super) async fn read(
     shared: Arc<Shared>,
     command: &'static str,
@@ -101,7 +103,8 @@ pub(super) async fn read(
     with_headers(permit.headers, response)
 }
 
-/// Repeats the access check of a request that the daemon has not responded to, and yields the result if it is allowed.
+/// Repeats the access check of a request that the daemon has not responded to, and yields the
+/// result if it is allowed.
 fn repeated_checks<'a>(
     shared: &'a Shared,
     access: &'a AccessRequest,
@@ -115,8 +118,9 @@ fn repeated_checks<'a>(
     checks.filter_map(future::ready)
 }
 
-/// Resolves with another peer that has the requested content, once this peer's daemon hangs or has failed to fetch it.
-/// Kubo occasionally never receives a block that it has asked a connected daemon for.
+/// Resolves with another peer that has the requested content, once this peer's daemon hangs or has
+/// failed to fetch it. Kubo occasionally never receives a block that it has asked a connected
+/// daemon for.
 async fn wait_for_stall(
     shared: &Shared,
     access: &AccessRequest,
@@ -166,8 +170,8 @@ async fn relay(shared: &Shared, holder: PeerId, command: &str, raw_query: &str) 
     response
 }
 
-/// Forwards `version`. If the daemon is down or hangs, the proxy responds itself, because Kubo's command line asks for the
-/// version before many other commands.
+/// Forwards `version`. If the daemon is down or hangs, the proxy responds itself, because Kubo's
+/// command line asks for the version before many other commands.
 pub(super) async fn version(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Response {
     let access = AccessRequest::new("/api/v0/version", &request);
     let mut hangs = pin!(

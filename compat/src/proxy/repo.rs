@@ -1,5 +1,5 @@
-//! `repo/stat` and `repo/gc` across all of the cluster's IPFS daemons. `repo/stat` also includes the fields that Kubo's
-//! CLI needs, taken from this peer's daemon.
+//! `repo/stat` and `repo/gc` across all of the cluster's IPFS daemons. `repo/stat` also includes
+//! the fields that Kubo's CLI needs, taken from this peer's daemon.
 
 use std::time::Duration;
 
@@ -44,7 +44,8 @@ pub(super) async fn stat(shared: &Shared, query: &Query, request: Request) -> Re
     }
 }
 
-/// Sums the sizes of all repositories, and asks this peer's daemon for the other fields with the client's credentials.
+/// Sums the sizes of all repositories, and asks this peer's daemon for the other fields with the
+/// client's credentials.
 pub(super) async fn sum(
     shared: &Shared,
     wants_sizes_only: bool,
@@ -52,7 +53,8 @@ pub(super) async fn sum(
     headers: &HeaderMap,
 ) -> crate::api::Result<RepoStat> {
     let secret = headers.get(AUTHORIZATION);
-    // With `size-only`, Kubo omits the object count and the path, so the daemon is not asked for them.
+    // With `size-only`, Kubo omits the object count and the path, so the daemon is not asked for
+    // them.
     let details = async {
         if wants_sizes_only {
             RepoDetails::default()

@@ -1,4 +1,5 @@
-//! `add --to-files`: links the roots of an upload into the MFS of this peer's daemon. The errors have Kubo's texts.
+//! `add --to-files`: links the roots of an upload into the MFS of this peer's daemon. The errors
+//! have Kubo's texts.
 
 use std::time::Duration;
 

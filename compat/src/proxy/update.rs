@@ -1,5 +1,5 @@
-//! The intercepted `pin/update`. The old pin is removed only after the new one is pinned, and never if both are the
-//! same.
+//! The intercepted `pin/update`. The old pin is removed only after the new one is pinned, and never
+//! if both are the same.
 
 use std::time::Duration;
 
@@ -15,14 +15,17 @@ use crate::api::{ClusterApi, PinRequest};
 use crate::go::query::Query;
 use crate::types::{Cid, Pin, PinOptions, Purpose, Threshold, TrackerStatus};
 
-/// How long the response waits for the new pin. If pinning takes longer, the old pin is removed in the background.
+/// How long the response waits for the new pin. If pinning takes longer, the old pin is removed in
+/// the background.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Initial interval between checks whether the new pin is pinned. It doubles up to [`MAX_POLL_INTERVAL`].
+/// Initial interval between checks whether the new pin is pinned. It doubles up to
+/// [`MAX_POLL_INTERVAL`].
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum interval between checks whether the new pin of a `pin/update` is pinned.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Pins `to` as an update of `from`. Then unpins `from`, unless the client passed `unpin=false` or the CIDs are equal.
+/// Pins `to` as an update of `from`. Then unpins `from`, unless the client passed `unpin=false` or
+/// the CIDs are equal.
 pub(super) async fn update(context: &Context, query: &Query) -> super::Response {
     let mut args = query.get_all("arg");
     let Some(from) = args.next() else {
@@ -75,8 +78,8 @@ async fn perform(
     }
     let released = match wait(&**api, to, RESPONSE_TIMEOUT).await {
         Some(true) => match claims::release(context, from).await {
-            // A restricted secret may give up its claim only for a successor. A pin that only published names keep
-            // cannot be unpinned, but it can be updated.
+            // A restricted secret may give up its claim only for a successor. A pin that only
+            // published names keep cannot be unpinned, but it can be updated.
             Err(cause)
                 if matches!(
                     cause.kind,
@@ -98,8 +101,8 @@ async fn perform(
         .map_err(crate::api::Error::after_other_writes)
 }
 
-/// Waits until a pin may take the place of another. Returns `Some(true)` once it has its minimum of replicas,
-/// `Some(false)` if it has failed, and `None` on timeout.
+/// Waits until a pin may take the place of another. Returns `Some(true)` once it has its minimum of
+/// replicas, `Some(false)` if it has failed, and `None` on timeout.
 pub(super) async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> Option<bool> {
     let until = Instant::now() + timeout;
     let mut pause = INITIAL_POLL_INTERVAL;

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 use crate::api::Requester;
 use crate::types::{PeerId, parse_peer_id};
 
-/// The request header with which the peer of an upper cluster identifies itself. Its value is the peer's ID. Earlier
-/// releases send `true`.
+/// The request header with which the peer of an upper cluster identifies itself. Its value is the
+/// peer's ID. Earlier releases send `true`.
 pub const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-cluster");
 
-/// An upper peer that does not identify itself counts as running for this long after a request. With the default
-/// configuration, it asks for the repository's size every 15 seconds.
+/// An upper peer that does not identify itself counts as running for this long after a request.
+/// With the default configuration, it asks for the repository's size every 15 seconds.
 const ACTIVE_FOR: Duration = Duration::from_secs(120);
 
 /// How long such a peer may take to notice that the proxy has started.
@@ -25,15 +25,17 @@ const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum number of upper peers whose requests are tracked.
 const MAX_UPPER_PEERS: usize = 1024;
 
-/// The response header of `pin/ls?cluster-status=true`. It tells an upper cluster that `pin/add` records it as an owner
-/// of the pin and does not reset the options of an existing pin.
+/// The response header of `pin/ls?cluster-status=true`. It tells an upper cluster that `pin/add`
+/// records it as an owner of the pin and does not reset the options of an existing pin.
 pub const MERGES_PINS: HeaderName = HeaderName::from_static("x-cluster-merges-pins");
 
-/// The end of the multipart boundary with which a peer of ipfs-cluster-rs imports and pins the roots of an upload.
+/// The end of the multipart boundary with which a peer of ipfs-cluster-rs imports and pins the
+/// roots of an upload.
 pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";
 
-/// Returns who has sent a request. The Go implementation does not identify itself, but unlike ordinary clients it sends
-/// an empty `Content-Type` header with requests that have no body. ipfs-cluster-rs does the same.
+/// Returns who has sent a request. The Go implementation does not identify itself, but unlike
+/// ordinary clients it sends an empty `Content-Type` header with requests that have no body.
+/// ipfs-cluster-rs does the same.
 pub(super) fn requester(headers: &HeaderMap) -> Requester {
     let is_go_client = headers
         .get(http::header::USER_AGENT)
@@ -53,12 +55,13 @@ pub(super) fn identity(headers: &HeaderMap) -> Option<PeerId> {
     parse_peer_id(headers.get(FROM_CLUSTER)?.to_str().ok()?).ok()
 }
 
-/// Tracks whether an upper peer that does not identify itself uses this proxy. If none does, its claims belong to an
-/// upper peer that has since been upgraded.
+/// Tracks whether an upper peer that does not identify itself uses this proxy. If none does, its
+/// claims belong to an upper peer that has since been upgraded.
 pub(super) struct AnonymousUpper {
     started_at: Instant,
     seen_at: Mutex<Option<Instant>>,
-    /// The times of the first and the last request in the current run of each upper peer that identifies itself.
+    /// The times of the first and the last request in the current run of each upper peer that
+    /// identifies itself.
     runs: Mutex<HashMap<PeerId, (Instant, Instant)>>,
 }
 
@@ -91,8 +94,9 @@ impl AnonymousUpper {
         false
     }
 
-    /// Returns whether such a peer runs beside the upper peer `asking`. Earlier requests may have come from the same
-    /// machine before its upgrade, so this waits for a later request, or until such a peer has been silent for too long.
+    /// Returns whether such a peer runs beside the upper peer `asking`. Earlier requests may have
+    /// come from the same machine before its upgrade, so this waits for a later request, or until
+    /// such a peer has been silent for too long.
     pub(super) async fn runs_beside(&self, asking: Option<PeerId>) -> bool {
         let run = asking.and_then(|peer| self.runs.lock().get(&peer).copied());
         let since = run.map_or_else(Instant::now, |(first_at, _)| first_at);

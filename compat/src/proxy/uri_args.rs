@@ -1,5 +1,6 @@
-//! Rewrites `ipfs://` and `ipns://` arguments in a request's query to content paths, before the request is dispatched.
-//! The handlers then see one spelling only, and daemons older than Kubo 0.43 understand the request.
+//! Rewrites `ipfs://` and `ipns://` arguments in a request's query to content paths, before the
+//! request is dispatched. The handlers then see one spelling only, and daemons older than Kubo 0.43
+//! understand the request.
 
 use std::borrow::Cow;
 

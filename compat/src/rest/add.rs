@@ -63,12 +63,12 @@ pub(super) async fn add(call: Call) -> Answer {
     let mut response = if !is_streamed {
         buffered(outputs, MAX_COLLECTED_BYTES).await?
     } else if head.headers.contains_key(EXPECT) {
-        // The client sent `Expect: 100-continue`. Like the Go implementation, send the final status immediately instead
-        // of "100 Continue".
+        // The client sent `Expect: 100-continue`. Like the Go implementation, send the final status
+        // immediately instead of "100 Continue".
         streamed(None, outputs)
     } else {
-        // A client error that occurs before the first result gets a normal error response. So does any other error, if
-        // a reverse proxy would drop the trailer.
+        // A client error that occurs before the first result gets a normal error response. So does
+        // any other error, if a reverse proxy would drop the trailer.
         let hides_errors = head
             .extensions
             .get::<Relay>()
@@ -88,7 +88,8 @@ pub(super) async fn add(call: Call) -> Answer {
     Ok(response)
 }
 
-/// Builds a response that streams the results of an add request. Any error is reported in the HTTP trailer.
+/// Builds a response that streams the results of an add request. Any error is reported in the HTTP
+/// trailer.
 fn streamed(
     first: Option<Option<api::Result<AddedOutput>>>,
     outputs: Items<AddedOutput>,

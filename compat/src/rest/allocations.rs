@@ -12,8 +12,8 @@ use crate::types::PinTypes;
 pub(super) async fn allocations(call: Call) -> Answer {
     let types = PinTypes::parse(call.query.get("filter"))
         .ok_or_else(|| Failure::bad_request("invalid filter value"))?;
-    // A request with `local` (a parameter of `GET /pins`) gets every pin, as from the Go implementation. Its search,
-    // sort and page parameters are ignored.
+    // A request with `local` (a parameter of `GET /pins`) gets every pin, as from the Go
+    // implementation. Its search, sort and page parameters are ignored.
     let query = if call.query.get("local").is_empty() {
         query::of(&call)?
     } else {

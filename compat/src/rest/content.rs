@@ -1,7 +1,9 @@
 //! The handler of `/content/{path}`, which lists and streams stored content.
 //!
-//! - Anyone who can add content chooses its bytes, so no response may run in a browser as a page or script of this origin.
-//! - A download that fails after its headers is aborted, because browsers and reverse proxies drop trailers.
+//! - Anyone who can add content chooses its bytes, so no response may run in a browser as a page or
+//!   script of this origin.
+//! - A download that fails after its headers is aborted, because browsers and reverse proxies drop
+//!   trailers.
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -24,7 +26,8 @@ use crate::http::relay::{STREAM_END, prefers};
 use crate::http::respond::{self, Body, Lines, Response};
 use crate::types::{ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST, parse_cid};
 
-/// The type of every file. A browser renders nothing of this type, and with `nosniff` it runs no script of it.
+/// The type of every file. A browser renders nothing of this type, and with `nosniff` it runs no
+/// script of it.
 const BINARY: &str = "application/octet-stream";
 const CAR: &str = "application/vnd.ipld.car; version=1";
 
@@ -111,7 +114,8 @@ async fn answer(call: Call) -> Answer {
     ))
 }
 
-/// Parses a decoded request path. The router's parameter cannot be used, because names need not be UTF-8.
+/// Parses a decoded request path. The router's parameter cannot be used, because names need not be
+/// UTF-8.
 fn path(decoded: &[u8]) -> Result<ContentPath, Failure> {
     let mut parts = decoded.splitn(4, |byte| *byte == b'/').skip(2);
     let root = cid(&mux::lossy(parts.next().unwrap_or_default()))?;
@@ -210,7 +214,8 @@ async fn list(call: Call, path: ContentPath) -> Answer {
     Ok(response)
 }
 
-/// Waits for the first piece, so that an early failure still gets a status. A later one aborts the response.
+/// Waits for the first piece, so that an early failure still gets a status. A later one aborts the
+/// response.
 async fn body(mut pieces: Items<Bytes>) -> Result<Body, Failure> {
     let Some(first) = pieces.try_next().await.map_err(failure)? else {
         return Ok(Body::empty());

@@ -1,8 +1,8 @@
 //! The event stream, as newline-delimited JSON or as server-sent events.
 //!
-//! The response stays open indefinitely. When idle, it sends a heartbeat with the ID to resume from, which also detects
-//! dead connections. A slow reader applies backpressure only to its own connection; the peer's event feed later lets it
-//! catch up or reports the gap.
+//! The response stays open indefinitely. When idle, it sends a heartbeat with the ID to resume
+//! from, which also detects dead connections. A slow reader applies backpressure only to its own
+//! connection; the peer's event feed later lets it catch up or reports the gap.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +52,8 @@ struct AboutResponse {
     hosts: PublicHosts,
 }
 
-/// Handles `GET /about`: returns facts about this peer from which a user interface decides which actions to offer.
+/// Handles `GET /about`: returns facts about this peer from which a user interface decides which
+/// actions to offer.
 pub(super) async fn about(call: Call) -> Answer {
     let scope = match Caller::of(&call.request) {
         Some(Caller::Token(session)) => Some(session.token.scope.as_str()),
@@ -90,13 +91,16 @@ pub(super) async fn events(call: Call) -> Answer {
         EventForm::Lines
     };
 
-    // `EventSource` reconnects to its original URL, so the header is newer than the parameter and takes precedence.
+    // `EventSource` reconnects to its original URL, so the header is newer than the parameter and
+    // takes precedence.
     let feed = call.api.events(resumed.or(requested)).await?;
-    // If the requested events are no longer available, a client that sent `Last-Event-ID` gets a `missed` event instead
-    // of an error, because `EventSource` stops reconnecting after an HTTP error.
+    // If the requested events are no longer available, a client that sent `Last-Event-ID` gets a
+    // `missed` event instead of an error, because `EventSource` stops reconnecting after an HTTP
+    // error.
     if let Some(requested) = requested.filter(|_| feed.is_gone && resumed.is_none()) {
         return Err(Failure::gone(format!(
-            "the events after {requested} are no longer stored; read the current state and resume after {}",
+            "the events after {requested} are no longer stored; read the current state and \
+             resume after {}",
             feed.after
         )));
     }

@@ -1,4 +1,5 @@
-//! Handlers for the sizes, kinds and file names of pins (`/files`), and for the capacity of the cluster.
+//! Handlers for the sizes, kinds and file names of pins (`/files`), and for the capacity of the
+//! cluster.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Handlers for cluster health (connections, alerts, metrics, bandwidth) and for garbage collection.
+//! Handlers for cluster health (connections, alerts, metrics, bandwidth) and for garbage
+//! collection.
 
 use http::StatusCode;
 use serde::Serialize;
@@ -15,8 +16,8 @@ pub(super) async fn alive(_: Call) -> Answer {
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
-/// Handles `GET /health/ready`, a readiness check that responds with 204 or 503. A 503 is not logged as an error,
-/// because probes repeat every few seconds.
+/// Handles `GET /health/ready`, a readiness check that responds with 204 or 503. A 503 is not
+/// logged as an error, because probes repeat every few seconds.
 pub(super) async fn ready(call: Call) -> Answer {
     let Err(reason) = call.api.check_ready().await else {
         return Ok(respond::empty_json(StatusCode::NO_CONTENT));
@@ -28,13 +29,15 @@ pub(super) async fn ready(call: Call) -> Answer {
     ))
 }
 
-/// Handles `POST /health/assume-synced`: makes a peer that has never received the pinset treat its own as complete.
+/// Handles `POST /health/assume-synced`: makes a peer that has never received the pinset treat its
+/// own as complete.
 pub(super) async fn assume_synced(call: Call) -> Answer {
     call.api.assume_synced().await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
-/// Handles `GET /health/graph`: returns the connections among cluster peers and among their IPFS daemons.
+/// Handles `GET /health/graph`: returns the connections among cluster peers and among their IPFS
+/// daemons.
 pub(super) async fn graph(call: Call) -> Answer {
     Ok(respond::json(
         StatusCode::OK,
@@ -60,8 +63,8 @@ pub(super) async fn raft(call: Call) -> Answer {
     ))
 }
 
-/// Handles `GET /health/summary`: returns the cluster's health and the peer's key figures in one document. An
-/// implementation of the API that offers only one of the two responds with that one.
+/// Handles `GET /health/summary`: returns the cluster's health and the peer's key figures in one
+/// document. An implementation of the API that offers only one of the two responds with that one.
 pub(super) async fn summary(call: Call) -> Answer {
     let archive = call.api.archive();
     let archived_at = async { archive?.archived_at().await };
@@ -122,7 +125,8 @@ pub(super) async fn audit(call: Call) -> Answer {
     Ok(respond::stream(call.api.audit(include_healthy), document).await)
 }
 
-/// Handles `GET /health/activity`: lists the running and queued pin operations of one peer or of all.
+/// Handles `GET /health/activity`: lists the running and queued pin operations of one peer or of
+/// all.
 pub(super) async fn activity(call: Call) -> Answer {
     let peer = call.query.get("peer").to_owned();
     Ok(respond::stream(call.api.activity(peer), document).await)

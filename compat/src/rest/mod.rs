@@ -1,12 +1,15 @@
-//! The REST API server (port 9094), a superset of the Go implementation's API. Go: `api/rest/restapi.go`.
+//! The REST API server (port 9094), a superset of the Go implementation's API. Go:
+//! `api/rest/restapi.go`.
 //!
 //! ```text
 //!  http::server ── ROUTES ── a handler ── ClusterApi
 //!                     └──── error: maps errors to HTTP statuses
 //! ```
 //!
-//! - Handlers validate all parameters before they call the cluster, so a rejected request has no side effects.
-//! - Long responses are streamed from the cluster to the socket. Only pages and non-streamed adds are buffered.
+//! - Handlers validate all parameters before they call the cluster, so a rejected request has no
+//!   side effects.
+//! - Long responses are streamed from the cluster to the socket. Only pages and non-streamed adds
+//!   are buffered.
 //! - Handlers keep no state between requests.
 
 mod add;
@@ -60,7 +63,8 @@ struct Call {
     request: Request,
 }
 
-/// The API of the cluster itself, which the session of a token may hide. It is an extension of every request.
+/// The API of the cluster itself, which the session of a token may hide. It is an extension of
+/// every request.
 #[derive(Clone)]
 struct WholeCluster(Arc<dyn ClusterApi>);
 
@@ -206,7 +210,8 @@ const ROUTES: [(&str, &str, Endpoint); 77] = [
     ("GET", "/monitor/metrics", Endpoint::MetricNames),
     ("POST", "/token", Endpoint::Token),
     ("GET", "/health", Endpoint::Health),
-    // The Go implementation lacks the routes below. They come last, so that they do not affect any other request.
+    // The Go implementation lacks the routes below. They come last, so that they do not affect any
+    // other request.
     ("GET", "/openapi.json", Endpoint::OpenApi),
     ("GET", "/health/raft", Endpoint::Raft),
     ("GET", "/pins/{hash}/why", Endpoint::Why),
@@ -271,8 +276,8 @@ const ROUTES: [(&str, &str, Endpoint); 77] = [
 ];
 
 impl Endpoint {
-    /// Returns the permission that the endpoint requires. The `match` is exhaustive, so a new endpoint cannot be added
-    /// without choosing its permission.
+    /// Returns the permission that the endpoint requires. The `match` is exhaustive, so a new
+    /// endpoint cannot be added without choosing its permission.
     const fn permission(self) -> Permission {
         use Endpoint::*;
         Permission::Needs(match self {
@@ -387,7 +392,8 @@ impl Endpoint {
 pub struct Rest(Server);
 
 impl Rest {
-    /// Creates a server on top of `api`. Relative paths in `config` are resolved against `base_dir`.
+    /// Creates a server on top of `api`. Relative paths in `config` are resolved against
+    /// `base_dir`.
     pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {

@@ -18,13 +18,15 @@ pub(super) async fn drain(call: Call) -> Answer {
     ))
 }
 
-/// Handles `DELETE /peers/{peer}/drain`: stops moving pins off the peer and lets it receive new ones.
+/// Handles `DELETE /peers/{peer}/drain`: stops moving pins off the peer and lets it receive new
+/// ones.
 pub(super) async fn undrain(call: Call) -> Answer {
     call.api.undrain(call.params.get("peer")).await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
-/// Handles `GET /peers/drained`: lists the peers that get no new pins and whose pins move to other peers.
+/// Handles `GET /peers/drained`: lists the peers that get no new pins and whose pins move to other
+/// peers.
 pub(super) async fn drained(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.drains().await?))
 }
@@ -68,7 +70,8 @@ pub(super) async fn progress(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.moves().await?))
 }
 
-/// Handles `DELETE /moves` and `DELETE /moves/{hash}`: cancels all replica moves, or the move of one pin.
+/// Handles `DELETE /moves` and `DELETE /moves/{hash}`: cancels all replica moves, or the move of
+/// one pin.
 pub(super) async fn cancel(call: Call) -> Answer {
     let cid = non_empty(call.params.get("hash"))
         .map(|_| target(&call))
@@ -80,7 +83,8 @@ pub(super) async fn cancel(call: Call) -> Answer {
     ))
 }
 
-/// Handles `POST` and `DELETE /peers/{peer}/maintenance`: turns the peer's maintenance mode on or off.
+/// Handles `POST` and `DELETE /peers/{peer}/maintenance`: turns the peer's maintenance mode on or
+/// off.
 pub(super) async fn set_maintenance(call: Call, is_on: bool) -> Answer {
     Ok(respond::json(
         StatusCode::OK,
@@ -99,7 +103,8 @@ pub(super) async fn maintenance(call: Call) -> Answer {
     ))
 }
 
-/// Handles `GET /peers/{peer}/safe-to-stop`: lists the pins that would have too few replicas if the peer stopped.
+/// Handles `GET /peers/{peer}/safe-to-stop`: lists the pins that would have too few replicas if the
+/// peer stopped.
 pub(super) async fn safe_to_stop(call: Call) -> Answer {
     let allows_shortfall = call.flag("allow-shortfall")?;
     let pins = call.api.safe_to_stop(call.params.get("peer").to_owned());

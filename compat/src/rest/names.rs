@@ -12,7 +12,8 @@ use crate::rpc::add::rest_options;
 use crate::types::{AddParams, MAX_KEEP, NOT_UTF8, Pin, PinOptions, parse_cid};
 use crate::values::resolve_allocations;
 
-/// Handles `GET /names`: lists the names with their versions. A token that is limited to names sees only those.
+/// Handles `GET /names`: lists the names with their versions. A token that is limited to names sees
+/// only those.
 pub(super) async fn list(call: Call) -> Answer {
     let mut names = call.api.names()?.list().await?;
     let allowed = call.api.publishable_names();
@@ -32,7 +33,8 @@ pub(super) async fn get(call: Call) -> Answer {
     }
 }
 
-/// Handles `POST /names/{name}`: adds a version, which is either the uploaded files or the parameter `cid`.
+/// Handles `POST /names/{name}`: adds a version, which is either the uploaded files or the
+/// parameter `cid`.
 pub(super) async fn publish(call: Call) -> Answer {
     let Call {
         api,
@@ -107,7 +109,8 @@ pub(super) async fn remove(call: Call) -> Answer {
     ))
 }
 
-/// Returns the parameter `version`. Others are rejected, so that a misspelling cannot remove every version.
+/// Returns the parameter `version`. Others are rejected, so that a misspelling cannot remove every
+/// version.
 fn version(call: &Call) -> Result<Option<&str>, Failure> {
     match call.query.iter().find(|(key, _)| *key != "version") {
         Some((key, _)) => Err(Failure::bad_request(format!(

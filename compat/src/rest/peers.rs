@@ -74,8 +74,8 @@ pub(super) async fn remove(call: Call) -> Answer {
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
-/// The body of `POST /peers`. As with Go's decoder, field names are case-insensitive, the last duplicate wins, and
-/// `null` leaves the previous value unchanged.
+/// The body of `POST /peers`. As with Go's decoder, field names are case-insensitive, the last
+/// duplicate wins, and `null` leaves the previous value unchanged.
 #[derive(Default)]
 struct AddPeer {
     peer_id: String,

@@ -1,5 +1,5 @@
-//! Handlers that add, edit and remove pins, by CID or by path. Also handlers that list and remove orphans (IPFS daemon
-//! pins that are not allocated to the daemon's peer).
+//! Handlers that add, edit and remove pins, by CID or by path. Also handlers that list and remove
+//! orphans (IPFS daemon pins that are not allocated to the daemon's peer).
 
 use http::StatusCode;
 
@@ -85,13 +85,14 @@ pub(super) async fn claims(call: Call) -> Answer {
     ))
 }
 
-/// Handles `GET /ipfs/orphans`: lists pins on IPFS daemons that the pinset does not allocate to the daemon's peer.
+/// Handles `GET /ipfs/orphans`: lists pins on IPFS daemons that the pinset does not allocate to the
+/// daemon's peer.
 pub(super) async fn orphans(call: Call) -> Answer {
     Ok(respond::stream(call.api.orphans(call.is_local()), document).await)
 }
 
-/// Handles `DELETE /ipfs/orphans[/{hash}]`: removes pins that the cluster created on an IPFS daemon but no longer
-/// allocates to the daemon's peer.
+/// Handles `DELETE /ipfs/orphans[/{hash}]`: removes pins that the cluster created on an IPFS daemon
+/// but no longer allocates to the daemon's peer.
 pub(super) async fn remove_orphans(call: Call) -> Answer {
     let cid = if call.params.get("hash").is_empty() {
         None
@@ -110,8 +111,8 @@ fn check_utf8(call: &Call) -> Result<(), api::Error> {
     }
 }
 
-/// Parses the CID in the URL path and the pin options in the query. As in Go, invalid options are rejected even on
-/// routes that do not use them.
+/// Parses the CID in the URL path and the pin options in the query. As in Go, invalid options are
+/// rejected even on routes that do not use them.
 pub(super) fn target(call: &Call) -> Result<(Cid, PinOptions), Failure> {
     let cid = cid(call)?;
     let options = PinOptions::from_query(&call.query).map_err(Failure::bad_request)?;

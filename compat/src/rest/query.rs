@@ -1,7 +1,7 @@
 //! Pinset queries: `GET /allocations` and `GET /pins` with filters, sorting or pagination.
 //!
-//! A page is read completely before the response starts, because a header carries the cursor of the next page. A list
-//! without a limit is read and streamed page by page.
+//! A page is read completely before the response starts, because a header carries the cursor of the
+//! next page. A list without a limit is read and streamed page by page.
 
 use std::sync::Arc;
 
@@ -23,8 +23,9 @@ pub(super) const PAGE_PINS: usize = 1000;
 /// Number of CIDs whose statuses are requested from the cluster in one call.
 const BATCH_PINS: usize = 64;
 
-/// A query that filters by status can first list all CIDs with that status and search only those. It does so only if
-/// there are fewer than this many, because the list takes up to 2 MiB and each CID is looked up for every page.
+/// A query that filters by status can first list all CIDs with that status and search only those.
+/// It does so only if there are fewer than this many, because the list takes up to 2 MiB and each
+/// CID is looked up for every page.
 const MAX_CANDIDATES: usize = 20_000;
 
 /// Maximum number of pins whose status is checked to fill one page of a status-filtered list.
@@ -101,17 +102,17 @@ pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerSta
     }
 }
 
-/// Optimisation for a query with a rare status: returns all CIDs that have the status, which is faster than looking up
-/// the status of every pin that the other filters match. Returns `None` if the status is common or the other filters
-/// match few pins.
+/// Optimisation for a query with a rare status: returns all CIDs that have the status, which is
+/// faster than looking up the status of every pin that the other filters match. Returns `None` if
+/// the status is common or the other filters match few pins.
 async fn candidates(
     api: &dyn ClusterApi,
     query: &PinQuery,
     filter: TrackerStatus,
     is_local: bool,
 ) -> Result<Option<Arc<[Cid]>>> {
-    // The shortcut of listing CIDs by status does not work in two cases: that list omits the pins of unreachable peers
-    // (`cluster_error`), and a text search has its own result order.
+    // The shortcut of listing CIDs by status does not work in two cases: that list omits the pins
+    // of unreachable peers (`cluster_error`), and a text search has its own result order.
     let is_common = filter.matches(TrackerStatus::PINNED.union(TrackerStatus::REMOTE));
     if is_common
         || filter == TrackerStatus::CLUSTER_ERROR
@@ -119,8 +120,9 @@ async fn candidates(
     {
         return Ok(None);
     }
-    // Listing CIDs by status usually reads only the pin trackers' tables. For `unexpectedly_unpinned` it needs the IPFS
-    // daemon's full pin list, so it pays off only if the query matches more pins.
+    // Listing CIDs by status usually reads only the pin trackers' tables. For
+    // `unexpectedly_unpinned` it needs the IPFS daemon's full pin list, so it pays off only if the
+    // query matches more pins.
     let threshold = if filter.matches(TrackerStatus::UNEXPECTEDLY_UNPINNED) {
         MAX_SCANNED_PINS
     } else {
@@ -162,7 +164,8 @@ fn statuses_of(
         .boxed()
 }
 
-/// Keeps only the peers whose status matches `filter`, as `status_all` does. Returns `None` if no peer remains.
+/// Keeps only the peers whose status matches `filter`, as `status_all` does. Returns `None` if no
+/// peer remains.
 fn filtered(mut info: GlobalPinInfo, filter: TrackerStatus) -> Option<GlobalPinInfo> {
     if filter != TrackerStatus::UNDEFINED {
         info.peer_map.retain(|_, row| row.status.matches(filter));
@@ -174,8 +177,8 @@ fn stream_of(pins: Vec<Pin>) -> Items<Pin> {
     stream::iter(pins.into_iter().map(Ok)).boxed()
 }
 
-/// The pins that a query searches: a list of CIDs preselected by status, or else the whole pinset. Page cursors work
-/// for both.
+/// The pins that a query searches: a list of CIDs preselected by status, or else the whole pinset.
+/// Page cursors work for both.
 #[derive(Clone)]
 struct Source {
     api: Arc<dyn ClusterApi>,
@@ -202,7 +205,8 @@ impl Source {
         for cid in candidates.iter() {
             match self.api.allocation(*cid).await {
                 Ok(pin) => shortlist.push(pin),
-                // The CID still has a status because it is being unpinned, but it has already left the pinset.
+                // The CID still has a status because it is being unpinned, but it has already left
+                // the pinset.
                 Err(error) if error == Error::not_found() => {}
                 Err(error) => return Err(error),
             }

@@ -14,7 +14,8 @@ use crate::types::Pin;
 /// Maximum size of the JSON of a pin.
 const MAX_PIN_BYTES: usize = 8 << 20;
 
-/// Handles `POST /restore`. The first part of the body is the pin, and the optional second part is a CAR file.
+/// Handles `POST /restore`. The first part of the body is the pin, and the optional second part is
+/// a CAR file.
 pub(super) async fn restore(call: Call) -> Answer {
     let (head, body) = call.request.into_parts();
     let (mut upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;

@@ -97,13 +97,15 @@ pub(super) async fn status(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &info))
 }
 
-/// Handles `GET /pins/{hash}/why`: explains the pin's status on each peer and how those peers were chosen.
+/// Handles `GET /pins/{hash}/why`: explains the pin's status on each peer and how those peers were
+/// chosen.
 pub(super) async fn why(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     Ok(respond::json(StatusCode::OK, &call.api.why(cid).await?))
 }
 
-/// Handles `GET /pins/{hash}/fetching`: returns the download progress of the peers that are fetching the CID.
+/// Handles `GET /pins/{hash}/fetching`: returns the download progress of the peers that are
+/// fetching the CID.
 pub(super) async fn fetching(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     if call.flag("percent")?

@@ -9,8 +9,8 @@ use crate::access::Caller;
 use crate::http::{Cutoff, respond};
 use crate::types::{CreatedToken, Scope, TokenRequest};
 
-const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit the token; set \
-                        basic_auth_credentials or require_token for each API that others can reach";
+const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit \
+    the token; set basic_auth_credentials or require_token for each API that others can reach";
 
 /// The response to `POST /tokens`.
 #[derive(serde::Serialize)]
@@ -34,7 +34,8 @@ pub(super) async fn list(call: Call) -> Answer {
 /// Handles `POST /tokens`: creates a scoped access token.
 pub(super) async fn create(call: Call) -> Answer {
     let query = &call.query;
-    // Unknown parameters are rejected, so that a misspelt `expire-in` cannot yield a token that never expires.
+    // Unknown parameters are rejected, so that a misspelt `expire-in` cannot yield a token that
+    // never expires.
     let known = ["name", "scope", "publish", "expire-in"];
     if let Some((key, _)) = query.iter().find(|(key, _)| !known.contains(key)) {
         return Err(Failure::bad_request(format!(
@@ -94,7 +95,8 @@ pub(super) async fn create(call: Call) -> Answer {
 
 /// Handles `DELETE /tokens/{token}`: revokes a scoped access token.
 pub(super) async fn revoke(call: Call) -> Answer {
-    // A client that revokes its own token must learn whether the other peers have stored the revocation.
+    // A client that revokes its own token must learn whether the other peers have stored the
+    // revocation.
     Cutoff::lift(&call.request);
     Ok(respond::json(
         StatusCode::OK,

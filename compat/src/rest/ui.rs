@@ -1,8 +1,8 @@
 //! Serves the web UI's embedded static files under `/ui/`.
 //!
-//! The files need no authentication, because they contain no cluster data. The UI signs in and fetches all data from
-//! the API itself, so the browser never stores credentials that it would attach to other sites' requests. All other
-//! requests pass through to the API unchanged.
+//! The files need no authentication, because they contain no cluster data. The UI signs in and
+//! fetches all data from the API itself, so the browser never stores credentials that it would
+//! attach to other sites' requests. All other requests pass through to the API unchanged.
 
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, LOCATION, VARY};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
@@ -13,12 +13,12 @@ use crate::http::respond::{self, Body, Response};
 /// URL prefix of the web UI.
 const UI_PREFIX: &str = "/ui/";
 
-/// Content Security Policy: only same-origin scripts, styles and requests, and no conversion of strings to markup.
-/// Previews of images are `data:` URLs, and those of audio, video and PDF files are blobs with a fixed media type.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
-                      media-src blob:; frame-src blob:; \
-                      connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-                      require-trusted-types-for 'script'; trusted-types 'none'";
+/// Content Security Policy: only same-origin scripts, styles and requests, and no conversion of
+/// strings to markup. Previews of images are `data:` URLs, and those of audio, video and PDF files
+/// are blobs with a fixed media type.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' \
+    data:; media-src blob:; frame-src blob:; connect-src 'self'; base-uri 'none'; form-action \
+    'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
 /// An embedded file of the web UI.
 struct Asset {

@@ -4,9 +4,10 @@
 //! options + ImportDefaults ─► AddRequest ─► importer ─► ImportEvent ─► Output ─► AddEvent
 //! ```
 //!
-//! Some options have no effect here, as in Kubo's daemon, because the client acts on them: `recursive`, `hidden`,
-//! `ignore`, `ignore-rules-path`, `stdin-name`, `dereference-*`, `quiet` and `quieter`. The `fast-provide-*` options
-//! concern the announcement of content and are left to the caller.
+//! Some options have no effect here, as in Kubo's daemon, because the client acts on them:
+//! `recursive`, `hidden`, `ignore`, `ignore-rules-path`, `stdin-name`, `dereference-*`, `quiet` and
+//! `quieter`. The `fast-provide-*` options concern the announcement of content and are left to the
+//! caller.
 
 mod defaults;
 mod output;
@@ -24,9 +25,11 @@ use crate::types::{AddParams, DirectoryLimits, FileMetadata, Format, ImportOptio
 
 /// Maximum size of an inlined block in Kubo.
 const KUBO_MAX_INLINE: i64 = 128;
-/// Maximum size of an inlined block here, which is the digest capacity of [`Cid`](crate::types::Cid).
+/// Maximum size of an inlined block here, which is the digest capacity of
+/// [`Cid`](crate::types::Cid).
 const MAX_INLINE: i64 = 64;
-/// Upper bound of `max-file-links`, which keeps a DAG node below the block size that other IPFS nodes accept.
+/// Upper bound of `max-file-links`, which keeps a DAG node below the block size that other IPFS
+/// nodes accept.
 const MAX_FILE_LINKS: usize = 16_384;
 
 /// The options of Kubo's `add` that the REST API accepts in addition to those of [`AddParams`].
@@ -49,7 +52,8 @@ pub const REST_OPTIONS: [&str; 13] = [
 /// A validated `add` request.
 #[derive(Debug, Clone)]
 pub struct AddRequest {
-    /// The parameters of the import. Their pin name is `pin-name`, unless the base parameters had one.
+    /// The parameters of the import. Their pin name is `pin-name`, unless the base parameters had
+    /// one.
     pub params: AddParams,
     /// The other options of the import.
     pub import: ImportOptions,
@@ -62,8 +66,8 @@ pub struct AddRequest {
 }
 
 impl AddRequest {
-    /// Reads the options of a call to [`ADD`]. `base` supplies what only a cluster has: the pin options, `shard`,
-    /// `local`, `format`, `stream_channels`, `no_pin` and a trickle layout.
+    /// Reads the options of a call to [`ADD`]. `base` supplies what only a cluster has: the pin
+    /// options, `shard`, `local`, `format`, `stream_channels`, `no_pin` and a trickle layout.
     pub fn parse(call: &Call, defaults: &ImportDefaults, base: AddParams) -> Result<Self, Failure> {
         let names = ADD
             .options
@@ -93,8 +97,8 @@ impl AddRequest {
     }
 }
 
-/// Reads the [`REST_OPTIONS`] of `POST /add`, and adjusts `params` to them. `mode` is a file mode only if it starts with
-/// a digit, because it also names the pin mode.
+/// Reads the [`REST_OPTIONS`] of `POST /add`, and adjusts `params` to them. `mode` is a file mode
+/// only if it starts with a digit, because it also names the pin mode.
 pub fn rest_options(query: &Query, params: &mut AddParams) -> Result<ImportOptions, String> {
     if let Some(name) = ["to-files", "cid-base"]
         .into_iter()
@@ -122,7 +126,8 @@ pub fn rest_options(query: &Query, params: &mut AddParams) -> Result<ImportOptio
     given.import_options(&ImportDefaults::default(), params, asks_for_raw_leaves)
 }
 
-/// The options of a request under their canonical names. Their values have been checked against their types.
+/// The options of a request under their canonical names. Their values have been checked against
+/// their types.
 struct Given(Vec<(&'static str, String)>);
 
 impl Given {
@@ -188,7 +193,8 @@ impl Given {
         let mut import = self.import_options(defaults, &mut params, raw_leaves == Some(true))?;
         import.full_progress_paths = params.progress && !params.wrap_with_directory;
         if import.only_hash {
-            // With `only-hash`, Kubo does not apply the link limit or the request's fanout to a root directory.
+            // With `only-hash`, Kubo does not apply the link limit or the request's fanout to a
+            // root directory.
             import.root_directory = Some(DirectoryLimits {
                 max_links: None,
                 ..defaults.directories
@@ -224,8 +230,8 @@ impl Given {
         Ok((params, import))
     }
 
-    /// Reads the options that [`AddParams`] lacks. Metadata turns raw leaves off, and is refused if the user has asked
-    /// for them.
+    /// Reads the options that [`AddParams`] lacks. Metadata turns raw leaves off, and is refused if
+    /// the user has asked for them.
     fn import_options(
         &self,
         defaults: &ImportDefaults,

@@ -138,7 +138,8 @@ impl Call {
         match self.text("encoding") {
             "" | "json" => Ok(()),
             name @ ("text" | "textnl" | "xml") => Err(Failure::request(format!(
-                "option \"encoding\" is not supported with the value \"{name}\" for this command; use json"
+                "option \"encoding\" is not supported with the value \"{name}\" for this \
+                 command; use json"
             ))),
             name => Err(Failure::request(format!("invalid encoding: {name}"))),
         }
@@ -168,8 +169,8 @@ impl Call {
         Ok(files)
     }
 
-    /// Reads the first file of the body, or no bytes if it has none. `what` names the file in the error for exceeding
-    /// `limit`.
+    /// Reads the first file of the body, or no bytes if it has none. `what` names the file in the
+    /// error for exceeding `limit`.
     pub async fn file(self, what: &str, limit: usize) -> Result<Bytes, Failure> {
         let mut files = self.files()?;
         while let Some(entry) = files.next_entry().await.map_err(failed)? {
@@ -183,7 +184,8 @@ impl Call {
         Ok(Bytes::new())
     }
 
-    /// Takes the positional arguments. If the URL has none, they are read from the body, one per line.
+    /// Takes the positional arguments. If the URL has none, they are read from the body, one per
+    /// line.
     pub async fn take_args(&mut self) -> Result<Vec<String>, Failure> {
         let mut args = std::mem::take(&mut self.args);
         let is_form = self.headers.get(CONTENT_TYPE).is_some();
@@ -210,7 +212,8 @@ impl Call {
     }
 }
 
-/// Reads the current part of a multipart body. If it exceeds `limit` bytes, the callback supplies the error message.
+/// Reads the current part of a multipart body. If it exceeds `limit` bytes, the callback supplies
+/// the error message.
 pub async fn content(
     files: &mut Files,
     limit: usize,
@@ -231,7 +234,8 @@ pub fn failed(cause: api::Error) -> Failure {
     Failure::new(cause.message)
 }
 
-/// Parses an integer whose prefix selects the base, as in Go: `0x`, `0b`, and `0o` or `0` for octal.
+/// Parses an integer whose prefix selects the base, as in Go: `0x`, `0b`, and `0o` or `0` for
+/// octal.
 pub(super) fn parse_int(text: &str) -> Option<i64> {
     let (sign, digits) = text
         .strip_prefix('-')
@@ -251,7 +255,8 @@ pub(super) fn parse_int(text: &str) -> Option<i64> {
     i64::try_from(sign * i128::from(u64::from_str_radix(digits, radix).ok()?)).ok()
 }
 
-/// Validates the options in a query, keys them by canonical name, and adds the defaults of absent options.
+/// Validates the options in a query, keys them by canonical name, and adds the defaults of absent
+/// options.
 pub(super) fn options(
     signature: &Signature,
     query: &Query,

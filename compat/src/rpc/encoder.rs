@@ -45,7 +45,8 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// Returns an encoder that writes CIDs in the version and encoding of `cid`, which is the text of a CID.
+    /// Returns an encoder that writes CIDs in the version and encoding of `cid`, which is the text
+    /// of a CID.
     pub fn like(cid: &str) -> Self {
         let found = BASES.iter().find(|(_, base)| cid.starts_with(base.code()));
         Self {
@@ -53,7 +54,8 @@ impl Encoder {
         }
     }
 
-    /// Creates the encoder for the values of `cid-base`, which may be empty, and `upgrade-cidv0-in-output`.
+    /// Creates the encoder for the values of `cid-base`, which may be empty, and
+    /// `upgrade-cidv0-in-output`.
     pub fn new(name: &str, upgrades: Option<bool>) -> Result<Self, Failure> {
         if name.is_empty() {
             return Ok(Self {

@@ -1,7 +1,8 @@
-//! The server side of Kubo's RPC conventions (`go-ipfs-cmds`), shared by the IPFS proxy and the embedded node.
+//! The server side of Kubo's RPC conventions (`go-ipfs-cmds`), shared by the IPFS proxy and the
+//! embedded node.
 //!
-//! A [`Signature`](signature::Signature) declares a command, a [`Call`](call::Call) is a request that was checked
-//! against it, and a [`Reply`](reply::Reply) is the output before HTTP framing.
+//! A [`Signature`](signature::Signature) declares a command, a [`Call`](call::Call) is a request
+//! that was checked against it, and a [`Reply`](reply::Reply) is the output before HTTP framing.
 
 pub mod add;
 pub mod call;

@@ -1,4 +1,5 @@
-//! RPC responses in the framing of `go-ipfs-cmds`: chunked bodies, with late failures reported in a trailer.
+//! RPC responses in the framing of `go-ipfs-cmds`: chunked bodies, with late failures reported in a
+//! trailer.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -24,10 +25,12 @@ const EXPOSED: HeaderValue =
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
 const X_STREAM_OUTPUT: HeaderName = HeaderName::from_static("x-stream-output");
 const X_CONTENT_LENGTH: HeaderName = HeaderName::from_static("x-content-length");
-/// Maximum chunk size of a byte stream. Go's `http/responseemitter.go` uses 4096 bytes, but larger chunks are cheaper.
+/// Maximum chunk size of a byte stream. Go's `http/responseemitter.go` uses 4096 bytes, but larger
+/// chunks are cheaper.
 const MAX_CHUNK: usize = 64 << 10;
 
-/// Number of bytes of a JSON document buffered before the response starts. Until then, a failure gets an error status.
+/// Number of bytes of a JSON document buffered before the response starts. Until then, a failure
+/// gets an error status.
 const MAX_COLLECTED_BYTES: usize = 4 << 20;
 
 /// Stream of the chunks of a response body, which ends at the first failure.
@@ -100,7 +103,8 @@ impl Failure {
         Self::new("context deadline exceeded")
     }
 
-    /// Builds the response for a request with `encoding=text`, in which the message is not wrapped in JSON.
+    /// Builds the response for a request with `encoding=text`, in which the message is not wrapped
+    /// in JSON.
     fn into_text_response(self) -> Response {
         let mut response = failed(&self);
         if self.kind != FailureKind::Request {
@@ -140,7 +144,8 @@ pub fn line<T: Serialize + ?Sized>(value: &T) -> Bytes {
     text.into()
 }
 
-/// Streams a JSON array or object: `opening`, the already encoded members separated by commas, and `closing`.
+/// Streams a JSON array or object: `opening`, the already encoded members separated by commas, and
+/// `closing`.
 pub fn enclosed(
     opening: impl Into<Bytes>,
     members: impl Stream<Item = Result<Vec<u8>, Failure>> + Send + 'static,
@@ -162,8 +167,8 @@ impl Reply {
         Self::One(line(value))
     }
 
-    /// Creates a response with one JSON document of any size. A large document is streamed, with failures in the
-    /// trailer.
+    /// Creates a response with one JSON document of any size. A large document is streamed, with
+    /// failures in the trailer.
     pub async fn document(mut pieces: Lines) -> Result<Self, Failure> {
         let mut collected = Vec::new();
         while let Some(piece) = pieces.next().await {
@@ -184,7 +189,8 @@ impl Reply {
         Self::Many(items.map(|item| item.map(|item| line(&item))).boxed())
     }
 
-    /// Like [`Reply::into_response`], for output that was encoded as text because the request has `encoding=text`.
+    /// Like [`Reply::into_response`], for output that was encoded as text because the request has
+    /// `encoding=text`.
     pub async fn into_text_response(self, deadline: Option<Instant>) -> Response {
         let reply = match self {
             Self::Failure(failure) => Err(failure),
@@ -203,8 +209,8 @@ impl Reply {
         response
     }
 
-    /// Builds the HTTP response. A failure before the first chunk sets the status; a later failure is sent in the
-    /// trailer.
+    /// Builds the HTTP response. A failure before the first chunk sets the status; a later failure
+    /// is sent in the trailer.
     pub async fn into_response(self, deadline: Option<Instant>) -> Response {
         match self {
             Self::Failure(failure) => failed(&failure),
@@ -263,7 +269,8 @@ fn split(piece: Result<Bytes, Failure>) -> Vec<Result<Bytes, Failure>> {
     }
 }
 
-/// Applies the deadline to a stream and awaits its first chunk, so that an early failure can set the status.
+/// Applies the deadline to a stream and awaits its first chunk, so that an early failure can set
+/// the status.
 async fn await_first_chunk(lines: Lines, deadline: Option<Instant>) -> Result<Lines, Failure> {
     let mut lines = match deadline {
         Some(deadline) => WithDeadline {

@@ -53,7 +53,8 @@ pub enum Kind {
 pub enum Treatment {
     /// The handler reads the option.
     Handled,
-    /// Only Kubo's command line or its text output interprets the option. It does not change a JSON response.
+    /// Only Kubo's command line or its text output interprets the option. It does not change a JSON
+    /// response.
     ClientSide,
     /// The server's behaviour satisfies every value of the option.
     Satisfied,

@@ -1,6 +1,7 @@
 //! Seeded, reproducible random numbers for simulation tests.
 
-/// A xorshift64* random number generator. Unlike library generators, its output for a given seed never changes.
+/// A xorshift64* random number generator. Unlike library generators, its output for a given seed
+/// never changes.
 #[derive(Debug, Clone)]
 pub struct Chance(u64);
 
@@ -28,10 +29,11 @@ impl Chance {
     }
 }
 
-/// Runs a simulation once for each seed in `0..n`, in parallel on all cores. A failure prints how to replay its seed.
+/// Runs a simulation once for each seed in `0..n`, in parallel on all cores. A failure prints how
+/// to replay its seed.
 ///
-/// Three environment variables, prefixed with `name`, control the run: `NAME_HISTORIES` overrides `n`, `NAME_FROM` sets
-/// the first seed, and `NAME_SEED` selects a single seed.
+/// Three environment variables, prefixed with `name`, control the run: `NAME_HISTORIES` overrides
+/// `n`, `NAME_FROM` sets the first seed, and `NAME_SEED` selects a single seed.
 pub fn histories(name: &str, n: u64, run: impl Fn(u64) + Sync) {
     let number = |what: &str| {
         let variable = format!("{name}_{what}");

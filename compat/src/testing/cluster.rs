@@ -1,8 +1,8 @@
 //! An in-memory fake of a single-peer cluster, for tests of the HTTP APIs and their clients.
 //!
-//! The fake follows the client-visible rules of the Go implementation (defaults, range checks, normalisation of stored
-//! pins), and every pin completes immediately. Tests can seed its state, inject failures and inspect the calls it
-//! received.
+//! The fake follows the client-visible rules of the Go implementation (defaults, range checks,
+//! normalisation of stored pins), and every pin completes immediately. Tests can seed its state,
+//! inject failures and inspect the calls it received.
 
 mod setup;
 
@@ -46,7 +46,8 @@ pub struct FakeCluster {
 #[derive(Default)]
 struct State {
     pins: BTreeMap<Cid, Pin>,
-    /// Pin statuses set by the test. They override the statuses that the fake derives from its pinset.
+    /// Pin statuses set by the test. They override the statuses that the fake derives from its
+    /// pinset.
     status_overrides: BTreeMap<Cid, GlobalPinInfo>,
     paths: HashMap<String, Cid>,
     metrics: Vec<Metric>,
@@ -58,7 +59,8 @@ struct State {
     summary: Option<Summary>,
     health: Option<HealthSummary>,
     orphans: Vec<Orphan>,
-    /// Responses to `why` (the diagnosis of one CID) set by the test. They override the default diagnosis.
+    /// Responses to `why` (the diagnosis of one CID) set by the test. They override the default
+    /// diagnosis.
     why_overrides: BTreeMap<Cid, Why>,
     drains: Vec<Drain>,
     /// Pin moves that `rebalance` returns.
@@ -95,7 +97,8 @@ impl FakeCluster {
         self.state.lock()
     }
 
-    /// Records a call to `method` and locks the state, or returns the error that the test injected for that method.
+    /// Records a call to `method` and locks the state, or returns the error that the test injected
+    /// for that method.
     fn begin_call(&self, method: &str) -> Result<MutexGuard<'_, State>> {
         let mut state = self.lock();
         state.calls.push(method.to_string());

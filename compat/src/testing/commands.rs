@@ -1,11 +1,13 @@
-//! Kubo's command tree with the options of each command, as recorded in `fixtures/kubo/commands.txt`.
+//! Kubo's command tree with the options of each command, as recorded in
+//! `fixtures/kubo/commands.txt`.
 
 /// One command of Kubo.
 #[derive(Debug, Clone)]
 pub struct KuboCommand {
     /// URL path of the command, relative to `/api/v0/`.
     pub path: &'static str,
-    /// The names of each option, with the canonical name first. Inherited and global options are included.
+    /// The names of each option, with the canonical name first. Inherited and global options are
+    /// included.
     pub options: Vec<Vec<&'static str>>,
 }
 

@@ -57,7 +57,8 @@ impl EventLog {
         self.0.receiver_count()
     }
 
-    /// Subscribes to the events whose id is greater than `after`, or only to future events if `after` is `None`.
+    /// Subscribes to the events whose id is greater than `after`, or only to future events if
+    /// `after` is `None`.
     pub fn feed(&self, after: Option<u64>) -> EventFeed {
         let mut updates = self.0.subscribe();
         let (last, truncated_through) = {

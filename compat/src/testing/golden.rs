@@ -1,4 +1,5 @@
-//! Golden tests: recorded HTTP exchanges are replayed against a server, and the responses are compared.
+//! Golden tests: recorded HTTP exchanges are replayed against a server, and the responses are
+//! compared.
 //!
 //! ```text
 //!  fixtures/AREA/NAME.json ─ Recording ─ replay ─┬─ wire: sends each request to the server
@@ -6,12 +7,14 @@
 //!                                                └─ compare: reports a Difference
 //! ```
 //!
-//! A recording is a list of steps. Each step has a request, the response of ipfs-cluster 1.1.6 (Go) and, if
-//! ipfs-cluster-rs deviates on purpose, the Rust response. Each request is sent verbatim on a new connection. The
-//! comparison of responses includes their framing, chunk boundaries and trailers.
+//! A recording is a list of steps. Each step has a request, the response of ipfs-cluster 1.1.6 (Go)
+//! and, if ipfs-cluster-rs deviates on purpose, the Rust response. Each request is sent verbatim on
+//! a new connection. The comparison of responses includes their framing, chunk boundaries and
+//! trailers.
 //!
-//! Steps keep their number from the recorded scenario, and `compat/DEVIATIONS.md` cites these numbers. Running with
-//! `BLESS=1` updates the expected Rust response, but only in steps that have a `ruling` (a reason for deviating).
+//! Steps keep their number from the recorded scenario, and `compat/DEVIATIONS.md` cites these
+//! numbers. Running with `BLESS=1` updates the expected Rust response, but only in steps that have
+//! a `ruling` (a reason for deviating).
 
 pub mod compare;
 mod ports;
@@ -41,7 +44,8 @@ pub use crate::released::Asked;
 /// A recorded scenario, stored as one JSON file in `fixtures/`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Recording {
-    /// Provenance of the recording: the server version and the scenario or command that produced it.
+    /// Provenance of the recording: the server version and the scenario or command that produced
+    /// it.
     #[serde(default)]
     pub recorded: String,
     /// Description of the scenario.
@@ -113,7 +117,8 @@ pub struct Step {
     /// The API to which the request is sent.
     #[serde(default, skip_serializing_if = "is_default")]
     pub to: Api,
-    /// If not empty, the reason why the step needs a real peer and is skipped against a fake cluster.
+    /// If not empty, the reason why the step needs a real peer and is skipped against a fake
+    /// cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub whole: String,
     /// HTTP method of the request.
@@ -122,7 +127,8 @@ pub struct Step {
     /// Path and query string of the request.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub target: String,
-    /// Request headers other than `Host`, `Connection` and the framing headers, which are added automatically.
+    /// Request headers other than `Host`, `Connection` and the framing headers, which are added
+    /// automatically.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<(String, String)>,
     /// Value of the `Host` header; the default is `127.0.0.1`.
@@ -134,11 +140,12 @@ pub struct Step {
     /// Request body that is sent with chunked encoding, one item per chunk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chunked_body: Option<Vec<Data>>,
-    /// Raw bytes that are sent instead of a generated request. The response is then stored in [`Answer::bytes`].
+    /// Raw bytes that are sent instead of a generated request. The response is then stored in
+    /// [`Answer::bytes`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raw: Option<Data>,
-    /// Whether the request is retried against a real peer until the response matches, because the peer reaches the
-    /// expected state asynchronously.
+    /// Whether the request is retried against a real peer until the response matches, because the
+    /// peer reaches the expected state asynchronously.
     #[serde(default, skip_serializing_if = "is_default")]
     pub until: bool,
     /// Whether the order of the body's lines and chunks is ignored.
@@ -159,8 +166,8 @@ pub struct Step {
     /// Whether the response body is excluded from the comparison.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mask_body: bool,
-    /// Short reason why the Rust response deviates from the Go response, or empty if they are the same.
-    /// `compat/DEVIATIONS.md` has the details.
+    /// Short reason why the Rust response deviates from the Go response, or empty if they are the
+    /// same. `compat/DEVIATIONS.md` has the details.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub ruling: String,
     /// The response of the Go implementation.
@@ -169,7 +176,8 @@ pub struct Step {
     /// The response expected from ipfs-cluster-rs, if it differs from the Go response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ours: Option<Answer>,
-    /// The requests that the peer sent to its IPFS daemon during this step, with the daemon's responses.
+    /// The requests that the peer sent to its IPFS daemon during this step, with the daemon's
+    /// responses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub daemon: Vec<DaemonRequest>,
 }
@@ -266,7 +274,8 @@ impl Data {
         }
     }
 
-    /// Returns the stored text or base64 string. Digests and pseudo-random data yield an empty string.
+    /// Returns the stored text or base64 string. Digests and pseudo-random data yield an empty
+    /// string.
     pub fn text(&self) -> &str {
         match self {
             Self::Text(text) | Self::Base64(text) => text,
@@ -353,8 +362,8 @@ impl Answer {
         }
     }
 
-    /// Prepares the response for storage in a fixture: removes redundant data and the headers that are never compared,
-    /// and replaces a large body with its hash.
+    /// Prepares the response for storage in a fixture: removes redundant data and the headers that
+    /// are never compared, and replaces a large body with its hash.
     fn compact(&mut self) {
         self.body = std::mem::take(&mut self.body).kept();
         if let Data::Digest { .. } = self.body {

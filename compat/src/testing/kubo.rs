@@ -1,8 +1,9 @@
 //! A fake Kubo daemon that serves the RPC API on a real socket.
 //!
-//! By default the fake responds like Kubo 0.42.0, using an in-memory table of pins, blocks and paths. A matching
-//! [`Rule`] overrides the default and can send any bytes, such as a recorded response, an error trailer or a truncated
-//! response. Every request is logged; see [`FakeKubo::saw`].
+//! By default the fake responds like Kubo 0.42.0, using an in-memory table of pins, blocks and
+//! paths. A matching [`Rule`] overrides the default and can send any bytes, such as a recorded
+//! response, an error trailer or a truncated response. Every request is logged; see
+//! [`FakeKubo::saw`].
 //!
 //! [`Faults`] make the default responses stall or fail for particular CIDs.
 
@@ -39,7 +40,8 @@ const CHUNKED_HEADERS: &str = "Access-Control-Allow-Headers: X-Stream-Output, X-
 /// Timeout of [`FakeKubo::wait_for`].
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Maximum number of request bytes that are buffered. The connection is closed if the limit is exceeded.
+/// Maximum number of request bytes that are buffered. The connection is closed if the limit is
+/// exceeded.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
 
 /// One step of a scripted response.
@@ -53,7 +55,8 @@ pub enum Part {
     Hang,
 }
 
-/// A scripted response to matching requests. The connection is closed after the last part of the response.
+/// A scripted response to matching requests. The connection is closed after the last part of the
+/// response.
 #[derive(Debug, Clone)]
 pub struct Rule {
     /// Substrings that must occur, in this order, in the request line `METHOD TARGET`.
@@ -64,7 +67,8 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// Creates a rule for requests whose `METHOD TARGET` contains `pattern`. In the pattern, `.*` matches any text.
+    /// Creates a rule for requests whose `METHOD TARGET` contains `pattern`. In the pattern, `.*`
+    /// matches any text.
     pub fn new(pattern: &str, send: Vec<Part>) -> Self {
         let matches = pattern.split(".*").map(str::to_owned).collect();
         Self {
@@ -82,8 +86,8 @@ impl Rule {
         Self::new(pattern, vec![Part::Bytes(reply.into_bytes())])
     }
 
-    /// Creates a rule that responds with status 200 and a chunked body. If `late` is set, its text is sent in the
-    /// `X-Stream-Error` trailer.
+    /// Creates a rule that responds with status 200 and a chunked body. If `late` is set, its text
+    /// is sent in the `X-Stream-Error` trailer.
     pub fn stream(pattern: &str, chunks: &[&str], late: Option<&str>) -> Self {
         let mut reply = format!(
             "HTTP/1.1 200 OK\r\n{CHUNKED_HEADERS}X-Chunked-Output: 1\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -99,8 +103,8 @@ impl Rule {
         Self::new(pattern, vec![Part::Bytes(reply.into_bytes())])
     }
 
-    /// Creates a rule that replays one recorded exchange from `fixtures/kubo`. The format is `{"request", "status",
-    /// "headers", "chunks" | "body"}`.
+    /// Creates a rule that replays one recorded exchange from `fixtures/kubo`. The format is
+    /// `{"request", "status", "headers", "chunks" | "body"}`.
     pub fn recorded(exchange: &Value) -> Option<Self> {
         let headers: Option<Vec<&str>> = exchange["headers"]
             .as_array()?
@@ -142,7 +146,8 @@ impl Rule {
         self
     }
 
-    /// Parses a rule of a recorded scenario: `{"match", "times", "send": [{"text"} | {"pause"} | {"hang"}]}`.
+    /// Parses a rule of a recorded scenario: `{"match", "times", "send": [{"text"} | {"pause"} |
+    /// {"hang"}]}`.
     pub fn from_json(rule: &Value) -> Option<Self> {
         let mut send = Vec::new();
         for part in rule["send"].as_array()? {
@@ -178,7 +183,8 @@ impl Rule {
     }
 }
 
-/// Returns rules for the requests that the proxy sends only to copy Kubo's headers: CORS preflights and `version`.
+/// Returns rules for the requests that the proxy sends only to copy Kubo's headers: CORS preflights
+/// and `version`.
 pub fn header_rules() -> Vec<Rule> {
     let vary = "Origin, Access-Control-Request-Method, Access-Control-Request-Headers";
     let preflight = format!("HTTP/1.1 204 No Content\r\nVary: {vary}\r\nConnection: close\r\n\r\n");
@@ -279,7 +285,8 @@ impl FakeKubo {
         &self.multiaddr
     }
 
-    /// Returns `127.0.0.1:<port>` for use in URLs, or an empty string if the daemon listens on a Unix socket.
+    /// Returns `127.0.0.1:<port>` for use in URLs, or an empty string if the daemon listens on a
+    /// Unix socket.
     pub fn authority(&self) -> String {
         match self.multiaddr.rsplit_once("/tcp/") {
             Some((_, port)) => format!("127.0.0.1:{port}"),
@@ -292,8 +299,8 @@ impl FakeKubo {
         self.state().rules = rules;
     }
 
-    /// Replaces the scripted responses that come from a recording. They have priority over the rules of
-    /// [`Self::set_rules`].
+    /// Replaces the scripted responses that come from a recording. They have priority over the
+    /// rules of [`Self::set_rules`].
     pub fn set_recorded_rules(&self, rules: Vec<Rule>) {
         self.state().recorded = rules;
     }
@@ -362,7 +369,8 @@ impl FakeKubo {
             .count()
     }
 
-    /// Waits until `n` request lines contain `text` and returns them. On timeout, panics with a list of all requests.
+    /// Waits until `n` request lines contain `text` and returns them. On timeout, panics with a
+    /// list of all requests.
     pub async fn wait_for(&self, text: &str, n: usize) -> Vec<String> {
         let mut watch = self.shared.n_seen.subscribe();
         let wait = async {
@@ -406,7 +414,8 @@ async fn accept(listener: Listener, shared: Arc<Shared>) {
                 while connections.try_join_next().is_some() {}
                 let shared = Arc::clone(&shared);
                 connections.spawn(async move {
-                    // I/O errors are ignored, because many tests disconnect in the middle of a request.
+                    // I/O errors are ignored, because many tests disconnect in the middle of a
+                    // request.
                     let _ = serve_connection(socket, &shared).await;
                 });
             }
@@ -447,7 +456,8 @@ where
     Ok(())
 }
 
-/// Reads one HTTP request. Returns `None` if the client closes the connection before the headers are complete.
+/// Reads one HTTP request. Returns `None` if the client closes the connection before the headers
+/// are complete.
 async fn read_request<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
     buffer: &mut Vec<u8>,
@@ -548,7 +558,8 @@ mod tests {
 
     use super::*;
 
-    /// Substrings that identify recorded requests which the fake cannot reproduce, because it does not track DAG links.
+    /// Substrings that identify recorded requests which the fake cannot reproduce, because it does
+    /// not track DAG links.
     const NEEDS_A_DAG: &[&str] = &[
         "type=indirect",
         "arg=QmbSb6EFBiVTGUppGuvZhxSfTSuAcXGMZhWaMmv1CtU4qE ",
@@ -563,7 +574,8 @@ mod tests {
             .clone()
     }
 
-    /// Sends a request and reads the response until `n_bytes` have arrived or the daemon stops sending.
+    /// Sends a request and reads the response until `n_bytes` have arrived or the daemon stops
+    /// sending.
     async fn send_request(kubo: &FakeKubo, line: &str, n_bytes: usize) -> String {
         let mut socket = TcpStream::connect(kubo.authority()).await.unwrap();
         let request =
@@ -591,7 +603,8 @@ mod tests {
         for exchange in exchanges(include_str!("../../../fixtures/kubo/pins.json")) {
             let line = exchange["request"].as_str().unwrap();
             let expected = String::from_utf8(Rule::recorded(&exchange).unwrap().bytes()).unwrap();
-            // Kubo's listing of all pin types includes indirect pins, which the fake does not track.
+            // Kubo's listing of all pin types includes indirect pins, which the fake does not
+            // track.
             let lists_all_types = line.ends_with("pin/ls") || line.ends_with("pin/ls?stream=true");
             if lists_all_types
                 || NEEDS_A_DAG

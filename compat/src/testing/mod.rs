@@ -1,4 +1,5 @@
-//! Test support for this and other crates: fake clusters and daemons, golden replay and small helpers.
+//! Test support for this and other crates: fake clusters and daemons, golden replay and small
+//! helpers.
 
 pub mod chance;
 pub mod clock;

@@ -1,8 +1,9 @@
-//! Reporting of tests that are skipped because a program, an environment variable or a permission is missing.
+//! Reporting of tests that are skipped because a program, an environment variable or a permission
+//! is missing.
 //!
-//! Cargo runs each test target as a separate process. Each process appends its skipped tests to a file in the target
-//! directory. The file is named after the parent process id, which all targets of one run share. The last target,
-//! `what_was_skipped`, prints the list.
+//! Cargo runs each test target as a separate process. Each process appends its skipped tests to a
+//! file in the target directory. The file is named after the parent process id, which all targets
+//! of one run share. The last target, `what_was_skipped`, prints the list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -11,8 +12,8 @@ use std::io::{self, Write as _};
 use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
 
-/// Prints to standard error why the current test is skipped, and records the test for the summary at the end of the
-/// run.
+/// Prints to standard error why the current test is skipped, and records the test for the summary
+/// at the end of the run.
 pub fn skip(why: impl std::fmt::Display) {
     eprintln!("skipped: {why}");
     if let Err(cause) = record_skip(&why.to_string()) {
@@ -20,8 +21,8 @@ pub fn skip(why: impl std::fmt::Display) {
     }
 }
 
-/// Returns the program path in an environment variable. If the variable is not set, records the current test as skipped
-/// and returns `None`.
+/// Returns the program path in an environment variable. If the variable is not set, records the
+/// current test as skipped and returns `None`.
 pub fn program_of(variable: &str) -> Option<OsString> {
     let program = std::env::var_os(variable);
     if program.is_none() {
@@ -45,7 +46,8 @@ fn record_skip(why: &str) -> io::Result<()> {
     let dir = records_dir(&program);
     fs::create_dir_all(&dir)?;
     let path = dir.join(parent_id().to_string());
-    // Each line is appended with a single write, so that lines from different threads do not interleave.
+    // Each line is appended with a single write, so that lines from different threads do not
+    // interleave.
     OpenOptions::new()
         .create(true)
         .append(true)
@@ -53,7 +55,8 @@ fn record_skip(why: &str) -> io::Result<()> {
         .write_all(line.as_bytes())
 }
 
-/// Returns the directory in which skipped tests are recorded. It is next to the directory of the test executables.
+/// Returns the directory in which skipped tests are recorded. It is next to the directory of the
+/// test executables.
 fn records_dir(program: &Path) -> PathBuf {
     program
         .parent()
@@ -61,7 +64,8 @@ fn records_dir(program: &Path) -> PathBuf {
         .with_file_name("skipped")
 }
 
-/// Returns the tests that this run skipped, grouped by reason. Deletes the records of this run and of finished runs.
+/// Returns the tests that this run skipped, grouped by reason. Deletes the records of this run and
+/// of finished runs.
 pub fn take_skipped() -> io::Result<BTreeMap<String, BTreeSet<String>>> {
     let mut skipped: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let entries = match fs::read_dir(records_dir(&std::env::current_exe()?)) {

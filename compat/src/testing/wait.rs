@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Default time that a test waits for a future or a condition. It is long enough for a heavily loaded machine.
+/// Default time that a test waits for a future or a condition. It is long enough for a heavily
+/// loaded machine.
 pub const LIMIT: Duration = Duration::from_secs(120);
 
 /// Minimum pause between two checks of a polled condition.
@@ -40,7 +41,8 @@ pub async fn eventually_within(
         if Instant::now() > deadline {
             return Err(format!("never within {limit:?}: {what}"));
         }
-        // A slow check is repeated less often, or it would take the CPU from the work that it waits for.
+        // A slow check is repeated less often, or it would take the CPU from the work that it waits
+        // for.
         tokio::time::sleep((began.elapsed() * 8).clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }
 }

@@ -74,7 +74,8 @@ pub struct AddParams {
     pub cid_version: i64,
     /// Name of the hash function.
     pub hash: String,
-    /// Whether the daemon should reference the source files instead of copying their data (Kubo's filestore).
+    /// Whether the daemon should reference the source files instead of copying their data (Kubo's
+    /// filestore).
     pub no_copy: bool,
 }
 
@@ -106,11 +107,12 @@ impl Default for AddParams {
 }
 
 impl AddParams {
-    /// Parses query parameters. They are checked in Go's order, so the first error has the same message as in Go
-    /// (`AddParamsFromQuery` in `api/add.go`).
+    /// Parses query parameters. They are checked in Go's order, so the first error has the same
+    /// message as in Go (`AddParamsFromQuery` in `api/add.go`).
     pub fn from_query(query: &Query) -> Result<Self, String> {
         let mut options = PinOptions::from_query(query)?;
-        // `pin-update` and `mode` do not apply to an add. They are parsed only so that invalid values fail as in Go.
+        // `pin-update` and `mode` do not apply to an add. They are parsed only so that invalid
+        // values fail as in Go.
         options.pin_update = None;
         options.mode = PinMode::Recursive;
         let mut params = Self {
@@ -153,7 +155,8 @@ impl AddParams {
         Ok(params)
     }
 
-    /// Encodes the parameters as a query. Like Go clients, it includes those that have their default value.
+    /// Encodes the parameters as a query. Like Go clients, it includes those that have their
+    /// default value.
     pub fn to_query(&self) -> Query {
         let mut query = self.options.to_query();
         let layout = match self.layout {

@@ -1,7 +1,7 @@
 //! Parsing, formatting and JSON encoding of multiaddresses, compatible with go-multiaddr.
 //!
-//! A Unix path is stored without its leading slash (`/unix/run/x` holds `run/x`), so that the address prints as it was
-//! written. Prepend `/` to get the file path.
+//! A Unix path is stored without its leading slash (`/unix/run/x` holds `run/x`), so that the
+//! address prints as it was written. Prepend `/` to get the file path.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -39,8 +39,8 @@ fn parse_error(text: &str, error: &str) -> String {
     )
 }
 
-/// Parses a multiaddress without a length limit. This takes linear time, because the components that are slow to decode
-/// have their own limit.
+/// Parses a multiaddress without a length limit. This takes linear time, because the components
+/// that are slow to decode have their own limit.
 fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
     let text = text.trim_end_matches('/');
     let failed = |error: String| parse_error(text, &error);
@@ -72,7 +72,8 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
                 .fold(first.to_string(), |path, part| path + "/" + part);
             if path.is_empty() {
                 return Err(format!(
-                    "failed to validate multiaddr {}: invalid value \"/\" for protocol unix: byte slice too short: 1",
+                    "failed to validate multiaddr {}: invalid value \"/\" for protocol unix: \
+                     byte slice too short: 1",
                     quote(text)
                 ));
             }
@@ -91,7 +92,8 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
     Ok(addr)
 }
 
-/// Returns the ID of the peer that an address leads to. In a relayed address, that is the ID after `/p2p-circuit`.
+/// Returns the ID of the peer that an address leads to. In a relayed address, that is the ID after
+/// `/p2p-circuit`.
 pub fn multiaddr_peer(addr: &Multiaddr) -> Option<PeerId> {
     addr.iter().fold(None, |found, protocol| match protocol {
         Protocol::P2p(peer) => found.or(Some(peer)),
@@ -188,7 +190,8 @@ fn parse_value(name: &str, value: &str) -> Result<Protocol<'static>, String> {
             Some(_) => return Err("empty http path is not allowed".into()),
             None => return Err(format!("invalid URL escape in {}", quote(value))),
         },
-        // Other protocols are parsed by the `multiaddr` crate, whose error messages differ from Go's.
+        // Other protocols are parsed by the `multiaddr` crate, whose error messages differ from
+        // Go's.
         _ => Protocol::from_str_parts([name, value].into_iter())
             .map_err(|error| error.to_string())?
             .acquire(),
@@ -283,8 +286,9 @@ impl Serialize for AddrsJson<'_> {
     }
 }
 
-/// Deserialises a list of addresses or `null`. Valid addresses have no length limit here: a long one can reach a peer
-/// in binary form, and must not make that peer's listings and exports unreadable.
+/// Deserialises a list of addresses or `null`. Valid addresses have no length limit here: a long
+/// one can reach a peer in binary form, and must not make that peer's listings and exports
+/// unreadable.
 pub(super) fn deserialize_addrs<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<Multiaddr>>, D::Error> {

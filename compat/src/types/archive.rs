@@ -31,7 +31,8 @@ pub struct ArchiveState {
 #[serde(default)]
 #[non_exhaustive]
 pub struct ClusterSettings {
-    /// Whether the responding peer's IPFS node has a swarm key. `None` if the daemon does not tell, as Kubo does not.
+    /// Whether the responding peer's IPFS node has a swarm key. `None` if the daemon does not tell,
+    /// as Kubo does not.
     pub private: Option<bool>,
     /// The names of the active API tokens.
     pub tokens: BTreeSet<String>,
@@ -41,7 +42,8 @@ pub struct ClusterSettings {
     pub access_rules: BTreeSet<String>,
     /// The IPNS keys of the daemons, and the published names that use them.
     pub ipns_keys: BTreeSet<String>,
-    /// Whether the lists may lack entries, because a member has not responded or the caller lacks the scope `admin`.
+    /// Whether the lists may lack entries, because a member has not responded or the caller lacks
+    /// the scope `admin`.
     pub partial: bool,
 }
 

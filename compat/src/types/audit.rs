@@ -1,4 +1,5 @@
-//! Replication audit: compares each pin's required replicas with the statuses that the members report.
+//! Replication audit: compares each pin's required replicas with the statuses that the members
+//! report.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,21 +21,23 @@ pub struct AuditRow {
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
-    /// Minimum number of replicas. For a pin that is replicated everywhere, this is the number of members.
+    /// Minimum number of replicas. For a pin that is replicated everywhere, this is the number of
+    /// members.
     pub min: u64,
     /// Maximum number of replicas that the pin should have.
     pub max: u64,
     /// Number of replicas that the members report, including those about to be removed.
     pub held: u64,
-    /// Number of missing replicas: the target minus the replicas that allocated peers hold. The target is the number of
-    /// allocated peers, clamped to the range from `min` to `max`.
+    /// Number of missing replicas: the target minus the replicas that allocated peers hold. The
+    /// target is the number of allocated peers, clamped to the range from `min` to `max`.
     pub missing: u64,
     /// Number of replicas above `max` or on peers that are not allocated.
     pub surplus: u64,
     /// Allocated peers without a replica, and unallocated peers with one.
     #[serde(default, deserialize_with = "or_default")]
     pub peers: Vec<AuditPeer>,
-    /// Whether replicas share a failure domain although a peer in another domain could hold one of them.
+    /// Whether replicas share a failure domain although a peer in another domain could hold one of
+    /// them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_zone: bool,
 }
@@ -100,10 +103,11 @@ impl AuditPeer {
 }
 
 impl AuditRow {
-    /// Compares a pin with the statuses that the members reported. `missing` lists the offline members.
+    /// Compares a pin with the statuses that the members reported. `missing` lists the offline
+    /// members.
     ///
-    /// An expired pin never counts as under-replicated, because it is about to be removed. The meta pin of sharded
-    /// content has no replicas of its own.
+    /// An expired pin never counts as under-replicated, because it is about to be removed. The meta
+    /// pin of sharded content has no replicas of its own.
     pub fn compose(pin: &Pin, info: &GlobalPinInfo, missing: &[MissingPeer], now: Time) -> Self {
         let mut row = Self {
             cid: pin.cid,
@@ -167,8 +171,8 @@ impl AuditRow {
         row
     }
 
-    /// Merges the audit results of a sharded pin's shards into this result. The replica counts are those of the least
-    /// replicated shard.
+    /// Merges the audit results of a sharded pin's shards into this result. The replica counts are
+    /// those of the least replicated shard.
     pub fn combine<'a>(&mut self, shards: impl Iterator<Item = &'a Self>) {
         for (n, shard) in shards.enumerate() {
             if n == 0 || (shard.missing, self.held) > (self.missing, shard.held) {
@@ -187,7 +191,8 @@ impl AuditRow {
         }
     }
 
-    /// Returns whether the pin has exactly the required replicas and no avoidable sharing of a failure domain.
+    /// Returns whether the pin has exactly the required replicas and no avoidable sharing of a
+    /// failure domain.
     pub fn is_sound(&self) -> bool {
         self.missing == 0 && self.surplus == 0 && !self.shared_zone
     }
@@ -262,7 +267,8 @@ mod tests {
         let moved = pin(2, 2, &[a, d]);
         let rows = [(a, PINNED), (b, TrackerStatus::UNPIN_ERROR)];
         assert_eq!(figures(&moved, &rows, &offline), [2, 2, 2, 1, 1, 2]);
-        // Having fewer allocations than the maximum is fine, but fewer than the minimum counts as missing.
+        // Having fewer allocations than the maximum is fine, but fewer than the minimum counts as
+        // missing.
         assert_eq!(
             figures(&pin(1, 3, &[a]), &[(a, PINNED)], &[]),
             [1, 3, 1, 0, 0, 0]

@@ -5,7 +5,8 @@ use std::ops::Deref;
 use super::length::check_id_length;
 use crate::go::quote::quote_char;
 
-/// Capacity of [`Text`]. It fits 96 bytes in base32 plus a multibase prefix, which covers any CID or peer ID.
+/// Capacity of [`Text`]. It fits 96 bytes in base32 plus a multibase prefix, which covers any CID
+/// or peer ID.
 const TEXT_LEN: usize = 192;
 
 /// Divisor that yields five base58 digits per step. 58^5 is the largest power of 58 below 2^32.
@@ -115,13 +116,14 @@ impl Deref for Text {
     }
 }
 
-/// The characters that can start a CID or peer ID: a multibase prefix, or `Q` or `1` for a bare multihash.
+/// The characters that can start a CID or peer ID: a multibase prefix, or `Q` or `1` for a bare
+/// multihash.
 const ID_STARTS: &[u8] = b"\x0009fFbBcCvVtTkKzZmMuUQ1";
 
 /// Decodes multibase text. Error messages match go-multibase's.
 pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
-    // The length limit applies only to text that could be a CID or peer ID. Text with another ASCII prefix is rejected
-    // without decoding, so it gets Go's error message at any length.
+    // The length limit applies only to text that could be a CID or peer ID. Text with another ASCII
+    // prefix is rejected without decoding, so it gets Go's error message at any length.
     if text
         .first()
         .is_some_and(|first| !first.is_ascii() || ID_STARTS.contains(first))
@@ -156,7 +158,8 @@ pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Decodes base58 (Bitcoin alphabet) with the error messages of mr-tron/base58. The caller must limit the length.
+/// Decodes base58 (Bitcoin alphabet) with the error messages of mr-tron/base58. The caller must
+/// limit the length.
 pub(crate) fn decode_base58(text: &[u8]) -> Result<Vec<u8>, String> {
     decode_base58_with(text, BASE58_BTC)
 }

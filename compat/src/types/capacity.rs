@@ -43,8 +43,9 @@ fn sum(sizes: &[u64]) -> u64 {
     sizes.iter().copied().fold(0, u64::saturating_add)
 }
 
-/// Returns how much content fits with the given number of replicas. A peer holds at most one replica, so whatever
-/// the `n` largest peers hold, the others must have space for the remaining `replicas - n`.
+/// Returns how much content fits with the given number of replicas. A peer holds at most one
+/// replica, so whatever the `n` largest peers hold, the others must have space for the remaining
+/// `replicas - n`.
 fn usable(mut sizes: Vec<u64>, replicas: u64) -> u64 {
     if replicas > sizes.len() as u64 {
         return 0;

@@ -23,8 +23,9 @@ pub fn parse_cid_bytes(text: &[u8]) -> Result<Cid, String> {
     cid_fast::parse(text).map_or_else(|| parse_general(text), Ok)
 }
 
-/// Returns the size of the largest block with this kind of CID that IPFS nodes can exchange. A Bitswap message has at
-/// most 4 MiB, and must also hold the version, codec, hash code and digest length of the CID.
+/// Returns the size of the largest block with this kind of CID that IPFS nodes can exchange. A
+/// Bitswap message has at most 4 MiB, and must also hold the version, codec, hash code and digest
+/// length of the CID.
 pub fn max_block_bytes(cid: &Cid) -> usize {
     /// The empty wantlist, and the headers of the fields that hold the block and its CID prefix.
     const FRAMING_BYTES: usize = 14;
@@ -69,7 +70,8 @@ pub(super) fn parse_general(text: &[u8]) -> Result<Cid, String> {
 /// Formats a CID without allocating: base58 for CIDv0, lower-case base32 for CIDv1.
 pub fn cid_text(cid: &Cid) -> Text {
     let mut bytes = [0; 96];
-    // The buffer fits any binary CID: version (1 byte), codec (10), hash code (10), digest length (1) and digest (64).
+    // The buffer fits any binary CID: version (1 byte), codec (10), hash code (10), digest length
+    // (1) and digest (64).
     let len = cid.write_bytes(&mut bytes[..]).unwrap_or(0);
     let mut text = Text::new();
     match cid.version() {
@@ -99,7 +101,8 @@ fn read_cid(bytes: &[u8]) -> Result<(Cid, usize), String> {
     Ok((Cid::new_v1(codec, hash), bytes.len() - rest.len() + len))
 }
 
-/// Reads a multihash from the start of `bytes`, with go-multihash's errors. Also returns the number of bytes read.
+/// Reads a multihash from the start of `bytes`, with go-multihash's errors. Also returns the number
+/// of bytes read.
 pub(super) fn read_multihash(bytes: &[u8]) -> Result<(multihash::Multihash<64>, usize), String> {
     if bytes.len() < 2 {
         return Err("multihash too short. must be >= 2 bytes".into());
@@ -131,7 +134,8 @@ fn wrap(code: u64, digest: &[u8]) -> Result<multihash::Multihash<64>, String> {
     })
 }
 
-/// Reads a varint of at most 63 bits and returns the remaining bytes. Error messages match go-varint's.
+/// Reads a varint of at most 63 bits and returns the remaining bytes. Error messages match
+/// go-varint's.
 fn read_varint(bytes: &[u8]) -> Result<(u64, &[u8]), String> {
     let mut value = 0u64;
     for (i, &byte) in bytes.iter().enumerate() {

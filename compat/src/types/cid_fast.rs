@@ -1,5 +1,6 @@
-//! Allocation-free fast path for the two common CID encodings: CIDv0 in base58, and sha2-256 CIDv1 in unpadded base32.
-//! Listings contain millions of them. Any other input falls back to the general parser, which also produces the errors.
+//! Allocation-free fast path for the two common CID encodings: CIDv0 in base58, and sha2-256 CIDv1
+//! in unpadded base32. Listings contain millions of them. Any other input falls back to the general
+//! parser, which also produces the errors.
 
 use super::Cid;
 
@@ -47,8 +48,8 @@ pub(super) fn parse(text: &[u8]) -> Option<Cid> {
 }
 
 fn parse_v0(text: &[u8]) -> Option<Cid> {
-    // The decoded number is held in nine 32-bit words (36 bytes), least significant first. The multihash occupies 34 of
-    // the bytes.
+    // The decoded number is held in nine 32-bit words (36 bytes), least significant first. The
+    // multihash occupies 34 of the bytes.
     let mut limbs = [0u32; 9];
     let (first, rest) = text.split_first()?;
     let mut carry_in = |digits: &[u8]| {

@@ -1,8 +1,9 @@
 //! Claims: who needs a pin, and with which options. `docs/design/writes.md` explains the design.
 //!
-//! A pin without marks has one claim, which is the users'. Otherwise each claim has a *mark*, a metadata entry whose key
-//! is `pinned-for:` and the party. The pin's own options are then derived from its claims: it has their highest
-//! replication factors and their latest expiry, and the other options of the *lead* claim.
+//! A pin without marks has one claim, which is the users'. Otherwise each claim has a *mark*, a
+//! metadata entry whose key is `pinned-for:` and the party. The pin's own options are then derived
+//! from its claims: it has their highest replication factors and their latest expiry, and the other
+//! options of the *lead* claim.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,8 @@ pub const REVIEW_SUCCESSOR: &str = "successor";
 /// The value of [`REVIEW_KEY`] if a claim expires before the pin does.
 pub const REVIEW_EXPIRY: &str = "expiry";
 
-/// Returns whether a metadata key is the mark of a claim. Other keys that begin with [`CLAIM_PREFIX`] belong to clients.
+/// Returns whether a metadata key is the mark of a claim. Other keys that begin with
+/// [`CLAIM_PREFIX`] belong to clients.
 pub fn is_mark(key: &str) -> bool {
     key.strip_prefix(CLAIM_PREFIX)
         .is_some_and(super::party::is_known)
@@ -57,7 +59,8 @@ pub struct Claim {
     pub since: Option<Time>,
 }
 
-/// The JSON value of a mark. The lead claim's name, metadata and origins are those of the pin, and are left out.
+/// The JSON value of a mark. The lead claim's name, metadata and origins are those of the pin, and
+/// are left out.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Mark {
@@ -77,7 +80,8 @@ struct Mark {
     peers: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<i64>,
-    /// The lead claim's own value of [`REVIEW_KEY`], which the cluster may need to replace in the pin.
+    /// The lead claim's own value of [`REVIEW_KEY`], which the cluster may need to replace in the
+    /// pin.
     #[serde(skip_serializing_if = "Option::is_none")]
     review: Option<String>,
 }
@@ -163,7 +167,8 @@ impl Claim {
         }
     }
 
-    /// Reads a mark, and returns whether it can be the lead claim. `shown` are the pin's options without marks.
+    /// Reads a mark, and returns whether it can be the lead claim. `shown` are the pin's options
+    /// without marks.
     fn read(party: Party, value: &str, shown: &mut PinOptions) -> (Self, bool) {
         let mut claim = Self::new(party, PinOptions::default());
         if has_peername(&claim.party) {
@@ -321,9 +326,11 @@ impl Pin {
             )
         });
         let mut claims: Vec<Claim> = claims.into_iter().map(|(claim, _)| claim).collect();
-        // A peer that does not know claims changes only the pin's own options. Such a change belongs to the lead claim.
+        // A peer that does not know claims changes only the pin's own options. Such a change
+        // belongs to the lead claim.
         let (mut factors, expire_at) = join(&claims);
-        // The mark of an MFS root has no space for options, so replicas that no other claim explains are its own.
+        // The mark of an MFS root has no space for options, so replicas that no other claim
+        // explains are its own.
         if factors != shown.factors()
             && larger_factors(factors, shown.factors()) == shown.factors()
             && let Some(root) = claims
@@ -345,8 +352,9 @@ impl Pin {
         claims
     }
 
-    /// Replaces the claims, and derives the pin's options from them. Does nothing if there are none. The lead claim is
-    /// that of the users, or else the first that is not internal, or else the first.
+    /// Replaces the claims, and derives the pin's options from them. Does nothing if there are
+    /// none. The lead claim is that of the users, or else the first that is not internal, or else
+    /// the first.
     pub fn set_claims(&mut self, mut claims: Vec<Claim>) {
         claims.sort_by_key(|claim| {
             (
@@ -383,7 +391,8 @@ impl Pin {
                 {
                     PLAIN_MARK.to_owned()
                 }
-                // A mark has only strings, numbers and maps with string keys, so it can always be encoded.
+                // A mark has only strings, numbers and maps with string keys, so it can always be
+                // encoded.
                 _ => serde_json::to_string(&claim.mark(n == 0)).unwrap_or_default(),
             };
             metadata.insert(format!("{CLAIM_PREFIX}{}", claim.party), value);
@@ -401,8 +410,8 @@ impl Pin {
         }
     }
 
-    /// Returns whether the pin is a part of a sharded pin, or has only claims of the cluster itself. Clients of Kubo's
-    /// API and of the Pinning Service API do not see such a pin.
+    /// Returns whether the pin is a part of a sharded pin, or has only claims of the cluster
+    /// itself. Clients of Kubo's API and of the Pinning Service API do not see such a pin.
     pub fn is_internal(&self) -> bool {
         let is_internal =
             |(key, _): (&str, &str)| Party(key[CLAIM_PREFIX.len()..].to_owned()).is_internal();

@@ -10,7 +10,8 @@ use crate::go::query::path_escape_raw;
 /// Maximum number of CIDs in [`ContentFormat::Blocks`].
 pub const MAX_BLOCKS_PER_REQUEST: usize = 100;
 
-/// A CID and the names that lead from it to a file or directory. Names are bytes, because they need not be UTF-8.
+/// A CID and the names that lead from it to a file or directory. Names are bytes, because they need
+/// not be UTF-8.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentPath {
     /// A pinned CID, or the CID of any block that a daemon has.
@@ -163,7 +164,8 @@ pub enum ContentFormat {
         /// The name of the archive's root.
         name: Vec<u8>,
     },
-    /// A CARv1 file with the whole DAG, depth-first and without duplicates. Of a direct pin it has only the root block.
+    /// A CARv1 file with the whole DAG, depth-first and without duplicates. Of a direct pin it has
+    /// only the root block.
     Car,
     /// A CARv1 file with exactly these blocks.
     Blocks(Vec<Cid>),

@@ -1,8 +1,8 @@
 //! Fast JSON encoding of the rows of long listings.
 //!
-//! Encoding dominates the cost of listing a million pins. [`Pin`] and [`GlobalPinInfo`] therefore bypass serde:
-//! constant text is appended in one step, and CIDs, peer IDs and times are formatted without allocating. The output is
-//! identical to serde's.
+//! Encoding dominates the cost of listing a million pins. [`Pin`] and [`GlobalPinInfo`] therefore
+//! bypass serde: constant text is appended in one step, and CIDs, peer IDs and times are formatted
+//! without allocating. The output is identical to serde's.
 
 use std::collections::BTreeMap;
 

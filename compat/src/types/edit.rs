@@ -43,7 +43,8 @@ pub struct PinEdit {
 }
 
 impl PinEdit {
-    /// Returns the expiry time and the replication factors that the edit asks for. They are zero if it does not.
+    /// Returns the expiry time and the replication factors that the edit asks for. They are zero if
+    /// it does not.
     pub fn requested(&self) -> (Time, (i64, i64)) {
         let factors = (
             self.replication_factor_min.unwrap_or(0),
@@ -52,7 +53,8 @@ impl PinEdit {
         (self.expire_at.unwrap_or(Time::ZERO), factors)
     }
 
-    /// Parses an edit from a query. An empty value clears the name, expiry or origins. Unknown parameters are an error.
+    /// Parses an edit from a query. An empty value clears the name, expiry or origins. Unknown
+    /// parameters are an error.
     pub fn from_query(query: &Query) -> Result<Self, String> {
         let is_metadata = |key: &str| {
             key.strip_prefix(META_PREFIX)

@@ -1,6 +1,7 @@
 //! Events that describe changes in the cluster, as observed by one peer.
 //!
-//! Each event is encoded once, as a JSON line in an [`EventBatch`], and all subscribers share those bytes.
+//! Each event is encoded once, as a JSON line in an [`EventBatch`], and all subscribers share those
+//! bytes.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -88,7 +89,8 @@ impl EventKind {
             .map(|(kind, _)| *kind)
     }
 
-    /// Returns whether events of this type describe the stream itself. Filters never remove such events.
+    /// Returns whether events of this type describe the stream itself. Filters never remove such
+    /// events.
     pub fn is_about_events(self) -> bool {
         matches!(self, Self::Alive | Self::Started | Self::Missed)
     }
@@ -195,7 +197,8 @@ fn write_peers<S: Serializer>(
 }
 
 impl Event {
-    /// Creates an event with the current time and no other data. The event log assigns the ID later.
+    /// Creates an event with the current time and no other data. The event log assigns the ID
+    /// later.
     pub fn new(kind: EventKind) -> Self {
         Self {
             id: 0,
@@ -214,8 +217,8 @@ impl Event {
         }
     }
 
-    /// Creates a heartbeat ([`EventKind::Alive`]) or a notice of missed events ([`EventKind::Missed`]), with the ID to
-    /// resume the stream from.
+    /// Creates a heartbeat ([`EventKind::Alive`]) or a notice of missed events
+    /// ([`EventKind::Missed`]), with the ID to resume the stream from.
     pub fn mark(kind: EventKind, id: u64) -> Self {
         Self {
             id,
@@ -251,7 +254,8 @@ impl Event {
         }
     }
 
-    /// Creates the event for a change of a pin's status. Its type is [`EventKind::Error`] if the status is an error.
+    /// Creates the event for a change of a pin's status. Its type is [`EventKind::Error`] if the
+    /// status is an error.
     pub fn state(pin: &Pin, status: TrackerStatus, error: &str) -> Self {
         let has_failed = status.0 & TrackerStatus::ERROR.0 != 0;
         Self {
@@ -446,7 +450,8 @@ impl EventBatch {
         self.events.last().map(|event| event.id)
     }
 
-    /// Encodes the events that have an ID greater than `after` and match `filter`. The result may be empty.
+    /// Encodes the events that have an ID greater than `after` and match `filter`. The result may
+    /// be empty.
     pub fn encode(&self, form: EventForm, filter: &EventFilter, after: u64) -> Bytes {
         if filter.is_empty() && self.events.first().is_none_or(|first| first.id > after) {
             self.whole(form)

@@ -1,4 +1,5 @@
-//! The size, kind and file name of a pin's content (`GET /files`). They are stored beside the pinset, not in it.
+//! The size, kind and file name of a pin's content (`GET /files`). They are stored beside the
+//! pinset, not in it.
 
 use std::fmt;
 
@@ -91,7 +92,8 @@ impl FileInfo {
     }
 }
 
-/// A pin with the facts about its content. Its JSON is that of the pin, with the additional key `file`.
+/// A pin with the facts about its content. Its JSON is that of the pin, with the additional key
+/// `file`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct FilePin {
     /// The pinset entry.
@@ -132,7 +134,8 @@ pub struct FetchPercentage {
     /// The size of all blocks, if it is known.
     #[serde(default)]
     pub total_bytes: Option<u64>,
-    /// The share that has been fetched, if both sizes are known. It stays below 100 while the daemon is working.
+    /// The share that has been fetched, if both sizes are known. It stays below 100 while the
+    /// daemon is working.
     #[serde(default)]
     pub percent: Option<u8>,
 }

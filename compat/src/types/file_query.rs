@@ -30,7 +30,8 @@ impl FileSort {
 /// A [`PinQuery`] with conditions on the content. A pin must match all conditions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileQuery {
-    /// The conditions on the pin, the direction of the order, and the page. Its `text` also searches the file names.
+    /// The conditions on the pin, the direction of the order, and the page. Its `text` also
+    /// searches the file names.
     pub pins: PinQuery,
     /// A file name that the content must have. Empty matches any content.
     pub file_name: String,

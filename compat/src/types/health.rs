@@ -14,7 +14,8 @@ use crate::go::time::Time;
 /// Maximum number of example CIDs in a [`HealthProblem`].
 pub const MAX_HEALTH_EXAMPLES: usize = 10;
 
-/// The health of a cluster, as one peer sees it. The default has the state [`HealthState::Unknown`].
+/// The health of a cluster, as one peer sees it. The default has the state
+/// [`HealthState::Unknown`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HealthSummary {
@@ -32,7 +33,8 @@ pub struct HealthSummary {
     pub used_bytes: Option<u64>,
     /// Total storage limit of the IPFS repositories whose size is known.
     pub total_bytes: Option<u64>,
-    /// Whether every pin and every member was checked recently. If not, `notes` says what is missing.
+    /// Whether every pin and every member was checked recently. If not, `notes` says what is
+    /// missing.
     pub complete: bool,
     /// Sentences that say which counts are incomplete or old.
     #[serde(deserialize_with = "or_default")]
@@ -142,7 +144,8 @@ pub enum ProblemKind {
     PeerOffline,
     /// A member's IPFS daemon does not respond.
     DaemonDown,
-    /// A member's IPFS repository is full or nearly full, its database is full, or its block store has a fault.
+    /// A member's IPFS repository is full or nearly full, its database is full, or its block store
+    /// has a fault.
     DiskFull,
     /// The Raft cluster has no leader.
     QuorumLost,
@@ -154,7 +157,8 @@ pub enum ProblemKind {
     DrainRunning,
     /// Replicas are moving because of `rebalance` or `pin move`.
     RebalanceRunning,
-    /// Pins have no replica yet, because their peers are still fetching the content. It is a warning if that has failed.
+    /// Pins have no replica yet, because their peers are still fetching the content. It is a
+    /// warning if that has failed.
     PinsFetching,
     /// A problem that has no kind of its own, or a kind that only a newer peer knows.
     #[default]
@@ -261,7 +265,8 @@ pub struct HealthPeer {
     /// Whether the peer is drained.
     #[serde(default)]
     pub drained: bool,
-    /// The peer's program, version and commit. `None` for a Go peer, an older peer, or one that has not responded.
+    /// The peer's program, version and commit. `None` for a Go peer, an older peer, or one that has
+    /// not responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<String>,
     /// Number of pins that are allocated to the peer.

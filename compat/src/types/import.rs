@@ -1,12 +1,15 @@
-//! The options and events of an import that go beyond [`AddParams`](super::AddParams) and [`AddedOutput`].
+//! The options and events of an import that go beyond [`AddParams`](super::AddParams) and
+//! [`AddedOutput`].
 
 use super::AddedOutput;
 
-/// The options of Kubo's `add` that the Go implementation lacks. The default gives the same DAGs as that implementation.
+/// The options of Kubo's `add` that the Go implementation lacks. The default gives the same DAGs as
+/// that implementation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ImportOptions {
-    /// Blocks of up to this many bytes are inlined into identity CIDs. No block of more than 64 bytes is inlined.
+    /// Blocks of up to this many bytes are inlined into identity CIDs. No block of more than 64
+    /// bytes is inlined.
     pub inline_limit: Option<usize>,
     /// Maximum number of links in a file node. Values below 2 are treated as 2.
     pub max_file_links: usize,
@@ -18,13 +21,16 @@ pub struct ImportOptions {
     pub empty_dirs: bool,
     /// Whether each entry keeps the mode that the upload gives it, unless `metadata` has one.
     pub preserve_mode: bool,
-    /// Whether each entry keeps the modification time that the upload gives it, unless `metadata` has one.
+    /// Whether each entry keeps the modification time that the upload gives it, unless `metadata`
+    /// has one.
     pub preserve_mtime: bool,
-    /// The mode and modification time of all entries. A file that is one raw block cannot store them.
+    /// The mode and modification time of all entries. A file that is one raw block cannot store
+    /// them.
     pub metadata: FileMetadata,
     /// Whether only the CIDs are computed. Nothing is then allocated, stored or pinned.
     pub only_hash: bool,
-    /// Whether progress events have the full path, as in Kubo. The Go implementation omits the first component.
+    /// Whether progress events have the full path, as in Kubo. The Go implementation omits the
+    /// first component.
     pub full_progress_paths: bool,
 }
 
@@ -62,7 +68,8 @@ impl ImportOptions {
     }
 }
 
-/// The limits above which a directory becomes a hash array mapped trie (HAMT), and the shape of that trie.
+/// The limits above which a directory becomes a hash array mapped trie (HAMT), and the shape of
+/// that trie.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DirectoryLimits {
@@ -113,7 +120,8 @@ pub enum SizeEstimation {
 /// The mode and modification time of a file, directory or symbolic link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FileMetadata {
-    /// The mode in the bit layout of Go's `fs.FileMode`, which Kubo's API uses, or 0 if there is none.
+    /// The mode in the bit layout of Go's `fs.FileMode`, which Kubo's API uses, or 0 if there is
+    /// none.
     pub mode: u32,
     /// The modification time in seconds since the Unix epoch, and its nanoseconds.
     pub mtime: Option<(i64, u32)>,
@@ -125,7 +133,8 @@ impl FileMetadata {
         self == Self::default()
     }
 
-    /// Returns the twelve POSIX permission bits of the mode. Go keeps setuid, setgid and sticky in higher bits.
+    /// Returns the twelve POSIX permission bits of the mode. Go keeps setuid, setgid and sticky in
+    /// higher bits.
     pub fn permissions(self) -> u32 {
         (self.mode & 0o777) | ((self.mode >> 12) & 0o6000) | ((self.mode >> 11) & 0o1000)
     }
@@ -139,7 +148,8 @@ pub enum Imported {
     File,
     /// A finished directory.
     Directory,
-    /// Anything else, such as progress, a shard or the root of a CAR file, or an entry of unknown type.
+    /// Anything else, such as progress, a shard or the root of a CAR file, or an entry of unknown
+    /// type.
     #[default]
     Other,
 }
@@ -169,8 +179,8 @@ impl ImportEvent {
         }
     }
 
-    /// Converts an event of a plain add. Roots are recognised by their name, which depends on whether the upload is
-    /// wrapped in a directory.
+    /// Converts an event of a plain add. Roots are recognised by their name, which depends on
+    /// whether the upload is wrapped in a directory.
     pub fn of_add(output: AddedOutput, wraps: bool) -> Self {
         let is_top = if wraps {
             output.name.is_empty()

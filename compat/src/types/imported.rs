@@ -11,8 +11,9 @@ use crate::go::quote::quote;
 
 /// A pin read from an import file.
 ///
-/// As in Go, keys are case-insensitive. Unlike in Go, an unknown `type` or `mode` is an error; Go would store an
-/// invalid type or the wrong mode. If `max_depth` is missing, it is derived from `mode`.
+/// As in Go, keys are case-insensitive. Unlike in Go, an unknown `type` or `mode` is an error; Go
+/// would store an invalid type or the wrong mode. If `max_depth` is missing, it is derived from
+/// `mode`.
 #[derive(Debug)]
 pub struct ImportedPin(pub Pin);
 
@@ -72,7 +73,8 @@ trait Named: Sized {
 }
 
 impl Named for PinType {
-    /// Accepts `bad-type` too, because exports contain it for pins that were imported without a type.
+    /// Accepts `bad-type` too, because exports contain it for pins that were imported without a
+    /// type.
     fn named(word: &str) -> Option<Self> {
         match Self::parse(word) {
             Self::Bad => (word.is_empty() || word == Self::Bad.as_str()).then_some(Self::Bad),

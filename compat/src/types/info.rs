@@ -29,10 +29,11 @@ pub struct PinInfoShort {
     pub error: String,
     /// Number of times that the peer has attempted the pin or unpin operation.
     pub attempt_count: u64,
-    /// Whether the peer queues this pin with priority, as it does for recent pins with few failed attempts.
+    /// Whether the peer queues this pin with priority, as it does for recent pins with few failed
+    /// attempts.
     pub priority_pin: bool,
-    /// Set if the peer still keeps a replica although the pin is allocated to other peers (status `remote`). Omitted
-    /// from JSON otherwise.
+    /// Set if the peer still keeps a replica although the pin is allocated to other peers (status
+    /// `remote`). Omitted from JSON otherwise.
     pub retained: Option<Box<Retention>>,
 }
 
@@ -84,8 +85,8 @@ pub struct GlobalPinInfo {
 }
 
 impl GlobalPinInfo {
-    /// Returns whether two peers report the same status for the pin. `remote` (allocated to other peers) counts as
-    /// equal to every status.
+    /// Returns whether two peers report the same status for the pin. `remote` (allocated to other
+    /// peers) counts as equal to every status.
     pub fn agree(&self, one: &str, other: &str) -> bool {
         match (self.peer_map.get(one), self.peer_map.get(other)) {
             (None, None) => true,
@@ -100,8 +101,8 @@ impl GlobalPinInfo {
 
 /// A map from base58 peer ID to pin status, sorted by key.
 ///
-/// It is a sorted vector because most maps are small. A `BTreeMap` node has 11 slots, which would cost 2.5 KB for each
-/// pin of a listing.
+/// It is a sorted vector because most maps are small. A `BTreeMap` node has 11 slots, which would
+/// cost 2.5 KB for each pin of a listing.
 #[derive(Debug, Clone, Default)]
 pub struct PeerMap(Vec<(String, PinInfoShort)>);
 
@@ -188,8 +189,9 @@ impl PinInfo {
 }
 
 impl GlobalPinInfo {
-    /// Adds one peer's status, and copies the pin's name, allocations and other fields from it. A `cluster_error`
-    /// status does not overwrite fields that are already set. Go: `GlobalPinInfo.Add` in `api/types.go`.
+    /// Adds one peer's status, and copies the pin's name, allocations and other fields from it. A
+    /// `cluster_error` status does not overwrite fields that are already set. Go:
+    /// `GlobalPinInfo.Add` in `api/types.go`.
     pub fn add(&mut self, info: PinInfo) {
         if self.cid.is_none() || !info.short.status.matches(TrackerStatus::CLUSTER_ERROR) {
             self.cid = Some(info.cid);

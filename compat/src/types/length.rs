@@ -4,8 +4,9 @@
 
 use std::borrow::Cow;
 
-/// Maximum text length of a CID, peer ID, IPNS name or certificate hash. A CID with the largest inline block that Kubo
-/// accepts (128 bytes) takes about 280 bytes in hexadecimal, and a DNS name takes at most 253.
+/// Maximum text length of a CID, peer ID, IPNS name or certificate hash. A CID with the largest
+/// inline block that Kubo accepts (128 bytes) takes about 280 bytes in hexadecimal, and a DNS name
+/// takes at most 253.
 pub const MAX_ID_BYTES: usize = 1024;
 
 /// Maximum text length of a multiaddress. A relayed WebTransport address takes about 400 bytes.
@@ -14,8 +15,8 @@ pub(super) const MAX_MULTIADDR_BYTES: usize = 4096;
 /// Number of characters of overlong input that an error message shows.
 const EXCERPT_CHARS: usize = 64;
 
-/// Rejects text that is too long to be a CID, peer ID or IPNS name. Call this before passing untrusted text to a
-/// third-party parser.
+/// Rejects text that is too long to be a CID, peer ID or IPNS name. Call this before passing
+/// untrusted text to a third-party parser.
 pub fn check_id_length(text: impl AsRef<[u8]>) -> Result<(), String> {
     check_length(text.as_ref(), MAX_ID_BYTES)
 }
@@ -124,8 +125,8 @@ mod tests {
         }
     }
 
-    /// Peers exchange addresses in binary form without a length limit, so a long one must not make a listing
-    /// unreadable.
+    /// Peers exchange addresses in binary form without a length limit, so a long one must not make
+    /// a listing unreadable.
     #[test]
     fn json_may_hold_valid_multiaddress_above_limit() {
         let text = format!("/dns/{}/tcp/1/p2p/{PEER}", "a".repeat(MAX_MULTIADDR_BYTES));

@@ -1,7 +1,8 @@
 //! A per-thread cache of formatted values.
 //!
-//! A listing repeats the same few peer IDs and addresses in each of up to millions of rows. The cache is direct-mapped:
-//! it has a fixed number of slots, and a new value evicts the previous occupant of its slot.
+//! A listing repeats the same few peer IDs and addresses in each of up to millions of rows. The
+//! cache is direct-mapped: it has a fixed number of slots, and a new value evicts the previous
+//! occupant of its slot.
 
 use std::cell::RefCell;
 use std::thread::LocalKey;
@@ -17,7 +18,8 @@ pub(super) const fn memo<K>() -> Memo<K> {
     RefCell::new([const { None }; N_SLOTS])
 }
 
-/// Calls `read` with the cached text of `key`, computing it with `text` on a miss. `bytes` is hashed to pick the slot.
+/// Calls `read` with the cached text of `key`, computing it with `text` on a miss. `bytes` is
+/// hashed to pick the slot.
 pub(super) fn with_text<K: PartialEq + Clone, R>(
     memo: &'static LocalKey<Memo<K>>,
     bytes: &[u8],

@@ -93,8 +93,8 @@ pub struct Block {
     pub cid: Cid,
     /// Content of the block.
     pub data: bytes::Bytes,
-    /// Whether the block is redundant: it is a duplicate, or it is sent only to match the Go implementation. The IPFS
-    /// daemon need not confirm that it stored such a block.
+    /// Whether the block is redundant: it is a duplicate, or it is sent only to match the Go
+    /// implementation. The IPFS daemon need not confirm that it stored such a block.
     pub is_spare: bool,
 }
 

@@ -1,7 +1,8 @@
 //! The data types of the REST API, with JSON encodings that match the Go implementation's.
 //!
-//! The main types are [`Pin`] with its [`PinOptions`], and [`GlobalPinInfo`], which holds a pin's [`TrackerStatus`] on
-//! each peer. Use [`parse_cid`], [`parse_peer_id`] and [`parse_multiaddr`] to parse text.
+//! The main types are [`Pin`] with its [`PinOptions`], and [`GlobalPinInfo`], which holds a pin's
+//! [`TrackerStatus`] on each peer. Use [`parse_cid`], [`parse_peer_id`] and [`parse_multiaddr`] to
+//! parse text.
 //!
 //! Peers exchange these values in a different encoding, which the `cluster_wire` crate implements.
 

@@ -78,7 +78,8 @@ pub struct PinMove {
 
 /// Progress of the moves that one member carries out for `pin move` and `rebalance`.
 ///
-/// The counters are reset when a command starts while no move is pending. Only `left` survives a restart.
+/// The counters are reset when a command starts while no move is pending. Only `left` survives a
+/// restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveProgress {
     /// The member that carries out the moves.
@@ -106,7 +107,8 @@ pub struct MoveProgress {
     pub moves: Vec<PinMove>,
 }
 
-/// The maintenance state of a peer. While a peer is in maintenance, its pins are not reallocated even if it is offline.
+/// The maintenance state of a peer. While a peer is in maintenance, its pins are not reallocated
+/// even if it is offline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
     /// ID of the peer.
@@ -141,8 +143,9 @@ pub struct PinAtRisk {
 }
 
 impl PinAtRisk {
-    /// Returns whether the pin keeps at least one replica, and lacks at most one to its minimum. An operator can accept
-    /// that for a while: otherwise no peer could ever stop if a pin's minimum equals its maximum.
+    /// Returns whether the pin keeps at least one replica, and lacks at most one to its minimum. An
+    /// operator can accept that for a while: otherwise no peer could ever stop if a pin's minimum
+    /// equals its maximum.
     pub fn is_tolerable_shortfall(&self) -> bool {
         self.remaining >= self.min.saturating_sub(1).max(1)
     }

@@ -1,4 +1,5 @@
-//! Published names and their versions, which are a pure function of the [claims](VersionClaim) in the pinset.
+//! Published names and their versions, which are a pure function of the [claims](VersionClaim) in
+//! the pinset.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -39,7 +40,8 @@ pub struct PublishedName {
 pub struct NameVersion {
     /// The published name.
     pub name: String,
-    /// The number of the version. Versions that were published concurrently can have the same number.
+    /// The number of the version. Versions that were published concurrently can have the same
+    /// number.
     pub version: u64,
     /// Identifies the version within its name.
     pub id: String,
@@ -72,7 +74,8 @@ pub enum VersionState {
     Pending,
     /// The version has been current, and is kept for a rollback.
     Previous,
-    /// A later request took effect before this version was replicated. Such versions are released first.
+    /// A later request took effect before this version was replicated. Such versions are released
+    /// first.
     Superseded,
     /// The name has more versions than it keeps, and this one is about to be released.
     Releasing,
@@ -114,8 +117,8 @@ impl NameVersion {
             == (&other.name, other.version, &other.id, other.cid)
     }
 
-    /// Returns the claim that must be activated once the version has its replicas. The current version has one after a
-    /// rollback to itself.
+    /// Returns the claim that must be activated once the version has its replicas. The current
+    /// version has one after a rollback to itself.
     pub fn awaited(&self) -> Option<&VersionClaim> {
         let can_win = matches!(self.state, VersionState::Pending | VersionState::Current);
         self.claims
@@ -127,8 +130,8 @@ impl NameVersion {
         self.claims.iter().find(|claim| claim.is_active)
     }
 
-    /// Orders past versions by when they were last current. One that never was may have no replicas, so it is lowest.
-    /// A rollback that has not taken effect does not count.
+    /// Orders past versions by when they were last current. One that never was may have no
+    /// replicas, so it is lowest. A rollback that has not taken effect does not count.
     fn worth(&self) -> (bool, u64) {
         self.active()
             .map_or((false, self.stamp), |claim| (true, claim.stamp))
@@ -158,7 +161,8 @@ impl PublishedName {
             .collect()
     }
 
-    /// Derives the states of versions that are in ascending order. That order decides between equal stamps.
+    /// Derives the states of versions that are in ascending order. That order decides between equal
+    /// stamps.
     fn of(name: String, mut versions: Vec<NameVersion>) -> Self {
         for version in &mut versions {
             version
@@ -185,7 +189,8 @@ impl PublishedName {
                 .filter(|&at| (versions[at].stamp, at) < (stamp, current))
                 .collect();
             past.sort_unstable_by_key(|&at| Reverse((versions[at].worth(), at)));
-            // A version that repeats the content of a worthier one adds nothing to roll back to, so it comes last.
+            // A version that repeats the content of a worthier one adds nothing to roll back to, so
+            // it comes last.
             let mut seen = HashSet::from([versions[current].cid]);
             let (distinct, repeated): (Vec<usize>, Vec<usize>) = past
                 .into_iter()
@@ -236,9 +241,10 @@ impl PublishedName {
         }
     }
 
-    /// Returns the version to which a rollback goes by default: of those that were published before the current one,
-    /// the one that was current last. Repeated rollbacks therefore go further back. A version with other content than
-    /// the current one is preferred, and a rollback that is still pending is repeated.
+    /// Returns the version to which a rollback goes by default: of those that were published before
+    /// the current one, the one that was current last. Repeated rollbacks therefore go further
+    /// back. A version with other content than the current one is preferred, and a rollback that is
+    /// still pending is repeated.
     pub fn previous(&self) -> Option<&NameVersion> {
         let earlier = self
             .versions

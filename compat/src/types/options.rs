@@ -66,7 +66,8 @@ impl PinMode {
     }
 }
 
-/// The options that a user can set on a pin. `PinOptions::default()` is a recursive pin with default replication.
+/// The options that a user can set on a pin. `PinOptions::default()` is a recursive pin with
+/// default replication.
 #[derive(Debug, Clone, Default)]
 pub struct PinOptions {
     /// Minimum number of replicas. -1 means every peer, and 0 means the peer's configured default.
@@ -79,7 +80,8 @@ pub struct PinOptions {
     pub mode: PinMode,
     /// Shard size in bytes, for a sharded add.
     pub shard_size: u64,
-    /// Peers to prefer when the pin is allocated. The list is not stored with the pin. `None` is JSON `null`.
+    /// Peers to prefer when the pin is allocated. The list is not stored with the pin. `None` is
+    /// JSON `null`.
     pub user_allocations: Option<Vec<PeerId>>,
     /// Time at which the pin is removed automatically. The zero time means never.
     pub expire_at: Time,
@@ -92,8 +94,9 @@ pub struct PinOptions {
 }
 
 impl PinOptions {
-    /// Parses query parameters. `expire-in` is relative to the current time. Parameters are checked in Go's order, so
-    /// the first error has the same message as in Go (`PinOptions.FromQuery` in `api/types.go`).
+    /// Parses query parameters. `expire-in` is relative to the current time. Parameters are checked
+    /// in Go's order, so the first error has the same message as in Go (`PinOptions.FromQuery` in
+    /// `api/types.go`).
     pub fn from_query(query: &Query) -> Result<Self, String> {
         let mut options = Self {
             name: query.get("name").to_string(),
@@ -146,14 +149,14 @@ impl PinOptions {
         Ok(options)
     }
 
-    /// Returns whether the name and metadata in `query` are valid UTF-8. If not, callers reject the pin with
-    /// [`NOT_UTF8`].
+    /// Returns whether the name and metadata in `query` are valid UTF-8. If not, callers reject the
+    /// pin with [`NOT_UTF8`].
     pub fn can_be_stored(query: &Query) -> bool {
         !query.is_altered(|key| key == "name" || key.starts_with(META_PREFIX))
     }
 
-    /// Validates the replication factors after defaults have been applied. Go: `isReplicationFactorValid` in
-    /// `cluster_config.go`.
+    /// Validates the replication factors after defaults have been applied. Go:
+    /// `isReplicationFactorValid` in `cluster_config.go`.
     pub const fn check_factors(&self) -> Result<(), &'static str> {
         let min = self.replication_factor_min;
         let max = self.replication_factor_max;
@@ -213,8 +216,8 @@ impl PinOptions {
         query
     }
 
-    /// Compares options as Go does: `pin_update` is ignored, the order of lists does not matter, and only metadata keys
-    /// present in `self` are compared.
+    /// Compares options as Go does: `pin_update` is ignored, the order of lists does not matter,
+    /// and only metadata keys present in `self` are compared.
     pub fn equals(&self, other: &Self) -> bool {
         let sorted = |peers: &Option<Vec<PeerId>>| {
             let mut peers: Vec<_> = peers.iter().flatten().copied().collect();

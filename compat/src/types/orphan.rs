@@ -8,7 +8,8 @@ use super::peer::deserialize_some_peer;
 use super::why::write_peer;
 use super::{Cid, PeerId};
 
-/// A pin on an IPFS daemon that is not allocated to the daemon's peer, or an error entry for an unreachable peer.
+/// A pin on an IPFS daemon that is not allocated to the daemon's peer, or an error entry for an
+/// unreachable peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Orphan {
     /// CID of the orphaned pin on the IPFS daemon. `None` if the peer could not be queried.
@@ -30,8 +31,8 @@ pub struct Orphan {
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// Whether the cluster created this pin on the IPFS daemon. If not, the pin may belong to another user of the
-    /// daemon and is never removed.
+    /// Whether the cluster created this pin on the IPFS daemon. If not, the pin may belong to
+    /// another user of the daemon and is never removed.
     #[serde(default, deserialize_with = "or_default")]
     pub from_cluster: bool,
     /// The error if the orphan could not be removed or the peer could not be queried.

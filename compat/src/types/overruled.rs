@@ -18,8 +18,8 @@ pub struct Overruled {
 }
 
 impl Pin {
-    /// Returns the claims that outlast a requested expiry, or that outweigh the requested replication factors. A zero
-    /// time or factor was not requested.
+    /// Returns the claims that outlast a requested expiry, or that outweigh the requested
+    /// replication factors. A zero time or factor was not requested.
     pub fn overruled(&self, expire_at: Time, (min, max): (i64, i64)) -> Vec<Overruled> {
         let mut found = Vec::new();
         let cid = self.cid;

@@ -19,8 +19,8 @@ pub enum Owner {
     Mfs {
         /// The ID of the daemon.
         daemon: PeerId,
-        /// A number that changes if the peer or its daemon loses its data. A replacement that has the same ID therefore
-        /// never releases the root of its predecessor.
+        /// A number that changes if the peer or its daemon loses its data. A replacement that has
+        /// the same ID therefore never releases the root of its predecessor.
         incarnation: u32,
         /// The name of the daemon's cluster peer.
         peername: String,
@@ -56,7 +56,8 @@ impl PinOptions {
         entries.map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// Returns the metadata entries that record MFS roots. Each value is the name of a cluster peer.
+    /// Returns the metadata entries that record MFS roots. Each value is the name of a cluster
+    /// peer.
     pub fn mfs_owners(&self) -> impl Iterator<Item = (&str, &str)> {
         self.owners().filter(|(key, _)| key.starts_with(MFS_PREFIX))
     }
@@ -70,7 +71,8 @@ impl PinOptions {
         }
     }
 
-    /// Gives every option that is not set the value that it has in `existing`. The mode is always set.
+    /// Gives every option that is not set the value that it has in `existing`. The mode is always
+    /// set.
     pub fn inherit(&mut self, existing: &Self) {
         if self.name.is_empty() {
             self.name.clone_from(&existing.name);
@@ -79,7 +81,8 @@ impl PinOptions {
             existing.replication_factor_min,
             existing.replication_factor_max,
         );
-        // If only one factor is given, the other is adjusted as far as necessary to make a valid pair.
+        // If only one factor is given, the other is adjusted as far as necessary to make a valid
+        // pair.
         (self.replication_factor_min, self.replication_factor_max) =
             match (self.replication_factor_min, self.replication_factor_max) {
                 (0, 0) => kept,
@@ -110,7 +113,8 @@ impl Pin {
             || self.options.owners().any(|(key, _)| key == USER_KEY)
     }
 
-    /// Returns whether this pin exists only to replicate MFS. Kubo's clients do not expect to see such a pin.
+    /// Returns whether this pin exists only to replicate MFS. Kubo's clients do not expect to see
+    /// such a pin.
     pub fn is_only_mfs_root(&self) -> bool {
         let n_roots = self.options.mfs_owners().count();
         n_roots > 0 && n_roots == self.options.owners().count()

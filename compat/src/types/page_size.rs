@@ -1,10 +1,12 @@
-//! The size of a page in bytes. A pin can be a thousand times larger than usual, so a count does not bound a page.
+//! The size of a page in bytes. A pin can be a thousand times larger than usual, so a count does
+//! not bound a page.
 
 use std::collections::BTreeMap;
 
 use super::{GlobalPinInfo, Multiaddr, Pin};
 
-/// The bytes of name, metadata and origins that each pin of a page may have without counting as excess.
+/// The bytes of name, metadata and origins that each pin of a page may have without counting as
+/// excess.
 pub const USUAL_PIN_BYTES: usize = 1024;
 
 /// A page is full once the excess of its pins reaches this many bytes.
@@ -48,7 +50,8 @@ impl GlobalPinInfo {
     }
 }
 
-/// Selects the first page of unordered items, bounded in number and in bytes. It holds only that page in memory.
+/// Selects the first page of unordered items, bounded in number and in bytes. It holds only that
+/// page in memory.
 pub(crate) struct FirstPage<K, T> {
     limit: usize,
     is_descending: bool,

@@ -83,13 +83,14 @@ impl Party {
         Self(format!("secret/{name}"))
     }
 
-    /// Returns the party of an upper cluster's peer. One that does not identify itself is named after the lower peer
-    /// whose proxy it uses.
+    /// Returns the party of an upper cluster's peer. One that does not identify itself is named
+    /// after the lower peer whose proxy it uses.
     pub fn upper_cluster(peer: PeerId) -> Self {
         Self(format!("cluster/{peer}"))
     }
 
-    /// Returns the party of a daemon's MFS. The incarnation number identifies the database of the daemon's peer.
+    /// Returns the party of a daemon's MFS. The incarnation number identifies the database of the
+    /// daemon's peer.
     pub fn mfs(daemon: PeerId, incarnation: u32) -> Self {
         Self(format!("mfs/{daemon}/{incarnation}"))
     }
@@ -138,7 +139,8 @@ impl Party {
         matches!(self.kind(), PartyKind::Token | PartyKind::Secret)
     }
 
-    /// Returns whether this party is the users, a token or a secret. The users may release the claims of all three.
+    /// Returns whether this party is the users, a token or a secret. The users may release the
+    /// claims of all three.
     pub fn is_client(&self) -> bool {
         self.kind() == PartyKind::Users || self.is_restricted()
     }

@@ -84,7 +84,8 @@ thread_local! {
     static TEXTS: Memo<PeerId> = const { memo() };
 }
 
-/// Calls `read` with the text of a peer ID. Recent results are cached, because base58 encoding is slow.
+/// Calls `read` with the text of a peer ID. Recent results are cached, because base58 encoding is
+/// slow.
 pub(super) fn with_peer_text<R>(peer: &PeerId, read: impl FnOnce(&str) -> R) -> R {
     let digest = AsRef::<multihash::Multihash<64>>::as_ref(peer).digest();
     with_text(&TEXTS, digest, peer, || peer_text(peer).to_string(), read)

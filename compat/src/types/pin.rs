@@ -97,8 +97,8 @@ impl PinTypes {
         self.0 == Self::ALL.0 || self.0 & pin_type.bit() != 0
     }
 
-    /// Parses a comma-separated list of type names without trimming. `all` and the empty name select all types. Returns
-    /// `None` if every name is unknown.
+    /// Parses a comma-separated list of type names without trimming. `all` and the empty name
+    /// select all types. Returns `None` if every name is unknown.
     pub fn parse(text: &str) -> Option<Self> {
         let bits = text.split(',').fold(0, |bits, token| {
             bits | match token {
@@ -137,7 +137,8 @@ impl fmt::Display for PinTypes {
     }
 }
 
-/// The depth to which a DAG is pinned: -1 for recursive pins, 0 for direct pins, and 1 or 2 for shards.
+/// The depth to which a DAG is pinned: -1 for recursive pins, 0 for direct pins, and 1 or 2 for
+/// shards.
 pub type PinDepth = i64;
 
 /// An entry of the pinset: a CID, its options, and the peers that must store it.
@@ -149,13 +150,13 @@ pub struct Pin {
     pub cid: Cid,
     /// Whether this is an ordinary pin or part of a sharded add.
     pub pin_type: PinType,
-    /// The peers that must store the content. Empty if the replication factors are -1 (all peers). `None` is JSON
-    /// `null`.
+    /// The peers that must store the content. Empty if the replication factors are -1 (all peers).
+    /// `None` is JSON `null`.
     pub allocations: Option<Vec<PeerId>>,
     /// The depth to which the DAG is pinned.
     pub max_depth: PinDepth,
-    /// Links the pins of a sharded add: a meta pin and its cluster DAG pin refer to each other, and a shard refers to
-    /// the previous shard.
+    /// Links the pins of a sharded add: a meta pin and its cluster DAG pin refer to each other, and
+    /// a shard refers to the previous shard.
     pub reference: Option<Cid>,
     /// Time at which the pin was submitted.
     pub timestamp: Time,
@@ -200,8 +201,8 @@ impl Pin {
         super::query::expires(self) && self.options.expire_at < now
     }
 
-    /// Returns whether this is an ordinary pin that has expired, and so needs no replicas. The parts of a sharded pin
-    /// live as long as its root, regardless of their own expiry.
+    /// Returns whether this is an ordinary pin that has expired, and so needs no replicas. The
+    /// parts of a sharded pin live as long as its root, regardless of their own expiry.
     pub fn awaits_removal_at(&self, now: Time) -> bool {
         self.pin_type == PinType::Data && self.is_expired_at(now)
     }
@@ -250,8 +251,8 @@ impl Serialize for Pin {
     }
 }
 
-/// The JSON form of a pin. Missing and `null` fields get their zero value. The type, mode and depth are deserialised as
-/// `T`, `M` and `D`.
+/// The JSON form of a pin. Missing and `null` fields get their zero value. The type, mode and depth
+/// are deserialised as `T`, `M` and `D`.
 #[derive(Deserialize)]
 #[serde(bound = "T: Deserialize<'de>, M: Deserialize<'de>, D: Deserialize<'de> + Default")]
 pub(super) struct PinJson<T, M, D> {

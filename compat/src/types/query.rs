@@ -1,8 +1,8 @@
 //! Pinset queries: filters, sort order and keyset pagination.
 //!
-//! In each sort order a pin has a sort key, which is the sorted value followed by the CID. A cursor holds the sort key
-//! of the last pin of a page, and the next page starts after that key, so concurrent writes do not shift pages. A
-//! checksum ties each cursor to the query that produced it.
+//! In each sort order a pin has a sort key, which is the sorted value followed by the CID. A cursor
+//! holds the sort key of the last pin of a page, and the next page starts after that key, so
+//! concurrent writes do not shift pages. A checksum ties each cursor to the query that produced it.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +95,8 @@ impl NameMatch {
     }
 }
 
-/// The sort order of a query. Pins that lack the sorted field (a name or an expiry time) are omitted from the results.
+/// The sort order of a query. Pins that lack the sorted field (a name or an expiry time) are
+/// omitted from the results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum PinSort {
     /// Sort by CID, which is the storage order of the pinset.
@@ -227,13 +228,14 @@ pub struct PinQuery {
     pub name: String,
     /// How `name` is compared with pin names.
     pub matching: NameMatch,
-    /// Free-text search: a case-insensitive substring of the name or of a metadata key or value, or a prefix of the
-    /// CID. A peer also searches the [file names](super::FileInfo). Empty matches any pin.
+    /// Free-text search: a case-insensitive substring of the name or of a metadata key or value, or
+    /// a prefix of the CID. A peer also searches the [file names](super::FileInfo). Empty matches
+    /// any pin.
     pub text: String,
     /// Key-value pairs that the pin's metadata must contain.
     pub metadata: BTreeMap<String, String>,
-    /// A peer that the pin must be allocated to. Pins that are replicated everywhere have no allocations and never
-    /// match.
+    /// A peer that the pin must be allocated to. Pins that are replicated everywhere have no
+    /// allocations and never match.
     pub peer: Option<PeerId>,
     /// Whether to include only pins that are replicated everywhere.
     pub is_everywhere: bool,
@@ -276,7 +278,8 @@ impl Default for PinQuery {
 pub struct Page<T> {
     /// The items of this page. There may be fewer than the limit.
     pub items: Vec<T>,
-    /// Cursor of the next page. If it is set, more items may follow, even if this page is short or empty.
+    /// Cursor of the next page. If it is set, more items may follow, even if this page is short or
+    /// empty.
     pub next: Option<String>,
 }
 
@@ -333,7 +336,8 @@ impl PinQuery {
                 let time = day.or_else(|_| Time::parse_rfc3339(text));
                 time.map_err(|_| {
                     format!(
-                        "invalid {key} {}: it must have the form 2026-01-31 or 2026-01-31T10:00:00Z",
+                        "invalid {key} {}: it must have the form 2026-01-31 or \
+                         2026-01-31T10:00:00Z",
                         quote(text)
                     )
                 })
@@ -377,8 +381,8 @@ impl PinQuery {
                 .map(|key| (key.to_owned(), value.to_owned()))
         });
         let query = Self {
-            // The pin type filter is parsed here because the cursor's checksum covers it. On `GET /pins`, `filter`
-            // names statuses instead of types, which selects all types.
+            // The pin type filter is parsed here because the cursor's checksum covers it. On
+            // `GET /pins`, `filter` names statuses instead of types, which selects all types.
             types: PinTypes::parse(query.get("filter")).unwrap_or(PinTypes::ALL),
             name: query.get("name").to_owned(),
             matching,
@@ -456,12 +460,14 @@ impl PinQuery {
         query
     }
 
-    /// Returns the effective sort order: `sort` if set, otherwise the order of the index that serves the filters.
+    /// Returns the effective sort order: `sort` if set, otherwise the order of the index that
+    /// serves the filters.
     pub fn order(&self) -> PinSort {
         let has_time_bound = !self.after.is_zero() || !self.before.is_zero();
         match self.sort {
             Some(sort) => sort,
-            // An exact-value filter is served by an index in which entries with the same value are ordered by CID.
+            // An exact-value filter is served by an index in which entries with the same value are
+            // ordered by CID.
             None if self.finds_by_value() => PinSort::Cid,
             None if !self.name.is_empty() => PinSort::Name,
             None if has_time_bound => PinSort::Created,
@@ -469,7 +475,8 @@ impl PinQuery {
         }
     }
 
-    /// Returns whether a filter selects by one exact value: a full name, a peer, "everywhere" or a metadata pair.
+    /// Returns whether a filter selects by one exact value: a full name, a peer, "everywhere" or a
+    /// metadata pair.
     pub fn finds_by_value(&self) -> bool {
         let has_name = !self.name.is_empty() && !self.matching.is_partial();
         let has_peer = self.peer.is_some() || self.is_everywhere;
@@ -497,7 +504,8 @@ impl PinQuery {
             )
     }
 
-    /// Returns whether a pin status matches all filters except `types`, which a status does not include.
+    /// Returns whether a pin status matches all filters except `types`, which a status does not
+    /// include.
     pub fn matches_info(&self, info: &GlobalPinInfo) -> bool {
         self.has_text(info.cid.as_ref(), &info.name, info.metadata.as_ref())
             && self.holds(
@@ -557,7 +565,8 @@ impl PinQuery {
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// Returns the sort key in the cursor, or `None` if the cursor is empty. Fails if it belongs to another query.
+    /// Returns the sort key in the cursor, or `None` if the cursor is empty. Fails if it belongs to
+    /// another query.
     pub fn position(&self) -> Result<Option<Vec<u8>>, String> {
         if self.cursor.is_empty() {
             return Ok(None);
@@ -616,8 +625,8 @@ impl<'q> Shortlist<'q> {
         })
     }
 
-    /// Adds `pin` to the page if it matches the query, sorts after the cursor and is among the first such pins seen so
-    /// far that fit into a page.
+    /// Adds `pin` to the page if it matches the query, sorts after the cursor and is among the
+    /// first such pins seen so far that fit into a page.
     pub fn push(&mut self, pin: Pin) {
         if self.query.matches(&pin) {
             self.push_matching(pin);

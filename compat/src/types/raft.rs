@@ -44,8 +44,8 @@ pub struct RaftMember {
     /// Whether the member is a voter. Otherwise it is a learner that is catching up.
     #[serde(default)]
     pub voter: bool,
-    /// Number of the leader's log entries that the member has not acknowledged. `None` if the leader could not be
-    /// queried.
+    /// Number of the leader's log entries that the member has not acknowledged. `None` if the
+    /// leader could not be queried.
     #[serde(default)]
     pub lag: Option<u64>,
 }

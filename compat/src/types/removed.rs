@@ -76,7 +76,8 @@ pub enum ContentState {
     Present,
     /// Every daemon was asked, and none has all blocks.
     Missing,
-    /// No daemon is known to have all blocks, but some could not be asked or did not finish checking in time.
+    /// No daemon is known to have all blocks, but some could not be asked or did not finish
+    /// checking in time.
     #[serde(other)]
     Unknown,
 }

@@ -4,20 +4,23 @@ use super::{PinInfoShort, TrackerStatus};
 
 /// What is known about the content of one pin on one peer.
 ///
-/// A replica counts if its peer has confirmed it and nothing has withdrawn that confirmation. Being allocated, online
-/// and without a reported failure is not enough.
+/// A replica counts if its peer has confirmed it and nothing has withdrawn that confirmation. Being
+/// allocated, online and without a reported failure is not enough.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Replica {
     /// The pin is allocated to the peer, and the peer's IPFS daemon has pinned it.
     Confirmed,
-    /// The daemon has the content but is about to drop it, because the pin is not allocated to the peer.
+    /// The daemon has the content but is about to drop it, because the pin is not allocated to the
+    /// peer.
     Retained,
     /// The pin is allocated to the peer, which has never had the content.
     Pending,
-    /// The pin is allocated to the peer, which lacks the content and cannot tell whether it once had it.
+    /// The pin is allocated to the peer, which lacks the content and cannot tell whether it once
+    /// had it.
     Missing,
-    /// The peer has withdrawn its confirmation, because its daemon has lost the pin or some of its blocks.
+    /// The peer has withdrawn its confirmation, because its daemon has lost the pin or some of its
+    /// blocks.
     Lost,
     /// The pin is not allocated to the peer, and the daemon does not have it.
     Unallocated,
@@ -26,8 +29,8 @@ pub enum Replica {
 }
 
 impl Replica {
-    /// Reads a peer's status of a pin. A status does not tell a first download from a later one, so the result is never
-    /// [`Replica::Pending`].
+    /// Reads a peer's status of a pin. A status does not tell a first download from a later one, so
+    /// the result is never [`Replica::Pending`].
     pub fn of(short: &PinInfoShort) -> Self {
         use TrackerStatus as Status;
         match short.status {
@@ -46,7 +49,8 @@ impl Replica {
         matches!(self, Self::Confirmed)
     }
 
-    /// Returns whether the pin is allocated to the peer, and the peer has reported that it lacks the content.
+    /// Returns whether the pin is allocated to the peer, and the peer has reported that it lacks
+    /// the content.
     pub const fn is_lacking(self) -> bool {
         matches!(self, Self::Pending | Self::Missing | Self::Lost)
     }

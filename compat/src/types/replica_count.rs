@@ -1,4 +1,5 @@
-//! The one answer to "is this pin stored?": how many of its replicas count, and what the other peers are doing.
+//! The one answer to "is this pin stored?": how many of its replicas count, and what the other
+//! peers are doing.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +12,8 @@ use super::{
 pub const MAX_COUNTED_PINS: usize = 64;
 
 /// The error of a replica that only an untrusted peer vouches for.
-const UNTRUSTED: &str = "the peer is not trusted, so its replica counts only with cluster.repair.count_untrusted_replicas";
+const UNTRUSTED: &str = "the peer is not trusted, so its replica counts only with \
+    cluster.repair.count_untrusted_replicas";
 
 /// The error of a sharded pin on a Go peer or an older Rust peer.
 const UNSUPPORTED: &str = "this peer cannot count the replicas of a sharded pin";
@@ -21,13 +23,14 @@ const UNSUPPORTED: &str = "this peer cannot count the replicas of a sharded pin"
 pub enum Purpose {
     /// It reports the state of the pin.
     Report,
-    /// It releases other content. Only trusted peers count, and only after their daemons have read the replica.
+    /// It releases other content. Only trusted peers count, and only after their daemons have read
+    /// the replica.
     Release,
 }
 
 impl Purpose {
-    /// Returns whether the replicas of untrusted peers count beside `n_trusted` confirmed replicas of trusted peers.
-    /// Their word alone never makes a pin stored.
+    /// Returns whether the replicas of untrusted peers count beside `n_trusted` confirmed replicas
+    /// of trusted peers. Their word alone never makes a pin stored.
     pub const fn counts_untrusted(self, n_trusted: usize) -> bool {
         matches!(self, Self::Report) && n_trusted > 0
     }
@@ -38,9 +41,11 @@ impl Purpose {
 pub enum Threshold {
     /// Any replica.
     One,
-    /// The pin's minimum. For a pin on every peer two suffice, so that one failed daemon holds up nothing.
+    /// The pin's minimum. For a pin on every peer two suffice, so that one failed daemon holds up
+    /// nothing.
     Minimum,
-    /// A replica on each allocated peer. For a pin on every peer, those are the members that respond.
+    /// A replica on each allocated peer. For a pin on every peer, those are the members that
+    /// respond.
     All,
 }
 
@@ -105,7 +110,8 @@ pub struct ReplicaCount {
 }
 
 impl ReplicaCount {
-    /// Counts the replicas of an unsharded pin, or of one shard, from one report of each allocated peer.
+    /// Counts the replicas of an unsharded pin, or of one shard, from one report of each allocated
+    /// peer.
     pub fn of(pin: &Pin, reports: Vec<ReplicaReport>, purpose: Purpose) -> Self {
         let n_with =
             |is_wanted: fn(&ReplicaReport) -> bool| reports.iter().filter(|r| is_wanted(r)).count();
@@ -153,8 +159,8 @@ impl ReplicaCount {
         count
     }
 
-    /// Counts the replicas from the statuses that a Go peer or an older Rust peer reports. Those tell neither which
-    /// peers are trusted nor what the shards of a sharded pin are.
+    /// Counts the replicas from the statuses that a Go peer or an older Rust peer reports. Those
+    /// tell neither which peers are trusted nor what the shards of a sharded pin are.
     pub fn of_statuses(pin: &Pin, info: &GlobalPinInfo) -> Self {
         if pin.pin_type == PinType::Meta {
             return Self::uncounted(pin, UNSUPPORTED.to_owned());
@@ -235,7 +241,8 @@ impl ReplicaCount {
             .count() as u64
     }
 
-    /// Returns whether the shards of the pin cannot be counted at present, although nothing is known to be lost.
+    /// Returns whether the shards of the pin cannot be counted at present, although nothing is
+    /// known to be lost.
     pub const fn is_undecided(&self) -> bool {
         !self.error.is_empty() && !self.lost
     }
@@ -245,7 +252,8 @@ impl ReplicaCount {
         self.error == UNSUPPORTED
     }
 
-    /// Returns the first reason why a replica is lacking, with the name of its peer. Empty if none is known.
+    /// Returns the first reason why a replica is lacking, with the name of its peer. Empty if none
+    /// is known.
     pub fn reason(&self) -> String {
         match self.lacking.iter().find(|peer| !peer.error.is_empty()) {
             Some(AuditPeer {
@@ -263,8 +271,8 @@ impl ReplicaCount {
         }
     }
 
-    /// Returns the status that an upper cluster gets for the pin: held (`pinned`), lost (`unexpectedly_unpinned`),
-    /// being fetched, or failed.
+    /// Returns the status that an upper cluster gets for the pin: held (`pinned`), lost
+    /// (`unexpectedly_unpinned`), being fetched, or failed.
     pub fn verdict(&self) -> TrackerStatus {
         if self.has(Threshold::One) {
             TrackerStatus::PINNED

@@ -6,8 +6,8 @@ use super::PeerId;
 use super::misc::or_default;
 use super::peer::{PeersJson, deserialize_peers};
 
-/// The reason why a peer keeps a replica that is not allocated to it: too few of the allocated peers report the pin as
-/// `pinned`.
+/// The reason why a peer keeps a replica that is not allocated to it: too few of the allocated
+/// peers report the pin as `pinned`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     /// How many allocated peers must report `pinned` before the replica is released.
@@ -16,7 +16,8 @@ pub struct Retention {
     /// Number of allocated peers that reported `pinned` at the last check.
     #[serde(default, deserialize_with = "or_default")]
     pub confirmed: u64,
-    /// The allocated peers that have not reported `pinned`, or whose reports do not count because they are untrusted.
+    /// The allocated peers that have not reported `pinned`, or whose reports do not count because
+    /// they are untrusted.
     #[serde(
         default,
         serialize_with = "write_peers",
@@ -26,8 +27,8 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Describes which allocated peers must pin the content before this peer removes its replica. `name_of` gives a
-    /// peer's display name.
+    /// Describes which allocated peers must pin the content before this peer removes its replica.
+    /// `name_of` gives a peer's display name.
     pub fn describe(&self, name_of: impl Fn(&PeerId) -> String) -> String {
         let Self {
             needed,

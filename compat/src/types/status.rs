@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The status of a pin on a peer, or a union of statuses used as a filter. The bit values are part of the peer
-/// protocol.
+/// The status of a pin on a peer, or a union of statuses used as a filter. The bit values are part
+/// of the peer protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct TrackerStatus(
     /// The status bits. Go: `TrackerStatus` in `api/types.go`.
@@ -68,7 +68,8 @@ const NAMES: [(TrackerStatus, &str); 15] = [
 ];
 
 impl TrackerStatus {
-    /// Returns whether this status matches `filter`: they share a bit, or either is [`TrackerStatus::UNDEFINED`].
+    /// Returns whether this status matches `filter`: they share a bit, or either is
+    /// [`TrackerStatus::UNDEFINED`].
     pub const fn matches(self, filter: Self) -> bool {
         filter.0 == 0 || self.0 == 0 || self.0 & filter.0 != 0
     }
@@ -91,8 +92,9 @@ impl TrackerStatus {
         NAMES.iter().map(|(status, _)| *status)
     }
 
-    /// Parses a comma-separated list of status names, ignoring spaces and unknown names. If no name is known, the
-    /// result is [`TrackerStatus::UNDEFINED`], which callers should reject unless `text` was empty.
+    /// Parses a comma-separated list of status names, ignoring spaces and unknown names. If no name
+    /// is known, the result is [`TrackerStatus::UNDEFINED`], which callers should reject unless
+    /// `text` was empty.
     pub fn parse_filter(text: &str) -> Self {
         let text = text.replace(' ', "");
         text.split(',')
@@ -101,7 +103,8 @@ impl TrackerStatus {
     }
 }
 
-/// Formats the status name. An unnamed union is formatted as the list of all names that share a bit with it.
+/// Formats the status name. An unnamed union is formatted as the list of all names that share a bit
+/// with it.
 impl fmt::Display for TrackerStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(name) = self.name() {

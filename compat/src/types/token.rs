@@ -16,7 +16,8 @@ const MAX_NAME_BYTES: usize = 64;
 /// Maximum number of names that one token can be limited to.
 const MAX_PUBLISHABLE_NAMES: usize = 8;
 
-/// The scope of a token that adds pins, and sees and removes only its own. It is no [`Scope`], because it includes no other.
+/// The scope of a token that adds pins, and sees and removes only its own. It is no [`Scope`],
+/// because it includes no other.
 pub const OWN_SCOPE: &str = "own";
 
 /// The permissions of a token. Each scope includes all narrower ones.
@@ -105,14 +106,16 @@ pub struct ListedToken {
     /// The token's ID, name, scope and times.
     #[serde(flatten)]
     pub details: Token,
-    /// Who created the token: `user:NAME`, `token:NAME` or `anonymous`. Empty if that is unknown, because an earlier
-    /// release created the token or passed it on.
+    /// Who created the token: `user:NAME`, `token:NAME` or `anonymous`. Empty if that is unknown,
+    /// because an earlier release created the token or passed it on.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub created_by: String,
-    /// The names that the token is limited to publishing. If there are any, its scope does not apply.
+    /// The names that the token is limited to publishing. If there are any, its scope does not
+    /// apply.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publish: Vec<String>,
-    /// Whether the token has the scope `own`. Its `scope` is then `add`, which clients of earlier releases can read.
+    /// Whether the token has the scope `own`. Its `scope` is then `add`, which clients of earlier
+    /// releases can read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own: bool,
 }
@@ -145,15 +148,17 @@ pub struct CreatedToken {
 /// The result of revoking a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revocation {
-    /// The revoked tokens. There can be several, because two peers can create the same name concurrently.
+    /// The revoked tokens. There can be several, because two peers can create the same name
+    /// concurrently.
     pub revoked: Vec<Token>,
-    /// A warning about peers that have not learned of the revocation yet, or about active tokens that a revoked one has
-    /// created. Otherwise empty.
+    /// A warning about peers that have not learned of the revocation yet, or about active tokens
+    /// that a revoked one has created. Otherwise empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,
 }
 
-/// Extracts the token ID from a secret. Returns `None` if the secret does not have the format of a scoped token.
+/// Extracts the token ID from a secret. Returns `None` if the secret does not have the format of a
+/// scoped token.
 pub fn token_id_of(secret: &str) -> Option<&str> {
     let (id, key) = secret.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;
     (id.len() == 16 && !key.is_empty()).then_some(id)
@@ -206,8 +211,8 @@ pub fn check_token_name(name: &str) -> Result<(), String> {
     }
     let shown: String = name.chars().take(2 * MAX_NAME_BYTES).collect();
     Err(format!(
-        "the name of a token must have 1 to {MAX_NAME_BYTES} letters, digits, dots, dashes or underscores, and begin \
-         with a letter or digit, not {}",
+        "the name of a token must have 1 to {MAX_NAME_BYTES} letters, digits, dots, dashes or \
+         underscores, and begin with a letter or digit, not {}",
         quote(&shown)
     ))
 }

@@ -1,8 +1,8 @@
 //! The claims that store the versions of [published names](super::PublishedName).
 //!
-//! All the state of a version is in the text of its party, because Go peers and older Rust peers keep that unchanged:
-//! `name/NAME/NUMBER/ID/KEEP/STAMP/END-OF-CID/STATE`. The end of the CID makes a mark invalid if it is copied to
-//! another pin, as a Go peer's `pin update` does.
+//! All the state of a version is in the text of its party, because Go peers and older Rust peers
+//! keep that unchanged: `name/NAME/NUMBER/ID/KEEP/STAMP/END-OF-CID/STATE`. The end of the CID makes
+//! a mark invalid if it is copied to another pin, as a Go peer's `pin update` does.
 
 use super::{CLAIM_PREFIX, Cid, Party, PartyKind, Pin, parse_cid};
 use crate::go::quote::quote;
@@ -21,11 +21,13 @@ pub struct VersionClaim {
     pub name: String,
     /// The number of the version.
     pub number: u64,
-    /// The time of the publication in Unix microseconds. It distinguishes concurrent versions with the same number.
+    /// The time of the publication in Unix microseconds. It distinguishes concurrent versions with
+    /// the same number.
     pub id: u64,
     /// How many versions the name keeps while this one is current.
     pub keep: u32,
-    /// The time of the request on a hybrid logical clock. It is higher than every stamp that the request could see.
+    /// The time of the request on a hybrid logical clock. It is higher than every stamp that the
+    /// request could see.
     pub stamp: u64,
     /// Whether the version has reached its minimum of replicas since the request.
     pub is_active: bool,
@@ -105,8 +107,8 @@ impl Pin {
         })
     }
 
-    /// Prepares a pin for a restore: its versions keep their order, but must reach their replicas again before they
-    /// can be current.
+    /// Prepares a pin for a restore: its versions keep their order, but must reach their replicas
+    /// again before they can be current.
     pub fn deactivate_versions(&mut self) {
         if !self.has_versions() {
             return;
@@ -125,7 +127,8 @@ impl Pin {
     }
 }
 
-/// Rejects a published name that would need quoting in a URL or a command, or that could be taken for a CID.
+/// Rejects a published name that would need quoting in a URL or a command, or that could be taken
+/// for a CID.
 pub fn check_published_name(name: &str) -> Result<(), String> {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     if name.len() > MAX_NAME_BYTES
@@ -136,8 +139,8 @@ pub fn check_published_name(name: &str) -> Result<(), String> {
     {
         let shown: String = name.chars().take(2 * MAX_NAME_BYTES).collect();
         return Err(format!(
-            "a published name must have 1 to {MAX_NAME_BYTES} lower-case letters, digits, dots, dashes or \
-             underscores, and begin with a letter or digit, not {}",
+            "a published name must have 1 to {MAX_NAME_BYTES} lower-case letters, digits, dots, \
+             dashes or underscores, and begin with a letter or digit, not {}",
             quote(&shown)
         ));
     }

@@ -11,7 +11,8 @@ use crate::go::time::Time;
 /// Name of the metric that peers send as a heartbeat.
 const PING: &str = "ping";
 
-/// An explanation of one CID's state: the pin, its status on each peer, and how the peers were chosen.
+/// An explanation of one CID's state: the pin, its status on each peer, and how the peers were
+/// chosen.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Why {
     /// The CID being explained.
@@ -81,7 +82,8 @@ pub struct WhyPeer {
     /// Whether the peer's IPFS daemon has pinned the content. `None` if unknown.
     #[serde(default)]
     pub held: Option<bool>,
-    /// Time of the next automatic retry. `None` if no retry is needed or the peer does not report it.
+    /// Time of the next automatic retry. `None` if no retry is needed or the peer does not report
+    /// it.
     #[serde(default)]
     pub next_try: Option<Time>,
     /// Time at which the peer's last ping arrived.
@@ -185,8 +187,8 @@ pub(super) fn write_peer<S: Serializer>(peer: &PeerId, serializer: S) -> Result<
 }
 
 impl Why {
-    /// Builds an explanation from the stored pin, its cluster-wide status, the members and their latest metrics
-    /// (including pings).
+    /// Builds an explanation from the stored pin, its cluster-wide status, the members and their
+    /// latest metrics (including pings).
     pub fn compose(
         cid: Cid,
         pin: Option<Pin>,

@@ -34,8 +34,9 @@ async fn truncated_request_pins_nothing() {
             ),
         ),
     ] {
-        // Cut the request only at offsets where it cannot take effect yet. A request without a body takes effect after
-        // its headers, and an upload as soon as the multipart boundary after the file arrives.
+        // Cut the request only at offsets where it cannot take effect yet. A request without a body
+        // takes effect after its headers, and an upload as soon as the multipart boundary after the
+        // file arrives.
         let end = ["\r\n\r\nhello", "\r\n--b--"]
             .iter()
             .find_map(|end| request.find(end));

@@ -1,6 +1,6 @@
-//! Tests of the three HTTP APIs with hostile input: malformed requests, request smuggling, slow clients, truncated
-//! connections and many idle connections. Other clients must still be served, memory must stay bounded, and no partial
-//! operation may take effect.
+//! Tests of the three HTTP APIs with hostile input: malformed requests, request smuggling, slow
+//! clients, truncated connections and many idle connections. Other clients must still be served,
+//! memory must stay bounded, and no partial operation may take effect.
 
 #![allow(
     clippy::unwrap_used,

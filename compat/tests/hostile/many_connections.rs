@@ -15,7 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::*;
 
-/// Asserts that `n_idle` idle connections, half of which have sent a request, do not block other clients of any API.
+/// Asserts that `n_idle` idle connections, half of which have sent a request, do not block other
+/// clients of any API.
 async fn check_idle_connections(n_idle: usize) {
     let apis = apis().await;
     for (name, addr, line) in apis.all() {
@@ -75,7 +76,8 @@ async fn oldest_idle_connection_is_evicted_at_the_limit() {
         served.expect("the next client is served").unwrap();
         clients.push(client);
     }
-    // The server must have closed the oldest idle connection, but only after sending its complete response.
+    // The server must have closed the oldest idle connection, but only after sending its complete
+    // response.
     let mut rest = Vec::new();
     let ended = tokio::time::timeout(TEST_TIMEOUT, clients[0].read_to_end(&mut rest)).await;
     ended.expect("the first connection is closed").unwrap();
@@ -131,8 +133,8 @@ async fn subscribers_and_stalled_readers_are_evicted() {
     }
 }
 
-/// Set `CROWD=8000` to test with 8000 idle connections instead of 300. The limit on open files must be at least twice
-/// the number of connections.
+/// Set `CROWD=8000` to test with 8000 idle connections instead of 300. The limit on open files must
+/// be at least twice the number of connections.
 #[tokio::test]
 async fn idle_connections_block_no_client() {
     check_idle_connections(

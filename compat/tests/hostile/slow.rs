@@ -20,7 +20,8 @@ use crate::support::*;
 /// The timeout that the tests configure and expect to expire.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Sends `start`, then `piece` at short intervals until the server closes the connection. Returns the elapsed time.
+/// Sends `start`, then `piece` at short intervals until the server closes the connection. Returns
+/// the elapsed time.
 async fn send_slowly(addr: std::net::SocketAddr, start: &str, piece: &[u8]) -> Duration {
     let mut client = TcpStream::connect(addr).await.unwrap();
     client.write_all(start.as_bytes()).await.unwrap();
@@ -55,7 +56,8 @@ async fn slow_headers_hit_the_header_timeout() {
                 "{name}, {start}: {took:?}"
             );
         }
-        // The header timeout of a second request on a connection counts from that request's first byte.
+        // The header timeout of a second request on a connection counts from that request's first
+        // byte.
         let first = format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n{line} HTTP/1.1\r\nX: ");
         send_slowly(addr, &first, b"a").await;
     }

@@ -2,10 +2,12 @@
 
 use crate::support::*;
 
-/// The smuggled request that is appended to each request with ambiguous framing. No server may execute it.
+/// The smuggled request that is appended to each request with ambiguous framing. No server may
+/// execute it.
 const HIDDEN: &str = "POST /api/v0/hidden HTTP/1.1\r\nHost: x\r\n\r\n";
 
-/// Headers whose body framing is contradictory, or that different HTTP parsers could interpret differently.
+/// Headers whose body framing is contradictory, or that different HTTP parsers could interpret
+/// differently.
 const HEADS: [&str; 34] = [
     "Content-Length: 6\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
     "Transfer-Encoding: chunked\r\nContent-Length: 6\r\n\r\n0\r\n\r\n",
@@ -63,7 +65,8 @@ const BODIES: [&str; 16] = [
     "0\r\n Content-Length: 5\r\n\r\n",
 ];
 
-/// Sends `request` to the proxy and to the REST API, and asserts that neither executes the hidden request.
+/// Sends `request` to the proxy and to the REST API, and asserts that neither executes the hidden
+/// request.
 async fn assert_no_smuggling(apis: &Apis, request: &str) {
     let what = request.escape_debug();
     let response = send_text(apis.proxy, request).await;

@@ -24,7 +24,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const CID: &str = "QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM";
 
-/// The three running APIs, with their fake cluster and fake IPFS daemon. Dropping this value stops them.
+/// The three running APIs, with their fake cluster and fake IPFS daemon. Dropping this value stops
+/// them.
 pub(crate) struct Apis {
     pub(crate) rest: SocketAddr,
     pub(crate) proxy: SocketAddr,
@@ -90,7 +91,8 @@ pub(crate) async fn apis_with(limits: Limits) -> Apis {
 }
 
 impl Apis {
-    /// Returns each API's name and address, and a request line to which it responds with 200 or 404.
+    /// Returns each API's name and address, and a request line to which it responds with 200
+    /// or 404.
     pub(crate) fn all(&self) -> [(&'static str, SocketAddr, String); 3] {
         [
             ("rest", self.rest, format!("GET /allocations/{CID}")),
@@ -120,7 +122,8 @@ pub(crate) async fn exchange(addr: SocketAddr, request: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(addr).await.unwrap();
     let mut reply = Vec::new();
     let exchange = async {
-        // Write errors are ignored, because a server may refuse a request before it has read all of it.
+        // Write errors are ignored, because a server may refuse a request before it has read all of
+        // it.
         let _ = stream.write_all(request).await;
         let _ = stream.shutdown().await;
         let _ = stream.read_to_end(&mut reply).await;

@@ -1,4 +1,5 @@
-//! Tests of `after`, replacement and `delegates`, in which the published API differs from the Go implementation.
+//! Tests of `after`, replacement and `delegates`, in which the published API differs from the Go
+//! implementation.
 
 use cluster_compat::testing::cluster::IPFS;
 use cluster_compat::types::{PeerId, PeerMap, PinInfoShort, TrackerStatus, parse_multiaddr};

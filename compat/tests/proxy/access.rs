@@ -1,4 +1,5 @@
-//! Tests of proxy authorization: the proxy's own credentials, and the daemon's access check for intercepted requests.
+//! Tests of proxy authorization: the proxy's own credentials, and the daemon's access check for
+//! intercepted requests.
 
 use cluster_compat::config::{self, Config, Consensus, Engine, Env};
 use cluster_compat::testing::kubo::{FakeKubo, Rule};

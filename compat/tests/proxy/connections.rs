@@ -1,7 +1,8 @@
-//! Tests of the proxy's connections to the daemon: reuse, cancellation, backpressure and early or interim responses.
+//! Tests of the proxy's connections to the daemon: reuse, cancellation, backpressure and early or
+//! interim responses.
 //!
-//! These tests need control over the TCP stream, for example to leave a request body unread. They use a raw TCP server,
-//! because `FakeKubo` always reads the complete request before it responds.
+//! These tests need control over the TCP stream, for example to leave a request body unread. They
+//! use a raw TCP server, because `FakeKubo` always reads the complete request before it responds.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -50,7 +51,8 @@ where
     (addr, tasks)
 }
 
-/// Reads HTTP headers up to the empty line. Returns the headers and any bytes that were read after them.
+/// Reads HTTP headers up to the empty line. Returns the headers and any bytes that were read after
+/// them.
 async fn read_head(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
     let mut seen = Vec::new();
     loop {
@@ -205,8 +207,8 @@ async fn early_response_is_relayed_during_upload() {
         read_head(&mut stream).await;
         let refusal = "HTTP/1.1 413 Too Large\r\nConnection: close\r\nContent-Length: 5\r\nContent-Type: a/b\r\n\r\nlarge";
         stream.write_all(refusal.as_bytes()).await.unwrap();
-        // The daemon drains a limited part of the body, which keeps the connection open while the client reads the
-        // response.
+        // The daemon drains a limited part of the body, which keeps the connection open while the
+        // client reads the response.
         let mut sink = tokio::io::sink();
         let mut rest = stream.take(1 << 20);
         let _ = tokio::io::copy(&mut rest, &mut sink).await;
@@ -247,8 +249,8 @@ async fn client_disconnect_cancels_the_daemon_request() {
         .await
         .unwrap();
     within("a request", arrived.recv()).await.unwrap();
-    // The client resets the connection, as a killed process would. After a mere half-close, the proxy would take longer
-    // to cancel the request.
+    // The client resets the connection, as a killed process would. After a mere half-close, the
+    // proxy would take longer to cancel the request.
     client.set_zero_linger().unwrap();
     drop(client);
     within("the connection to close", closed.recv())

@@ -1,4 +1,5 @@
-//! Tests of the requests that the proxy forwards to the daemon, and of the responses that it relays.
+//! Tests of the requests that the proxy forwards to the daemon, and of the responses that it
+//! relays.
 
 use std::sync::Arc;
 
@@ -169,8 +170,8 @@ async fn chunks_are_streamed_until_the_client_disconnects() {
         seen.extend_from_slice(&piece[..n]);
     }
     drop(client);
-    // The fake daemon's handler holds one sender of this channel, and each open response holds another. A sender count
-    // of one therefore means that the response was dropped.
+    // The fake daemon's handler holds one sender of this channel, and each open response holds
+    // another. A sender count of one therefore means that the response was dropped.
     let gone = async {
         while left.sender_strong_count() > 1 {
             tokio::task::yield_now().await;

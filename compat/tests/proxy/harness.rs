@@ -1,4 +1,5 @@
-//! Helpers that start a proxy with a fake cluster and a fake daemon, and send requests to the proxy.
+//! Helpers that start a proxy with a fake cluster and a fake daemon, and send requests to the
+//! proxy.
 
 use cluster_compat::config;
 use cluster_compat::http::conn::{self, ConnOptions, Handler};

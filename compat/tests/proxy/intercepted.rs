@@ -1,4 +1,5 @@
-//! Tests of the RPC commands that the proxy intercepts and executes on the cluster instead of the daemon.
+//! Tests of the RPC commands that the proxy intercepts and executes on the cluster instead of the
+//! daemon.
 
 use cluster_compat::api::{self, ClusterApi};
 use cluster_compat::config;
@@ -648,7 +649,8 @@ async fn pin_update_replaces_the_old_pin() {
 async fn options_are_parsed_like_kubo() {
     let (server, kubo) = with_kubo().await;
     let both = [ALPHA, BRAVO];
-    // Every spelling of `unpin=false` keeps the old pin, and an invalid value leaves the pinset unchanged.
+    // Every spelling of `unpin=false` keeps the old pin, and an invalid value leaves the pinset
+    // unchanged.
     for (unpin, status, kept) in [
         ("&unpin=False", 200, 2),
         ("&unpin=FALSE", 200, 2),

@@ -1,4 +1,5 @@
-//! Tests of the IPFS proxy with a fake cluster and a fake daemon. The `replay` test target covers the recordings.
+//! Tests of the IPFS proxy with a fake cluster and a fake daemon. The `replay` test target covers
+//! the recordings.
 
 #![allow(
     clippy::unwrap_used,

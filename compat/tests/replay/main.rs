@@ -1,7 +1,9 @@
-//! Replays recordings of ipfs-cluster 1.1.6 against the HTTP APIs, backed by a fake cluster and a fake daemon.
+//! Replays recordings of ipfs-cluster 1.1.6 against the HTTP APIs, backed by a fake cluster and a
+//! fake daemon.
 //!
-//! Each test names a recording and sets up the cluster state that the recording assumes; `testing::golden` does the
-//! replay. Recorded requests that need a real peer are marked with a `whole` field in the file and are skipped.
+//! Each test names a recording and sets up the cluster state that the recording assumes;
+//! `testing::golden` does the replay. Recorded requests that need a real peer are marked with a
+//! `whole` field in the file and are skipped.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -115,7 +117,8 @@ fn configuration(recording: &Recording, daemon: &str) -> Config {
     Config::parse(&document.to_string(), dir, &Env::default()).unwrap()
 }
 
-/// Extracts one metric per metric name from the recorded responses, so that the fake cluster can report them.
+/// Extracts one metric per metric name from the recorded responses, so that the fake cluster can
+/// report them.
 fn metrics(recording: &Recording) -> Vec<Metric> {
     let steps = recording
         .steps

@@ -1,5 +1,5 @@
-//! Tests of the fixture recorder: a new recording must match the server that it was taken from, and must fail against a
-//! server that responds differently.
+//! Tests of the fixture recorder: a new recording must match the server that it was taken from, and
+//! must fail against a server that responds differently.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! Replays the recordings of basic authentication, tokens and CORS, and tests stalled TLS handshakes.
+//! Replays the recordings of basic authentication, tokens and CORS, and tests stalled TLS
+//! handshakes.
 
 use std::io;
 use std::path::Path;
@@ -64,8 +65,8 @@ async fn stalled_tls_handshakes_time_out_without_blocking_clients() {
     let mut silent = Vec::new();
     for n in 0..N_STALLED_CLIENTS {
         let mut stream = TcpStream::connect(addr).await.unwrap();
-        // Each client sends one of three things: nothing, part of a TLS record header, or a header with one byte of its
-        // record.
+        // Each client sends one of three things: nothing, part of a TLS record header, or a header
+        // with one byte of its record.
         stream
             .write_all(&b"\x16\x03\x01\x01\x00\x01"[..n % 3 * 3])
             .await

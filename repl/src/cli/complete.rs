@@ -1,9 +1,10 @@
 //! Completion scripts for bash, zsh and fish, generated from the command tables.
 //!
-//! Each script parses the words typed so far like [`super::table`]: a flag with a value consumes the next word, other
-//! flags are skipped, and a command name descends one level. The script then offers the commands of that level, its
-//! flags if the word starts with a dash, or file names. If the program can complete flag values, pins and peers, the
-//! script gets them from `PROGRAM completion values LINE`; see [`offers`](super::offers).
+//! Each script parses the words typed so far like [`super::table`]: a flag with a value consumes
+//! the next word, other flags are skipped, and a command name descends one level. The script then
+//! offers the commands of that level, its flags if the word starts with a dash, or file names. If
+//! the program can complete flag values, pins and peers, the script gets them from
+//! `PROGRAM completion values LINE`; see [`offers`](super::offers).
 
 use super::exit::Failure;
 use super::table::{App, Command, Flag, Kind, Run};
@@ -60,8 +61,8 @@ pub fn line(run: &Run) -> Option<String> {
     }
 }
 
-/// Returns the output of the `completion` or `man` command, or `None` for any other command. `has_values` states
-/// whether the program supports `completion values`.
+/// Returns the output of the `completion` or `man` command, or `None` for any other command.
+/// `has_values` states whether the program supports `completion values`.
 pub fn answer(app: &App, run: &Run, has_values: bool) -> Option<Result<String, Failure>> {
     match run.path[..] {
         ["completion"] => {
@@ -90,14 +91,16 @@ pub struct Level {
     commands: Vec<(String, String)>,
     /// For each flag: its name with dashes, its description, and whether it takes a value.
     flags: Vec<(String, String, bool)>,
-    /// A shell command that prints user-defined names as further candidates, one per line. If it is set, any typed word
-    /// is treated as such a name and leads to the next command level.
+    /// A shell command that prints user-defined names as further candidates, one per line. If it is
+    /// set, any typed word is treated as such a name and leads to the next command level.
     lister: Option<String>,
-    /// Whether the script asks the program for flag values and arguments. Otherwise it offers file names.
+    /// Whether the script asks the program for flag values and arguments. Otherwise it offers file
+    /// names.
     has_values: bool,
 }
 
-/// Returns the completion candidates for each command level of a program that supports `completion values`.
+/// Returns the completion candidates for each command level of a program that supports
+/// `completion values`.
 pub fn levels_with_values(app: &App) -> Vec<Level> {
     levels(app)
         .into_iter()
@@ -115,8 +118,9 @@ pub fn levels(app: &App) -> Vec<Level> {
     levels
 }
 
-/// Returns the completion candidates for each command level of a program whose first argument is a user-defined name.
-/// The shell command `lister` prints the existing names, and `named` declares the commands that follow a name.
+/// Returns the completion candidates for each command level of a program whose first argument is a
+/// user-defined name. The shell command `lister` prints the existing names, and `named` declares
+/// the commands that follow a name.
 pub fn levels_of_named(app: &App, named: &App, lister: &str) -> Vec<Level> {
     let mut levels = levels(app);
     if let Some(first) = levels.first_mut() {
@@ -519,7 +523,8 @@ mod tests {
         }
     }
 
-    /// Returns the completions that bash offers for the last of `words`, or `None` if bash is not installed.
+    /// Returns the completions that bash offers for the last of `words`, or `None` if bash is not
+    /// installed.
     fn candidates(script: &str, function: &str, words: &[&str]) -> Option<String> {
         let line: Vec<String> = words.iter().map(|word| quoted(word)).collect();
         let ask = format!(
@@ -571,8 +576,8 @@ mod tests {
     #[test]
     fn bash_asks_the_program_for_values() {
         let script = script("prog", &levels_with_values(&app()), "bash").unwrap();
-        // The fake program echoes the line that it is asked to complete. Its description contains a command
-        // substitution, which the script must not execute.
+        // The fake program echoes the line that it is asked to complete. Its description contains a
+        // command substitution, which the script must not execute.
         let prog = r#"prog() { [[ $3 != *files* ]] && printf '%s\t$(echo run)\nother\n' "Q:$3" "x=Qed"; }"#;
         for (words, expected) in [
             (&["prog", "pin", "ls", "Q"][..], "Q:prog pin ls Q"),

@@ -1,11 +1,13 @@
-//! Types that declare programs, commands and flags. The parser and the help pages are driven by these declarations.
+//! Types that declare programs, commands and flags. The parser and the help pages are driven by
+//! these declarations.
 
 use cluster_compat::go::time::Duration;
 
 /// The declaration of a command-line program.
 #[derive(Debug, Clone, Default)]
 pub struct App {
-    /// The program name shown in help pages. It can include an argument, as in `ipfs-cluster-follow CLUSTER`.
+    /// The program name shown in help pages. It can include an argument, as in
+    /// `ipfs-cluster-follow CLUSTER`.
     pub name: String,
     /// One-line summary of the program.
     pub usage: String,
@@ -17,8 +19,9 @@ pub struct App {
     pub flags: Vec<Flag>,
     /// The top-level commands.
     pub commands: Vec<Command>,
-    /// Whether a missing or unknown command prints the help page and exits with code 1. If `false`, a missing command
-    /// prints the help page with code 0, and an unknown command is reported as an unknown help topic.
+    /// Whether a missing or unknown command prints the help page and exits with code 1. If `false`,
+    /// a missing command prints the help page with code 0, and an unknown command is reported as an
+    /// unknown help topic.
     pub needs_command: bool,
 }
 
@@ -92,14 +95,16 @@ impl Flag {
         Self::new(names, usage, Kind::Duration(default))
     }
 
-    /// Declares a flag that takes a number of bytes, with or without a unit. Its name must end in `size` or `bytes`.
+    /// Declares a flag that takes a number of bytes, with or without a unit. Its name must end in
+    /// `size` or `bytes`.
     pub fn size(names: &'static str, usage: &'static str, default: u64) -> Self {
         let flag = Self::int(names, usage, i64::try_from(default).unwrap_or(i64::MAX));
         debug_assert!(flag.is_size(), "{names} is not the name of a size flag");
         flag
     }
 
-    /// Returns whether the flag takes a number of bytes. [`Kind`] is released, so it has no variant for that.
+    /// Returns whether the flag takes a number of bytes. [`Kind`] is released, so it has no variant
+    /// for that.
     pub(super) fn is_size(&self) -> bool {
         matches!(self.kind, Kind::Int(_))
             && ["size", "bytes"]

@@ -44,7 +44,8 @@ pub fn print(text: &str) {
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// Prints to standard error, ignoring write errors. Control characters other than line feeds and tabs are escaped.
+/// Prints to standard error, ignoring write errors. Control characters other than line feeds and
+/// tabs are escaped.
 pub fn print_error(text: &str) {
     let _ = std::io::stderr()
         .lock()

@@ -235,8 +235,8 @@ fn option(flag: &Flag) -> (String, String) {
     (names.join(", "), format!("{usage}{default}{env}"))
 }
 
-/// Aligns rows in two columns, indented by three spaces and separated by two. The rows after a multi-line row are
-/// aligned separately.
+/// Aligns rows in two columns, indented by three spaces and separated by two. The rows after a
+/// multi-line row are aligned separately.
 pub fn aligned(rows: &[(String, String)]) -> String {
     let mut text = String::new();
     let mut rest = rows;

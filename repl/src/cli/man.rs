@@ -15,8 +15,8 @@ pub fn page(app: &App) -> String {
     page.replace(PROGRAM, &escaped(&app.name))
 }
 
-/// Renders the manual page of a program whose first argument is a cluster name. `named` declares the commands that
-/// follow the name.
+/// Renders the manual page of a program whose first argument is a cluster name. `named` declares
+/// the commands that follow the name.
 pub fn page_of_named(app: &App, named: &App) -> String {
     let mut page = opening(app, "[global options] <clusterName> [subcommand]...");
     section(&mut page, "GLOBAL OPTIONS", &global_flags(app));
@@ -27,7 +27,8 @@ pub fn page_of_named(app: &App, named: &App) -> String {
 
 fn opening(app: &App, synopsis: &str) -> String {
     format!(
-        ".TH {} 1 \"\" \"ipfs\\-cluster {}\"\n.SH NAME\n{} \\- {}\n.SH SYNOPSIS\n.B {}\n{}\n.SH DESCRIPTION\n{}",
+        ".TH {} 1 \"\" \"ipfs\\-cluster {}\"\n.SH NAME\n{} \\- {}\n.SH SYNOPSIS\n.B {}\n{}\n.SH \
+         DESCRIPTION\n{}",
         escaped(&app.name.to_uppercase()),
         escaped(&app.version),
         escaped(&app.name),
@@ -71,8 +72,8 @@ fn commands(page: &mut String, path: &str, list: &[Command]) {
     }
 }
 
-/// Converts a description to roff paragraphs. A paragraph with indented lines, columns or `$` prompts keeps its line
-/// breaks.
+/// Converts a description to roff paragraphs. A paragraph with indented lines, columns or `$`
+/// prompts keeps its line breaks.
 fn paragraphs(text: &str) -> String {
     let mut page = String::new();
     for paragraph in text

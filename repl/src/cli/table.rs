@@ -1,9 +1,11 @@
 //! The table-driven command-line parser. The same declarations drive parsing, help pages and tests.
 //!
-//! Syntax and error messages match Go's `flag` package and urfave/cli v1. `-name` is equivalent to `--name`, short
-//! flags cannot be bundled, a command's flags may appear anywhere among its arguments, and `--` ends the flags.
+//! Syntax and error messages match Go's `flag` package and urfave/cli v1. `-name` is equivalent to
+//! `--name`, short flags cannot be bundled, a command's flags may appear anywhere among its
+//! arguments, and `--` ends the flags.
 //!
-//! Parsing has no side effects. [`App::parse`] returns either the command to run, or text to print with an exit code.
+//! Parsing has no side effects. [`App::parse`] returns either the command to run, or text to print
+//! with an exit code.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -21,7 +23,8 @@ pub enum Parsed {
     Run(Run),
 }
 
-/// The output and exit code of a command line that runs no command, such as `--help` or a usage error.
+/// The output and exit code of a command line that runs no command, such as `--help` or a usage
+/// error.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Done {
     /// Text for standard output, including its newlines.
@@ -71,8 +74,8 @@ impl Stop {
     }
 }
 
-/// Parses the flags in `args` into `values` and returns the remaining arguments. Unless `anywhere` is set, the first
-/// positional argument ends the flags.
+/// Parses the flags in `args` into `values` and returns the remaining arguments. Unless `anywhere`
+/// is set, the first positional argument ends the flags.
 pub fn parse_flags(
     flags: &[Flag],
     values: &mut Values,
@@ -249,8 +252,8 @@ impl App {
         }
     }
 
-    /// Handles `help` and `help COMMAND`. If `COMMAND` is a command group, its page uses the layout of a single
-    /// command.
+    /// Handles `help` and `help COMMAND`. If `COMMAND` is a command group, its page uses the layout
+    /// of a single command.
     fn help_on<'a>(
         &self,
         path: &[&'a Command],
@@ -453,7 +456,8 @@ mod tests {
         assert_eq!(run("add -rmin -1").flags.int("rmin"), -1);
     }
 
-    /// The expected numbers are what the Go `ipfs-cluster-service` 1.1.6 parses from the same flag values.
+    /// The expected numbers are what the Go `ipfs-cluster-service` 1.1.6 parses from the same flag
+    /// values.
     #[test]
     fn integers_may_have_a_prefix_and_underscores_between_digits() {
         for (text, number) in [

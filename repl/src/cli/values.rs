@@ -79,7 +79,8 @@ impl Values {
             .is_some_and(|entry| entry.is_set)
     }
 
-    /// Returns whether the flag was given on the command line, and not only by its environment variable.
+    /// Returns whether the flag was given on the command line, and not only by its environment
+    /// variable.
     pub(crate) fn is_argument(&self, name: &str) -> bool {
         self.names
             .get(name)
@@ -155,8 +156,8 @@ impl Values {
         );
     }
 
-    /// Parses `text` and stores it as the value of `flag`. `typed` is the flag's name as the user wrote it, for error
-    /// messages.
+    /// Parses `text` and stores it as the value of `flag`. `typed` is the flag's name as the user
+    /// wrote it, for error messages.
     pub fn set(&mut self, flag: &Flag, typed: &str, text: &str) -> Result<(), String> {
         let invalid = |reason: &str| format!("invalid value {text:?} for flag -{typed}: {reason}");
         let value = match flag.kind {

@@ -21,8 +21,8 @@ impl From<Rows> for Selection {
     }
 }
 
-/// Returns the index of a column. `created` and `status`, the field names of conditions, are aliases for the columns
-/// `added` and `state`.
+/// Returns the index of a column. `created` and `status`, the field names of conditions, are
+/// aliases for the columns `added` and `state`.
 pub(crate) fn position(columns: &[&str], name: &str) -> Option<usize> {
     let name = name.to_ascii_lowercase();
     let alias = match name.as_str() {

@@ -1,8 +1,8 @@
 //! Renders streamed rows as a table that fits the terminal.
 //!
-//! The first rows determine the column widths. They are buffered until there are enough of them or the stream is idle.
-//! On a terminal, IDs are shortened in the middle and other text at the end. Output to a file or pipe is never
-//! shortened.
+//! The first rows determine the column widths. They are buffered until there are enough of them or
+//! the stream is idle. On a terminal, IDs are shortened in the middle and other text at the end.
+//! Output to a file or pipe is never shortened.
 
 use std::fmt::Write as _;
 
@@ -26,8 +26,8 @@ const MIN_TEXT_WIDTH: usize = 8;
 #[derive(Default)]
 pub(crate) struct Table {
     columns: Vec<&'static str>,
-    /// Rows buffered until the column widths are known. `None` marks a cell that is left blank because it repeats the
-    /// cell above.
+    /// Rows buffered until the column widths are known. `None` marks a cell that is left blank
+    /// because it repeats the cell above.
     buffered: Vec<Vec<Option<Cell>>>,
     widths: Vec<usize>,
 }
@@ -86,7 +86,8 @@ impl Table {
         }
     }
 
-    /// Computes the width of each column. A column that is empty in all rows gets width 0 and is hidden.
+    /// Computes the width of each column. A column that is empty in all rows gets width 0 and is
+    /// hidden.
     fn measure(&self, rows: &[Vec<Option<Cell>>], view: &View) -> Vec<usize> {
         let mut wanted = vec![0; self.columns.len()];
         let mut min_widths = vec![0; self.columns.len()];

@@ -1,7 +1,8 @@
-//! Formats values for display: relative times, sizes with units, peers by name, and colours for statuses.
+//! Formats values for display: relative times, sizes with units, peers by name, and colours for
+//! statuses.
 //!
-//! All untrusted text passes through [`clean`], so control characters, escape sequences and bidirectional overrides
-//! never reach a terminal.
+//! All untrusted text passes through [`clean`], so control characters, escape sequences and
+//! bidirectional overrides never reach a terminal.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;

@@ -16,7 +16,8 @@ const PIN: &str = concat!(
     r#""peername":"alpha","status":"pin_error","timestamp":"2026-05-01T10:00:00Z","error":"late"}}}"#
 );
 
-/// Serves a fake REST API. A request that starts with one of `silent` gets no response and is signalled on `requested`.
+/// Serves a fake REST API. A request that starts with one of `silent` gets no response and is
+/// signalled on `requested`.
 async fn peer(
     listener: TcpListener,
     silent: [&'static str; 3],

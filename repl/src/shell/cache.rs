@@ -1,6 +1,7 @@
 //! A cache of peer names and pins, used for completion and for displaying peers by name.
 //!
-//! Background tasks refresh stale entries. Completion never waits for them, and a command waits only briefly.
+//! Background tasks refresh stale entries. Completion never waits for them, and a command waits
+//! only briefly.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ const PINS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Age after which the cached pins are refreshed.
 const PINS_MAX_AGE: Duration = Duration::from_secs(30);
 
-/// Age after which the cached peer names are refreshed. It is short because the responses are small.
+/// Age after which the cached peer names are refreshed. It is short because the responses are
+/// small.
 const NAMES_MAX_AGE: Duration = Duration::from_secs(3);
 
 /// How long a command waits for the first fetch of peer names.
@@ -48,11 +50,13 @@ pub(crate) struct CacheSnapshot {
 #[derive(Clone)]
 pub(crate) struct Cache {
     snapshot: Arc<watch::Sender<CacheSnapshot>>,
-    /// The start times and tasks of the cache's background refreshes. The lock is never held across an `await`.
+    /// The start times and tasks of the cache's background refreshes. The lock is never held across
+    /// an `await`.
     state: Arc<Mutex<RefreshState>>,
 }
 
-/// When the cached peer names and the cached pins last started to refresh, and the running refresh tasks.
+/// When the cached peer names and the cached pins last started to refresh, and the running refresh
+/// tasks.
 #[derive(Default)]
 struct RefreshState {
     names_at: Option<Instant>,
@@ -84,7 +88,8 @@ impl Cache {
         }
     }
 
-    /// Starts a background refresh of only the peer names if they are stale. Scripts do not need the cached pins.
+    /// Starts a background refresh of only the peer names if they are stale. Scripts do not need
+    /// the cached pins.
     fn refresh_names(&self, client: &RestClient) {
         let mut state = self.lock();
         // Reap the refresh tasks that have finished.
@@ -114,7 +119,8 @@ impl Cache {
         }
     }
 
-    /// Adds the names of offline members. A peer that has restarted has neither pings nor alerts for them.
+    /// Adds the names of offline members. A peer that has restarted has neither pings nor alerts
+    /// for them.
     pub(crate) async fn add_member_names(&self, client: &RestClient) {
         let mut all = member_names(client).await;
         self.snapshot.send_modify(|snapshot| {

@@ -1,4 +1,5 @@
-//! The shell's command table, which extends that of ctl. It drives parsing, help, completion and the manual page.
+//! The shell's command table, which extends that of ctl. It drives parsing, help, completion and
+//! the manual page.
 
 use std::ffi::OsString;
 
@@ -84,8 +85,8 @@ pub(crate) fn app() -> App {
     }
 }
 
-/// Makes a command and its subcommands visible in help. ctl hides the commands that the Go implementation lacks, but
-/// the shell shows them.
+/// Makes a command and its subcommands visible in help. ctl hides the commands that the Go
+/// implementation lacks, but the shell shows them.
 fn unhide(command: &mut Command) {
     command.hidden = false;
     command.commands.iter_mut().for_each(unhide);
@@ -98,7 +99,9 @@ fn shell_commands() -> Vec<Command> {
             "top",
             " ",
             "Show a live dashboard of health, peers and problems",
-            "\nSelect a peer or a problem with the arrow keys or j and k, and open it with Enter.\nEsc goes back, Tab switches between the lists, s sorts, / filters, Space pauses\nand q quits.\n",
+            "\nSelect a peer or a problem with the arrow keys or j and k, and open it with \
+             Enter.\nEsc goes back, Tab switches between the lists, s sorts, / filters, Space \
+             pauses\nand q quits.\n",
             vec![],
         ),
         command(
@@ -128,7 +131,8 @@ that status. With --until TEXT, it ends when the output contains the text.
             "errors",
             "[retry [N]]",
             "Show health problems and failed pins, or retry the pins",
-            "\nFailed pins are grouped by cause. \"errors retry 2\" retries the pins of group 2, and\n\"errors retry\" retries all of them.\n",
+            "\nFailed pins are grouped by cause. \"errors retry 2\" retries the pins of group 2, \
+             and\n\"errors retry\" retries all of them.\n",
             vec![],
         ),
         command(
@@ -204,7 +208,8 @@ Flags of this program, such as --basic-auth, apply to it too.
             "pager",
             "[on|off]",
             "Pause long output after each screenful",
-            "\nSpace shows the next page, Enter the next line, and a the rest. Any other key stops.\n",
+            "\nSpace shows the next page, Enter the next line, and a the rest. Any other key \
+             stops.\n",
             vec![],
         ),
         command(
@@ -296,10 +301,12 @@ pub(crate) fn is_write(run: &Run) -> bool {
         && !run.flags.bool(DRY_RUN)
 }
 
-/// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because `errors retry` writes.
+/// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because
+/// `errors retry` writes.
 pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     // `rebalance` has its own `--dry-run` flag, which the peer implements.
-    // So have `pin import` and `archive prune`. The other `archive` commands send too many requests to print.
+    // So have `pin import` and `archive prune`. The other `archive` commands send too many requests
+    // to print.
     writes(path)
         && path.first() != Some(&"archive")
         && path != ["pin", "import"]
@@ -405,7 +412,8 @@ fn is_help(word: &str) -> bool {
     matches!(word, "--help" | "-h" | "-help")
 }
 
-/// Extracts the flags of `watch` from `args` and returns the remaining words, which form the watched command.
+/// Extracts the flags of `watch` from `args` and returns the remaining words, which form the
+/// watched command.
 fn parse_watch_flags(
     flags: &[Flag],
     values: &mut Values,

@@ -119,8 +119,8 @@ pub(crate) fn complete(line: &str, context: &Context<'_>) -> Completions {
     completions
 }
 
-/// Offers the names that begin with the word being typed. Names are quoted on insertion, because a peer can choose a
-/// name with special characters.
+/// Offers the names that begin with the word being typed. Names are quoted on insertion, because a
+/// peer can choose a name with special characters.
 fn offer<'a>(completions: &mut Completions, last: &str, names: impl Iterator<Item = &'a str>) {
     let start = unquote(last);
     let matching = names
@@ -131,8 +131,8 @@ fn offer<'a>(completions: &mut Completions, last: &str, names: impl Iterator<Ite
         .extend(matching.map(|name| (name.to_owned(), format!("{} ", quote(name)))));
 }
 
-/// Returns the paths that complete a word, each as display text and inserted text. Names with control characters are
-/// omitted, because the line editor would pass them to the terminal.
+/// Returns the paths that complete a word, each as display text and inserted text. Names with
+/// control characters are omitted, because the line editor would pass them to the terminal.
 pub(crate) fn files(word: &str) -> Vec<(String, String)> {
     let typed = unquote(word);
     let (directory, start) = typed.split_at(typed.rfind('/').map_or(0, |at| at + 1));
@@ -346,7 +346,8 @@ fn values(
     offer(completions, last, one_of.iter().copied());
 }
 
-/// Completes the last item of a comma-separated list, excluding items that the list already contains.
+/// Completes the last item of a comma-separated list, excluding items that the list already
+/// contains.
 fn in_list(
     completions: &mut Completions,
     list: &str,
@@ -381,7 +382,8 @@ fn peer_ids(completions: &mut Completions, last: &str, context: &Context<'_>) {
         .extend(matching.take(context.max_candidates).map(shown));
 }
 
-/// Offers the pins whose CID starts with `last` or whose name contains it. The completion inserts the CID.
+/// Offers the pins whose CID starts with `last` or whose name contains it. The completion inserts
+/// the CID.
 fn pins(completions: &mut Completions, last: &str, context: &Context<'_>) {
     completions.uses_cache = true;
     let lower = last.to_lowercase();
@@ -460,7 +462,8 @@ fn condition<'a>(
     }
 }
 
-/// Returns the arguments or subcommands that the typed command expects, for display after the cursor.
+/// Returns the arguments or subcommands that the typed command expects, for display after the
+/// cursor.
 pub(crate) fn hint(line: &str, app: &App) -> Option<String> {
     let typed = typed(line);
     if typed.is_stage || typed.words.is_empty() && typed.last.is_empty() {

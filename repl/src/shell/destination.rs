@@ -1,7 +1,8 @@
 //! The destination of a pipeline's text: the screen, a file or an external program.
 //!
-//! A command that fails must not have side effects. A program therefore starts only with the first output, and a file
-//! changes only in [`Destination::commit`]. Files are written in place, so they keep their owner, permissions and links.
+//! A command that fails must not have side effects. A program therefore starts only with the first
+//! output, and a file changes only in [`Destination::commit`]. Files are written in place, so they
+//! keep their owner, permissions and links.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Seek as _, Write as _};
@@ -15,7 +16,8 @@ use crate::shell::parse::Redirect;
 use crate::shell::screen::{Program, Screen};
 use crate::shell::script::cause;
 
-/// Maximum amount of output that waits in memory for its file. Larger output waits in a temporary file.
+/// Maximum amount of output that waits in memory for its file. Larger output waits in a temporary
+/// file.
 const MAX_MEMORY_BYTES: usize = 4 << 20;
 
 /// How the output of a command is delivered.
@@ -25,7 +27,8 @@ pub(crate) enum Delivery {
     Plain,
     /// Like `Plain`, but the screen pauses after each page.
     Paged,
-    /// A file also gets the output as it arrives. This is for commands that run until they are stopped.
+    /// A file also gets the output as it arrives. This is for commands that run until they are
+    /// stopped.
     Live,
 }
 
@@ -38,7 +41,8 @@ pub(crate) enum Destination {
 }
 
 impl Destination {
-    /// Chooses the destination. Fails if the file cannot be written, so that the command does not run in vain.
+    /// Chooses the destination. Fails if the file cannot be written, so that the command does not
+    /// run in vain.
     pub(crate) fn new(
         program: Option<&str>,
         redirect: Option<&Redirect>,

@@ -38,7 +38,8 @@ pub(crate) struct CompletionState {
 /// The rustyline helper that provides completion, hints and multi-line input.
 struct ShellHelper {
     app: crate::cli::table::App,
-    /// The data for tab completion, shared with [`Line`]. The lock is held only to copy or replace the value.
+    /// The data for tab completion, shared with [`Line`]. The lock is held only to copy or replace
+    /// the value.
     completion_state: Arc<Mutex<CompletionState>>,
     colour: bool,
 }
@@ -151,7 +152,8 @@ pub(crate) enum Input {
 }
 
 impl Line {
-    /// Creates an editor that keeps its history in `file`. A missing file is created when the first line is saved.
+    /// Creates an editor that keeps its history in `file`. A missing file is created when the first
+    /// line is saved.
     pub(crate) fn new(file: Option<PathBuf>, colour: bool) -> Result<Self, String> {
         let config = Config::builder()
             .completion_type(CompletionType::List)
@@ -196,7 +198,8 @@ impl Line {
         }
     }
 
-    /// Adds a line to the in-memory history and the history file, unless the line may contain a secret.
+    /// Adds a line to the in-memory history and the history file, unless the line may contain a
+    /// secret.
     fn add_to_history(&mut self, line: &str) {
         let line = line.trim_end();
         if line.is_empty() || line.len() > MAX_HISTORY_LINE_BYTES || has_secret(line) {
@@ -246,11 +249,12 @@ const SECRET_WORDS: [&str; 12] = [
 /// Number of hexadecimal digits in a cluster secret.
 const SECRET_DIGITS: usize = 64;
 
-/// Returns whether a line may contain a secret. The heuristic prefers false positives to false negatives.
+/// Returns whether a line may contain a secret. The heuristic prefers false positives to false
+/// negatives.
 pub(crate) fn has_secret(line: &str) -> bool {
     let lower = line.to_lowercase();
-    // A password may contain any character, so any colon before an `@` is taken for `user:password@`, except the colon
-    // in `://`.
+    // A password may contain any character, so any colon before an `@` is taken for
+    // `user:password@`, except the colon in `://`.
     let has_password = line
         .rsplit_once('@')
         .is_some_and(|(before, _)| before.replace("://", "").contains(':'));

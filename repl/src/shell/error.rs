@@ -14,7 +14,8 @@ const FINDING_CODES: std::ops::RangeInclusive<u8> = 4..=9;
 pub(crate) enum CommandError {
     /// The command failed with this message for the user (exit code 1).
     Message(String),
-    /// A check such as `audit` ran to its end and found a problem (exit code 1). Its output is complete.
+    /// A check such as `audit` ran to its end and found a problem (exit code 1). Its output is
+    /// complete.
     Finding(String),
     /// The command has a syntax error or names something that does not exist (exit code 2).
     Usage(String),
@@ -77,8 +78,8 @@ pub(crate) fn describe_call_error(error: &client::Error) -> String {
 
 /// Appends a suggestion for what to try next to a recognized error message.
 pub(crate) fn with_suggestion(message: &str) -> String {
-    // Recognize connection errors such as `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094: connect: connection
-    // refused`.
+    // Recognize connection errors such as `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094:
+    // connect: connection refused`.
     if let Some((_, cause)) = message.split_once("\": dial ") {
         let cause = cause
             .strip_prefix("tcp ")

@@ -1,7 +1,8 @@
-//! Parses and evaluates `where` expressions such as `name~backup and (status=error or age>7d) and not peer=a`.
+//! Parses and evaluates `where` expressions such as
+//! `name~backup and (status=error or age>7d) and not peer=a`.
 //!
-//! This module performs no I/O. A filter also reports which data it needs (statuses, pins or both), so that the caller
-//! can avoid unnecessary requests.
+//! This module performs no I/O. A filter also reports which data it needs (statuses, pins or both),
+//! so that the caller can avoid unnecessary requests.
 
 mod pushdown;
 
@@ -212,7 +213,8 @@ impl Filter {
         error
     }
 
-    /// Returns the set of statuses that a pin can have if it matches the expression. `UNDEFINED` means any status.
+    /// Returns the set of statuses that a pin can have if it matches the expression. `UNDEFINED`
+    /// means any status.
     pub(crate) fn statuses(&self) -> TrackerStatus {
         fn walk(node: &Node) -> Option<TrackerStatus> {
             match node {
@@ -369,8 +371,8 @@ impl Comparison {
         }
     }
 
-    /// Returns whether `text` equals the comparison's value or matches its regular expression. The caller applies any
-    /// negation in the operator.
+    /// Returns whether `text` equals the comparison's value or matches its regular expression. The
+    /// caller applies any negation in the operator.
     fn matches_text(&self, text: &str) -> bool {
         match &self.value {
             Value::Text(value) => text == value,
@@ -429,7 +431,8 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
     for word in words {
         let chars = &word.chars;
         let mut text: Option<(String, bool)> = None;
-        // After a comparison operator, the value may contain any character except an unbalanced closing parenthesis.
+        // After a comparison operator, the value may contain any character except an unbalanced
+        // closing parenthesis.
         let mut at = 0;
         let mut is_value = matches!(found.last(), Some(Token::Op(_)));
         let mut n_open = 0;
@@ -481,7 +484,8 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
     }
 }
 
-/// Returns whether the last two words of an unfinished condition end in a field name, so that an operator must follow.
+/// Returns whether the last two words of an unfinished condition end in a field name, so that an
+/// operator must follow.
 pub(crate) fn ends_in_field(words: &[Word]) -> bool {
     match tokens(words).as_deref() {
         Ok([.., Token::Open, Token::Text(..)]) => true,

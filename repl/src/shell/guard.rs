@@ -206,7 +206,8 @@ impl Confirmer<'_> {
         let shown = &args[..args.len().min(MAX_NAMED)];
         let cids: Vec<_> = shown.iter().filter_map(|arg| parse_cid(arg).ok()).collect();
         let are_removed = matches!(run.path[..], ["pin", "forget" | "restore"]);
-        // If the names cannot be read, the question has the CIDs, and the command reports the peer's error.
+        // If the names cannot be read, the question has the CIDs, and the command reports the
+        // peer's error.
         let mut names = Box::pin(labels::describe(client, &cids, are_removed))
             .await
             .unwrap_or_default()
@@ -240,13 +241,15 @@ impl Confirmer<'_> {
         }
     }
 
-    /// Asks the user a yes/no question and fails unless the reply is yes. In a script, `--yes` decides the reply.
+    /// Asks the user a yes/no question and fails unless the reply is yes. In a script, `--yes`
+    /// decides the reply.
     pub(crate) fn confirm(self, question: &str) -> CommandResult {
         let is_yes = match self.policy {
             ConfirmPolicy::Automatic(true) => true,
             ConfirmPolicy::Automatic(false) => {
                 return Err(CommandError::Message(format!(
-                    "{question}? A script cannot ask for confirmation. Run it with --yes to confirm."
+                    "{question}? A script cannot ask for confirmation. Run it with --yes to \
+                     confirm."
                 )));
             }
             ConfirmPolicy::Terminal => {

@@ -27,7 +27,8 @@ pub(crate) fn headline(problem: &HealthProblem) -> String {
     format!("{}: {}", problem.severity, clean(&problem.message))
 }
 
-/// Returns escaped lines with a problem's message, its example pins and the next command in the shell's syntax.
+/// Returns escaped lines with a problem's message, its example pins and the next command in the
+/// shell's syntax.
 pub(crate) fn details(problem: &HealthProblem) -> Vec<String> {
     let mut lines = vec![headline(problem)];
     lines.extend(problem.examples.iter().map(|cid| format!("  Pin: {cid}")));

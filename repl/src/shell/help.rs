@@ -8,8 +8,8 @@ use crate::shell::catalog;
 use crate::shell::error::CommandError;
 use crate::shell::pipe::STAGES;
 
-/// Returns the help page of the command at `path`, or the overview if `path` is empty. With a `width`, the page
-/// is wrapped to that many columns.
+/// Returns the help page of the command at `path`, or the overview if `path` is empty. With a
+/// `width`, the page is wrapped to that many columns.
 pub(crate) fn page(
     app: &App,
     path: &[String],
@@ -22,8 +22,8 @@ pub(crate) fn page(
     })
 }
 
-/// Wraps one line and ends it with a line feed. In a row of two columns, the second column keeps its indentation if
-/// that leaves enough space.
+/// Wraps one line and ends it with a line feed. In a row of two columns, the second column keeps
+/// its indentation if that leaves enough space.
 fn wrap_line(line: &str, max: usize) -> String {
     if width(line) <= max {
         return format!("{line}\n");
@@ -106,12 +106,12 @@ fn row(group: &str, command: &Command) -> (String, String) {
     (name.trim().to_owned(), command.usage.to_owned())
 }
 
-/// The only ctl command whose summary appears in the help overview, because most troubleshooting starts with this
-/// command.
+/// The only ctl command whose summary appears in the help overview, because most troubleshooting
+/// starts with this command.
 const FEATURED_COMMAND: &str = "why";
 
-/// Renders the command overview, which fits 80 columns by 24 lines. Commands of ctl and session commands are listed by
-/// name only, and the other commands with their summaries.
+/// Renders the command overview, which fits 80 columns by 24 lines. Commands of ctl and session
+/// commands are listed by name only, and the other commands with their summaries.
 fn overview(app: &App) -> String {
     let ctl = crate::cli::ctl::app();
     let names = |wanted: &dyn Fn(&Command) -> bool| {

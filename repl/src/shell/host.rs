@@ -47,7 +47,8 @@ impl Host {
         }
     }
 
-    /// Updates whether the peer is reachable, based on a request's result. Converts an API error to a shell error.
+    /// Updates whether the peer is reachable, based on a request's result. Converts an API error to
+    /// a shell error.
     pub(crate) fn track<T>(&mut self, result: client::Result<T>) -> Result<T, CommandError> {
         self.is_reachable = !matches!(&result, Err(error) if error.code == 0);
         Ok(result?)

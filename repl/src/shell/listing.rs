@@ -1,4 +1,5 @@
-//! The completion candidates that are not cached, but requested from the peer when the user presses Tab.
+//! The completion candidates that are not cached, but requested from the peer when the user presses
+//! Tab.
 
 use std::ffi::OsStr;
 use std::time::Duration;
@@ -18,8 +19,8 @@ use crate::shell::parse::{quote, unquote};
 /// How long the peer may take. It is short because the user is waiting.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the candidates for a partial word, each as display text and inserted text. Whatever the peer refuses or does
-/// not send in time is not offered.
+/// Returns the candidates for a partial word, each as display text and inserted text. Whatever the
+/// peer refuses or does not send in time is not offered.
 pub(crate) async fn candidates(
     client: &RestClient,
     kind: Argument,

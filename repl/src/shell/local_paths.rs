@@ -1,4 +1,5 @@
-//! Expands `~` and `*` in the arguments and flags that are paths on this machine. Quoted characters stay as they are.
+//! Expands `~` and `*` in the arguments and flags that are paths on this machine. Quoted characters
+//! stay as they are.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -73,7 +74,8 @@ pub(crate) fn with_home(word: &Word) -> Word {
     }
 }
 
-/// Returns the paths that match a word, in order. As in a POSIX shell, `*` matches neither a slash nor a leading dot.
+/// Returns the paths that match a word, in order. As in a POSIX shell, `*` matches neither a slash
+/// nor a leading dot.
 fn matching(word: &Word) -> Result<Vec<OsString>, CommandError> {
     const STAR: (char, bool) = ('*', false);
     if !word.chars.contains(&STAR) {

@@ -1,8 +1,9 @@
-//! Dynamic completion of flag values, pins and peers. The scripts from [`complete`](crate::cli::complete) run the
-//! program to get these candidates when the user presses Tab.
+//! Dynamic completion of flag values, pins and peers. The scripts from
+//! [`complete`](crate::cli::complete) run the program to get these candidates when the user presses
+//! Tab.
 //!
-//! Pins and peers are fetched from the peer that the command line selects. If that peer does not respond in time, none
-//! are offered.
+//! Pins and peers are fetched from the peer that the command line selects. If that peer does not
+//! respond in time, none are offered.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -18,14 +19,16 @@ use crate::shell::completion::{self, Completions, Context, typed};
 use crate::shell::listing;
 use crate::shell::parse::unquote;
 
-/// Timeout for connecting to the peer, and again for querying it. It is short because the user is waiting.
+/// Timeout for connecting to the peer, and again for querying it. It is short because the user is
+/// waiting.
 const TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Requests the candidates for a partial argument from the peer that the global flags select.
 type Listed<'a> = &'a dyn Fn(Vec<OsString>, Argument, &str) -> Vec<(String, String)>;
 
-/// Prints the completions for `line`, which starts with the program name. Each output line has a candidate, optionally
-/// followed by a tab and a description. Exit code 1 tells the script to complete file names instead.
+/// Prints the completions for `line`, which starts with the program name. Each output line has a
+/// candidate, optionally followed by a tab and a description. Exit code 1 tells the script to
+/// complete file names instead.
 pub fn print(
     app: &App,
     line: &str,
@@ -63,8 +66,8 @@ pub fn print(
     Ok(())
 }
 
-/// Returns candidates with their descriptions, or `None` if file names should be completed. The callbacks fetch pins,
-/// peers and other candidates from the peer that the global flags select.
+/// Returns candidates with their descriptions, or `None` if file names should be completed. The
+/// callbacks fetch pins, peers and other candidates from the peer that the global flags select.
 fn offers(
     app: &App,
     line: &str,
@@ -122,7 +125,8 @@ fn offers(
         files,
         ..
     } = found;
-    // When completing a word such as `--filter=a,b`, the user's shell replaces everything after the equals sign.
+    // When completing a word such as `--filter=a,b`, the user's shell replaces everything after the
+    // equals sign.
     let is_flag = typed.last.starts_with('-');
     let value = typed
         .last
@@ -202,8 +206,8 @@ mod tests {
     const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
     const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
-    /// Returns the completions for a line. If completing queried a peer, also returns the global flags used for that
-    /// query.
+    /// Returns the completions for a line. If completing queried a peer, also returns the global
+    /// flags used for that query.
     fn offered(line: &str) -> (String, Option<Vec<OsString>>) {
         let requested = RefCell::new(None);
         let snapshot = |globals| {

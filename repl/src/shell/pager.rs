@@ -18,8 +18,8 @@ pub(crate) struct Pager {
 }
 
 impl Pager {
-    /// Prints whole lines, and blocks until a key is pressed whenever the screen is full. Returns `false` if the user
-    /// has stopped the output.
+    /// Prints whole lines, and blocks until a key is pressed whenever the screen is full. Returns
+    /// `false` if the user has stopped the output.
     pub(crate) fn print(&mut self, screen: &Screen, text: &str) -> bool {
         if self.is_stopped {
             return false;
@@ -27,7 +27,8 @@ impl Pager {
         let columns = screen.columns().unwrap_or(80);
         let page = screen.lines().saturating_sub(1).max(1);
         let n_rows: usize = text.lines().map(|line| height(line, columns)).sum();
-        // Raw mode starts before the page is printed, so that every key pressed in response reaches the pager.
+        // Raw mode starts before the page is printed, so that every key pressed in response reaches
+        // the pager.
         if self.shows_all || self.n_rows + n_rows <= page || enable_raw_mode().is_err() {
             self.n_rows += n_rows;
             return screen.print(text);

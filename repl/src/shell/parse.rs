@@ -5,8 +5,8 @@
 //!                       └─ words | stage | stage > file
 //! ```
 //!
-//! This module performs no I/O; the caller supplies variable values. Each word records which of its characters were
-//! quoted, so that the filter parser can distinguish an operator from quoted text.
+//! This module performs no I/O; the caller supplies variable values. Each word records which of its
+//! characters were quoted, so that the filter parser can distinguish an operator from quoted text.
 
 use std::fmt;
 use std::ops::Range;
@@ -58,7 +58,8 @@ pub(crate) struct Redirect {
 /// One command with its pipeline stages and redirection.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Statement {
-    /// The command with its flags and arguments. It is empty if the statement only runs an external program.
+    /// The command with its flags and arguments. It is empty if the statement only runs an external
+    /// program.
     pub(crate) words: Vec<Word>,
     /// The pipeline stages, each with its arguments.
     pub(crate) stages: Vec<Vec<Word>>,
@@ -66,8 +67,8 @@ pub(crate) struct Statement {
     pub(crate) program: Option<String>,
     /// The file to which the output is redirected.
     pub(crate) redirect: Option<Redirect>,
-    /// The statement's byte range in the input. This text is parsed again just before the statement runs, so that
-    /// variables expand to their current values.
+    /// The statement's byte range in the input. This text is parsed again just before the statement
+    /// runs, so that variables expand to their current values.
     pub(crate) span: Range<usize>,
 }
 
@@ -94,7 +95,8 @@ pub(crate) enum Error {
     TooLong(usize),
 }
 
-/// Returns whether the input continues on the next line, because it ends in an unescaped backslash or inside quotes.
+/// Returns whether the input continues on the next line, because it ends in an unescaped backslash
+/// or inside quotes.
 pub(crate) fn is_incomplete(line: &str) -> bool {
     let n_slashes = line.chars().rev().take_while(|c| *c == '\\').count();
     if n_slashes % 2 == 1 {
@@ -106,8 +108,9 @@ pub(crate) fn is_incomplete(line: &str) -> bool {
     )
 }
 
-/// Quotes text as one word that both this shell and a POSIX shell parse back unchanged. The text must not contain
-/// control characters. Backslashes are used so that the common prefix of several completions never leaves a quote open.
+/// Quotes text as one word that both this shell and a POSIX shell parse back unchanged. The text
+/// must not contain control characters. Backslashes are used so that the common prefix of several
+/// completions never leaves a quote open.
 pub(crate) fn quote(text: &str) -> String {
     let mut word = String::with_capacity(text.len());
     for c in text.chars() {
@@ -244,9 +247,11 @@ pub(crate) fn statements(
 struct Lexer<'a> {
     rest: &'a str,
     variable: &'a dyn Fn(&str) -> Option<String>,
-    /// Whether the next word is the first of a command. Only there does `!` introduce an external program.
+    /// Whether the next word is the first of a command. Only there does `!` introduce an external
+    /// program.
     starts_command: bool,
-    /// The last two words of the command, which determine whether `>` is a comparison or a redirection.
+    /// The last two words of the command, which determine whether `>` is a comparison or a
+    /// redirection.
     recent: Vec<Word>,
     /// Whether the command contains `pins where`.
     has_condition: bool,

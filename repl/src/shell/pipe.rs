@@ -1,6 +1,8 @@
-//! The output pipeline between a command and its destination, for example `| sort name | head 5 > file`.
+//! The output pipeline between a command and its destination, for example
+//! `| sort name | head 5 > file`.
 //!
-//! Output items are streamed one at a time. Only `sort` and `tail` buffer items, and both have a limit.
+//! Output items are streamed one at a time. Only `sort` and `tail` buffer items, and both have a
+//! limit.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -130,7 +132,8 @@ pub(crate) struct Pipe {
     clock: fn() -> Time,
     destination: Destination,
     screen: Screen,
-    /// Whether the output may reach a terminal, directly or through a program, and must therefore be escaped.
+    /// Whether the output may reach a terminal, directly or through a program, and must therefore
+    /// be escaped.
     needs_escaping: bool,
     /// The most recently printed CID, which becomes the variable `$_`.
     pub(crate) last_cid: Option<String>,
@@ -140,7 +143,8 @@ pub(crate) struct Pipe {
     failure: Option<String>,
     /// Number of items that passed all stages and were printed.
     pub(crate) n_printed: u64,
-    /// Whether the command writes. It then continues when `| head` or a program accepts no more output.
+    /// Whether the command writes. It then continues when `| head` or a program accepts no more
+    /// output.
     pub(crate) is_write: bool,
 }
 
@@ -153,7 +157,8 @@ pub(crate) struct PipeArgs<'a> {
     pub(crate) format: Format,
     pub(crate) view: View,
     pub(crate) screen: &'a Screen,
-    /// Returns the current time. Relative times are computed from the first output, not from the command's start.
+    /// Returns the current time. Relative times are computed from the first output, not from the
+    /// command's start.
     pub(crate) clock: fn() -> Time,
 }
 
@@ -235,7 +240,8 @@ impl Pipe {
         })
     }
 
-    /// Sends plain text through the pipeline, one item per line. Returns `false` if no more output is accepted.
+    /// Sends plain text through the pipeline, one item per line. Returns `false` if no more output
+    /// is accepted.
     pub(crate) fn print_line(&mut self, text: &str) -> bool {
         text.lines().all(|line| {
             self.take(Answer {
@@ -275,7 +281,8 @@ impl Pipe {
         !self.columns.is_empty()
     }
 
-    /// Prints a preformatted, possibly coloured report about `cid`. Returns `false` if no more output is accepted.
+    /// Prints a preformatted, possibly coloured report about `cid`. Returns `false` if no more
+    /// output is accepted.
     pub(crate) fn page(&mut self, text: &str, cid: Cid) -> bool {
         self.table.flush(&self.view, &mut self.text);
         let is_open = if self.stages.is_empty() {
@@ -288,8 +295,8 @@ impl Pipe {
         is_open
     }
 
-    /// Returns whether the pipeline has stages such as `sort` or `head`. If so, preformatted text must not be coloured
-    /// or wrapped.
+    /// Returns whether the pipeline has stages such as `sort` or `head`. If so, preformatted text
+    /// must not be coloured or wrapped.
     pub(crate) fn has_stages(&self) -> bool {
         !self.stages.is_empty()
     }
@@ -311,13 +318,14 @@ impl Pipe {
             && self.collected.is_none()
     }
 
-    /// Returns whether tables go directly to a terminal, without any stage, file or program in between.
+    /// Returns whether tables go directly to a terminal, without any stage, file or program in
+    /// between.
     pub(crate) fn is_terminal_table(&self) -> bool {
         self.view.is_terminal() && self.format == Format::Table && self.stages.is_empty()
     }
 
-    /// Ends the output of a command that failed. Partial results are printed, but no file is changed and no program is
-    /// started.
+    /// Ends the output of a command that failed. Partial results are printed, but no file is
+    /// changed and no program is started.
     pub(crate) fn abort(mut self) {
         if self.destination.takes_partial_output() {
             // The count of an incomplete list would look like a result.
@@ -333,7 +341,8 @@ impl Pipe {
         }
     }
 
-    /// Flushes all stages and closes the destination. Returns the last printed CID and the CIDs collected for `each`.
+    /// Flushes all stages and closes the destination. Returns the last printed CID and the CIDs
+    /// collected for `each`.
     pub(crate) fn finish(mut self) -> Result<(Option<String>, Vec<String>), String> {
         for at in 0..self.stages.len() {
             let buffered: Vec<Answer> = match &mut self.stages[at] {
@@ -343,7 +352,8 @@ impl Pipe {
                     let rows = Rows::one(&CARD, vec![Cell::text("count"), Cell::number(*n)]);
                     let text = format!("{n}\n");
                     let json = n.to_string();
-                    // The result of `| count` is printed as a bare number, except in CSV, where it is a table row.
+                    // The result of `| count` is printed as a bare number, except in CSV, where it
+                    // is a table row.
                     let rows = Some(rows).filter(|_| self.format == Format::Csv);
                     vec![Answer { rows, text, json }]
                 }
@@ -370,7 +380,8 @@ impl Pipe {
         Ok((self.last_cid, self.collected.unwrap_or_default()))
     }
 
-    /// Sends an item through the stages, starting at index `from`. Returns `false` if no more items are accepted.
+    /// Sends an item through the stages, starting at index `from`. Returns `false` if no more items
+    /// are accepted.
     fn pass(&mut self, from: usize, answer: Answer) -> bool {
         let Some(stage) = self.stages.get_mut(from) else {
             return self.emit(answer);
@@ -425,7 +436,8 @@ impl Pipe {
                 let limit = head_limit.unwrap_or(MAX_BUFFERED);
                 if buffered.len() > MAX_BUFFERED && head_limit.is_none() {
                     self.failure = Some(format!(
-                        "sort: more than {MAX_BUFFERED} results; add | head N after sort to keep only the first N"
+                        "sort: more than {MAX_BUFFERED} results; add | head N after sort to keep \
+                         only the first N"
                     ));
                     return false;
                 }
@@ -595,8 +607,8 @@ impl Sink for Pipe {
         if is_one || !matches!(self.format, Format::Table | Format::Csv) {
             return self.pass(0, answer) || self.discards_output();
         }
-        // Split an output item with several table rows into one item per row, so that pipeline stages filter and sort
-        // each row separately.
+        // Split an output item with several table rows into one item per row, so that pipeline
+        // stages filter and sort each row separately.
         let Some(Rows { columns, rows, .. }) = answer.rows else {
             return true;
         };

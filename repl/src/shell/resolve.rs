@@ -1,4 +1,5 @@
-//! Resolves pin names, peer names and abbreviated IDs (as printed in tables) to full CIDs and peer IDs.
+//! Resolves pin names, peer names and abbreviated IDs (as printed in tables) to full CIDs and peer
+//! IDs.
 
 use std::ffi::OsString;
 
@@ -35,8 +36,8 @@ pub(crate) async fn resolve_arguments(
     Ok(clone(run, args))
 }
 
-/// Returns whether a command is likely to print or compare the name of an offline peer. Looking up those names needs
-/// the health summary, which other commands should not wait for.
+/// Returns whether a command is likely to print or compare the name of an offline peer. Looking up
+/// those names needs the health summary, which other commands should not wait for.
 pub(crate) fn needs_member_names(run: &Run, words: &[Word]) -> bool {
     match run.path[..] {
         ["why" | "repin"] | ["peers", "rm"] => true,
@@ -73,7 +74,8 @@ async fn resolve_pin(
             "no pinned CID matches {shown}"
         ))),
         Ok(None) => Err(CommandError::Usage(format!(
-            "\"{shown}\" is neither a CID nor the name of a pin; use find to search for part of a name"
+            "\"{shown}\" is neither a CID nor the name of a pin; use find to search for part of \
+             a name"
         ))),
         Err(CommandError::Message(text)) if text.contains(AMBIGUOUS) => {
             Err(CommandError::Usage(text))

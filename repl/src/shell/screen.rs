@@ -52,7 +52,8 @@ enum Destination {
 }
 
 impl Screen {
-    /// Creates a screen for standard output. Colours are used if it is a capable terminal and `NO_COLOR` is not set.
+    /// Creates a screen for standard output. Colours are used if it is a capable terminal and
+    /// `NO_COLOR` is not set.
     pub fn stdout(env: &dyn Fn(&str) -> Option<String>) -> Self {
         let is_terminal = io::stdout().is_terminal();
         let is_dumb = matches!(env("TERM").as_deref(), None | Some("" | "dumb"));
@@ -67,7 +68,8 @@ impl Screen {
         }
     }
 
-    /// Creates a screen that writes to a buffer. It simulates a terminal if `columns` is set, and a pipe otherwise.
+    /// Creates a screen that writes to a buffer. It simulates a terminal if `columns` is set, and a
+    /// pipe otherwise.
     pub fn memory(columns: Option<usize>) -> (Self, Arc<Mutex<Vec<u8>>>) {
         let memory = Arc::new(Mutex::new(Vec::new()));
         let to = Destination::Memory(Arc::clone(&memory), columns);
@@ -84,7 +86,8 @@ impl Screen {
         )
     }
 
-    /// Creates an in-memory screen with the same colour setting, for capturing the output of a watched command.
+    /// Creates an in-memory screen with the same colour setting, for capturing the output of a
+    /// watched command.
     pub(crate) fn captured(&self) -> (Self, Arc<Mutex<Vec<u8>>>) {
         // Reserve one column for the mark that `watch` puts before changed lines.
         let (screen, memory) =
@@ -133,8 +136,8 @@ impl Screen {
         matches!(self.to, Destination::Stdout) && self.is_terminal && !is_dumb
     }
 
-    /// Disables terminal echo until [`Screen::restore_echo`] is called, so that keys typed ahead do not appear in the
-    /// output of the running command.
+    /// Disables terminal echo until [`Screen::restore_echo`] is called, so that keys typed ahead do
+    /// not appear in the output of the running command.
     pub(crate) fn disable_echo(&self) {
         let Some(before) = tcgetattr(io::stdin())
             .ok()
@@ -171,8 +174,8 @@ impl Screen {
         }
     }
 
-    /// Replaces the spinner with a progress bar. Output is printed above the bar until [`Screen::clear_progress`] is
-    /// called.
+    /// Replaces the spinner with a progress bar. Output is printed above the bar until
+    /// [`Screen::clear_progress`] is called.
     pub(crate) fn show_progress(&self, bar: &ProgressBar) {
         self.clear_progress();
         *self.bar.lock() = Some(bar.clone());
@@ -335,7 +338,8 @@ impl Program {
             .is_some_and(|stdin| stdin.write_all(bytes).is_ok())
     }
 
-    /// Waits for the program to exit. Returns its exit code, or 128 plus the number of the signal that killed it.
+    /// Waits for the program to exit. Returns its exit code, or 128 plus the number of the signal
+    /// that killed it.
     pub(crate) fn wait(&mut self) -> io::Result<i32> {
         drop(self.child.stdin.take());
         let status = self.child.wait()?;

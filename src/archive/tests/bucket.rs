@@ -1,6 +1,8 @@
-//! An S3 bucket in memory that can be full, append-only, locked, absent, slow, throttled or unreadable in places.
+//! An S3 bucket in memory that can be full, append-only, locked, absent, slow, throttled or
+//! unreadable in places.
 //!
-//! It takes the place of the HTTP client, so the S3 client and the retries are the real ones, and time can be paused.
+//! It takes the place of the HTTP client, so the S3 client and the retries are the real ones, and
+//! time can be paused.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +26,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::Archive;
 
-/// The status and the code with which MinIO, other servers, and a wrong permission answer for one bad object.
+/// The status and the code with which MinIO, other servers, and a wrong permission answer for one
+/// bad object.
 pub(super) const READ_ERRORS: [(u16, &str); 4] = [
     (503, "SlowDownRead"),
     (503, "SlowDown"),
@@ -92,7 +95,8 @@ impl Bucket {
         keys
     }
 
-    /// Runs a command, and drops it like a killed process after `n_requests`. Its lock is stale afterwards.
+    /// Runs a command, and drops it like a killed process after `n_requests`. Its lock is stale
+    /// afterwards.
     pub(super) async fn kill_after<T>(
         &self,
         n_requests: Option<u64>,

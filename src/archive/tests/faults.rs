@@ -213,7 +213,8 @@ async fn run_on_full_storage_prunes_by_the_present_time_and_tries_again() {
             .is_full_storage()
     );
     assert_eq!(bucket.keys("runs").len(), 9);
-    // No run is this much older than the newest, but all will be this old. Their IDs have the real time.
+    // No run is this much older than the newest, but all will be this old. Their IDs have the real
+    // time.
     let first =
         crate::manifest::time_of(&crate::manifest::ids(&archive).await.unwrap()[0]).unwrap();
     let span = jiff::Timestamp::now().duration_since(first).unsigned_abs();

@@ -1,7 +1,9 @@
-//! Seeded histories of `create`, `prune`, `verify` and `restore` on a bucket with faults, with kills and disasters.
+//! Seeded histories of `create`, `prune`, `verify` and `restore` on a bucket with faults, with
+//! kills and disasters.
 //!
-//! Every pin of a kept run that was reported as saved can be restored unless its bytes were destroyed, and success means
-//! that nothing was left out. A seed fixes the steps, but not the random names of files.
+//! Every pin of a kept run that was reported as saved can be restored unless its bytes were
+//! destroyed, and success means that nothing was left out. A seed fixes the steps, but not the
+//! random names of files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -274,7 +276,8 @@ impl History {
         }
     }
 
-    /// Replaces the cluster, and restores one pin before the nightly run, or asks for the latest run.
+    /// Replaces the cluster, and restores one pin before the nightly run, or asks for the latest
+    /// run.
     async fn lose_cluster(&mut self) {
         self.world = self.world.successor();
         let Some((id, pins)) = self.saved.last_key_value() else {
@@ -296,14 +299,16 @@ impl History {
         }
     }
 
-    /// Makes a run that is not recorded, and then loses all peers but one that has missed a new pin.
+    /// Makes a run that is not recorded, and then loses all peers but one that has missed a new
+    /// pin.
     async fn leave_a_stale_member(&mut self) {
         let survivor = self.world.successor();
         survivor.peer.set(self.rng.random_range(1..usize::MAX));
         survivor.set_pins(&self.world.cids());
         survivor.blocks.replace(self.world.blocks.borrow().clone());
         survivor.state.replace(self.world.state.take());
-        // An earlier release does not tell the age of its state, so it must not reuse the ID of a lost peer.
+        // An earlier release does not tell the age of its state, so it must not reuse the ID of a
+        // lost peer.
         self.world.peer.set(self.rng.random_range(1..usize::MAX));
         survivor
             .state
@@ -317,7 +322,8 @@ impl History {
         self.create().await;
     }
 
-    /// Replaces the cluster, whose user adds an archived pin with an expiry time before the restore. It then expires.
+    /// Replaces the cluster, whose user adds an archived pin with an expiry time before the
+    /// restore. It then expires.
     async fn restore_over_an_expiring_pin(&mut self) {
         self.world = self.world.successor();
         let Some((id, pins)) = self.saved.last_key_value() else {

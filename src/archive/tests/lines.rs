@@ -32,7 +32,8 @@ async fn run_after_a_partial_restore_begins_a_new_line() {
         [first.clone(), third]
     );
 
-    // Once the cluster has restored the rest, its runs are the latest, and stay so for the next cluster.
+    // Once the cluster has restored the rest, its runs are the latest, and stay so for the next
+    // cluster.
     assert_eq!(new.restore(&first, &[]).await.unwrap().restored_pins, 2);
     new.create().await.unwrap();
     let next = new.successor();

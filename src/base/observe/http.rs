@@ -12,7 +12,8 @@ use super::trace::{self, Context, Kind, Span, Value};
 /// The HTTP header that carries the trace [`Context`].
 pub const TRACEPARENT: &str = "traceparent";
 
-/// Wraps `handler` so that each request is counted and gets a span, which is the parent of its outgoing calls.
+/// Wraps `handler` so that each request is counted and gets a span, which is the parent of its
+/// outgoing calls.
 pub fn layer(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         HTTP_SERVER.begin(request.method().as_str());
@@ -64,7 +65,8 @@ fn name(request: &Request) -> String {
     format!("{} {}", request.method(), &path[..end])
 }
 
-/// An HTTP request in flight. Its metrics are recorded on drop, whether the response completed or not.
+/// An HTTP request in flight. Its metrics are recorded on drop, whether the response completed or
+/// not.
 struct InFlightRequest {
     began: Instant,
     request_bytes: u64,

@@ -1,10 +1,12 @@
 //! Logging in the format of go-log: facilities with levels, printed as tab-separated text or JSON.
 //!
-//! A facility is the target of a `tracing` event. Libraries use module paths as targets. Their events are assigned to
-//! the facility of the equivalent Go library, or else to a facility named after their crate.
+//! A facility is the target of a `tracing` event. Libraries use module paths as targets. Their
+//! events are assigned to the facility of the equivalent Go library, or else to a facility named
+//! after their crate.
 //!
-//! Messages quote input from users and other peers, so each event is one line and its control characters are escaped.
-//! An event with the field `multiline = true` keeps its line feeds; its message must not contain untrusted text.
+//! Messages quote input from users and other peers, so each event is one line and its control
+//! characters are escaped. An event with the field `multiline = true` keeps its line feeds; its
+//! message must not contain untrusted text.
 
 mod control;
 
@@ -71,9 +73,11 @@ const LIBRARY_FACILITIES: [(&str, LevelFilter); 7] = [
 /// The kind of program that is running, which determines the default log levels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
-    /// `ipfs-cluster-service`, and `run` of `ipfs-cluster-follow`: the cluster's facilities at `info`.
+    /// `ipfs-cluster-service`, and `run` of `ipfs-cluster-follow`: the cluster's facilities at
+    /// `info`.
     Service,
-    /// `ipfs-cluster-ctl` and the other commands of `ipfs-cluster-follow`, which log only errors by default.
+    /// `ipfs-cluster-ctl` and the other commands of `ipfs-cluster-follow`, which log only errors by
+    /// default.
     Client,
 }
 
@@ -81,7 +85,8 @@ pub enum Program {
 pub struct LogArgs<'a> {
     /// The kind of program that is running, which determines the default log levels.
     pub program: Program,
-    /// `--loglevel` or `IPFS_CLUSTER_LOG_LEVEL`: `level` and `facility:level`, comma separated; may be empty.
+    /// `--loglevel` or `IPFS_CLUSTER_LOG_LEVEL`: `level` and `facility:level`, comma separated; may
+    /// be empty.
     pub levels: &'a str,
     /// `--debug`: sets all facilities, including those of libraries, to level `debug`.
     pub debug: bool,
@@ -89,8 +94,8 @@ pub struct LogArgs<'a> {
     pub env: &'a dyn Fn(&str) -> Option<String>,
 }
 
-/// Sets up logging for the process. Returns notices that the caller must print to stdout, as the Go implementation
-/// does.
+/// Sets up logging for the process. Returns notices that the caller must print to stdout, as the Go
+/// implementation does.
 pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
     let set = |name: &str, alias: &str| {
         (args.env)(name)
@@ -176,7 +181,8 @@ impl Levels {
         levels
     }
 
-    /// Applies the program's default levels and `--loglevel` on top of the levels from the environment.
+    /// Applies the program's default levels and `--loglevel` on top of the levels from the
+    /// environment.
     fn apply(&mut self, program: Program, text: &str, debug: bool) -> Result<Vec<String>, Error> {
         if debug {
             self.default = LevelFilter::DEBUG;
@@ -256,8 +262,8 @@ impl<S: Subscriber> Filter<S> for Levels {
     }
 }
 
-/// Parses a go-log level name, ignoring case. An empty name means `info`. Levels above `error` turn logging off,
-/// because no event uses them.
+/// Parses a go-log level name, ignoring case. An empty name means `info`. Levels above `error` turn
+/// logging off, because no event uses them.
 fn parse_level(text: &str) -> Option<LevelFilter> {
     Some(match text.to_ascii_lowercase().as_str() {
         "debug" => LevelFilter::DEBUG,
@@ -354,7 +360,8 @@ impl<'a> MakeWriter<'a> for Output {
 }
 
 impl Write for &Output {
-    /// Writes one complete log line. Errors are ignored, because a closed stderr must not stop the peer.
+    /// Writes one complete log line. Errors are ignored, because a closed stderr must not stop the
+    /// peer.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if self.is_stderr {
             let _ = io::stderr().write_all(line);
@@ -564,7 +571,8 @@ fn caller(file: &str, line: u32) -> String {
     format!("{}:{line}", &file[start..])
 }
 
-/// Formats local time with milliseconds, such as `2026-05-11T10:20:30.123Z` or `2026-05-11T12:20:30.123+0200`.
+/// Formats local time with milliseconds, such as `2026-05-11T10:20:30.123Z` or
+/// `2026-05-11T12:20:30.123+0200`.
 fn iso8601(time: Time) -> String {
     let offset = i64::from(time.offset_secs());
     let local = time.unix().saturating_add(offset);

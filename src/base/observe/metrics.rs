@@ -4,9 +4,10 @@
 //!   any crate ──add, set──▶ static atomics ◀──read── the metrics endpoint, on each scrape
 //! ```
 //!
-//! Recording a value takes only relaxed atomic operations: no lock, no lookup and no label allocation. All metric
-//! families and labels are known at compile time. Metrics that belong to one peer (its pinset, its swarm) are not kept
-//! here; the daemon reads them from the peer when it serves a scrape.
+//! Recording a value takes only relaxed atomic operations: no lock, no lookup and no label
+//! allocation. All metric families and labels are known at compile time. Metrics that belong to one
+//! peer (its pinset, its swarm) are not kept here; the daemon reads them from the peer when it
+//! serves a scrape.
 //!
 //! Counter names have no `_total` suffix, because existing dashboards use the names without it.
 
@@ -82,7 +83,8 @@ pub const BYTES: [u64; 13] = [
     4_294_967_296,
 ];
 
-/// Upper bounds of the latency histogram buckets, in microseconds. HTTP histograms skip the first [`N_RPC_ONLY`].
+/// Upper bounds of the latency histogram buckets, in microseconds. HTTP histograms skip the first
+/// [`N_RPC_ONLY`].
 pub const LATENCIES: [u64; 39] = [
     10, 50, 100, 300, 600, 800, 1000, 2000, 3000, 4000, 5000, 6000, 8000, 10_000, 13_000, 16_000,
     20_000, 25_000, 30_000, 40_000, 50_000, 65_000, 80_000, 100_000, 130_000, 160_000, 200_000,
@@ -90,7 +92,8 @@ pub const LATENCIES: [u64; 39] = [
     10_000_000, 20_000_000, 50_000_000,
 ];
 
-/// Upper bound of the last finite latency bucket, which follows those in [`LATENCIES`], in microseconds.
+/// Upper bound of the last finite latency bucket, which follows those in [`LATENCIES`], in
+/// microseconds.
 pub(super) const LAST_LATENCY: u64 = 100_000_000;
 
 /// Number of leading latency buckets that RPC histograms have and HTTP histograms omit.
@@ -170,10 +173,12 @@ pub static BLOCKS_PUT_ERRORS: Counter = Counter::new();
 pub static BLOCKS_ADDED: Counter = Counter::new();
 /// Total size in bytes of the blocks sent to the IPFS daemon.
 pub static BLOCKS_ADDED_SIZE: Counter = Counter::new();
-/// The weight (a peer's rank for new allocations, from its disk usage) that the disk informer reported last.
+/// The weight (a peer's rank for new allocations, from its disk usage) that the disk informer
+/// reported last.
 pub static INFORMER_DISK: Gauge = Gauge::new();
 
-/// Number of times that a peer failed to receive the blocks of an upload which succeeded on another peer.
+/// Number of times that a peer failed to receive the blocks of an upload which succeeded on another
+/// peer.
 pub static ADD_FAILED_DESTINATIONS: Counter = Counter::new();
 /// Pubsub messages that were accepted.
 pub static GOSSIP_RECEIVED: Counter = Counter::new();
@@ -305,8 +310,8 @@ impl HttpServer {
     }
 }
 
-/// Metrics of requests to the IPFS daemon, indexed by status code. All are reported as POST, although a redirect can
-/// turn a request into a GET.
+/// Metrics of requests to the IPFS daemon, indexed by status code. All are reported as POST,
+/// although a redirect can turn a request into a GET.
 pub static HTTP_CLIENT: [HttpClient; STATUSES.len()] =
     [const { HttpClient::new() }; STATUSES.len()];
 
@@ -328,8 +333,8 @@ impl HttpClient {
     }
 }
 
-/// Records a finished request to the IPFS daemon. Pass status 500 if there was no response, as the Go implementation
-/// does.
+/// Records a finished request to the IPFS daemon. Pass status 500 if there was no response, as the
+/// Go implementation does.
 pub fn daemon_request(status: u16, sent: u64, received: u64, took: Duration) {
     let counts = &HTTP_CLIENT[status_index(status)];
     counts.sent.observe(sent);
@@ -344,7 +349,8 @@ fn status_index(status: u16) -> usize {
     )
 }
 
-/// Returns the index of a label value, or the last index (the slot for "other") if the value was not found.
+/// Returns the index of a label value, or the last index (the slot for "other") if the value was
+/// not found.
 fn index_or_other(found: Option<usize>, n_slots: usize) -> usize {
     found.unwrap_or(n_slots - 1)
 }

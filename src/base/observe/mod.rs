@@ -1,9 +1,9 @@
 //! Observability: logs, Prometheus metrics and OpenTelemetry traces.
 //!
-//! All code logs through `tracing`, with the facility name of the Go implementation as the target (`info!(target:
-//! "pintracker", …)`). [`log`] filters the events and prints them as go-log does, because users and tools rely on those
-//! names and columns. Updating one of the [`metrics`] costs an atomic addition. Spans from [`trace`] are no-ops while
-//! tracing is disabled.
+//! All code logs through `tracing`, with the facility name of the Go implementation as the target
+//! (`info!(target: "pintracker", …)`). [`log`] filters the events and prints them as go-log does,
+//! because users and tools rely on those names and columns. Updating one of the [`metrics`] costs
+//! an atomic addition. Spans from [`trace`] are no-ops while tracing is disabled.
 
 pub mod http;
 pub mod log;

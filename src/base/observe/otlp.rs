@@ -1,6 +1,7 @@
 //! Encodes spans as an OTLP protobuf message for OpenTelemetry collectors.
 //!
-//! The OpenTelemetry crates are not used: they would add an SDK and generated protobuf code for this one message.
+//! The OpenTelemetry crates are not used: they would add an SDK and generated protobuf code for
+//! this one message.
 
 use super::span::{FinishedSpan, Kind, Value};
 use crate::protobuf::put_varint;

@@ -1,4 +1,5 @@
-//! Renders metrics in the Prometheus text format 0.0.4, including the metric families that every peer has.
+//! Renders metrics in the Prometheus text format 0.0.4, including the metric families that every
+//! peer has.
 
 use std::fmt::{self, Display, Write as _};
 use std::sync::atomic::Ordering;
@@ -65,7 +66,8 @@ impl Page {
         self.end_of_histogram(labels, n_below, sizes.sum.get() as f64, sizes.n.get());
     }
 
-    /// Adds a latency histogram in milliseconds to the current family, omitting the first `n_skipped` buckets.
+    /// Adds a latency histogram in milliseconds to the current family, omitting the first
+    /// `n_skipped` buckets.
     pub fn latencies(&mut self, labels: &[(&str, &str)], latencies: &Latencies, n_skipped: usize) {
         let mut n_below = 0;
         let bounds = LATENCIES.iter().chain([&LAST_LATENCY]);
@@ -268,8 +270,8 @@ impl Page {
         }
     }
 
-    /// Adds the HTTP and RPC metrics, which are recorded only while tracing is enabled. `methods` names the entries of
-    /// [`RPC`].
+    /// Adds the HTTP and RPC metrics, which are recorded only while tracing is enabled. `methods`
+    /// names the entries of [`RPC`].
     pub fn traced(&mut self, methods: &[String]) {
         self.http_client();
         self.http_server();
@@ -334,12 +336,14 @@ impl Page {
         for ((_, status), counts) in &completed {
             self.latencies(&of(status), &counts.latency, N_RPC_ONLY);
         }
-        let help = "Total bytes received in response bodies (not including headers but including error responses with bodies), by HTTP method and response status";
+        let help = "Total bytes received in response bodies (not including headers but including \
+            error responses with bodies), by HTTP method and response status";
         self.family(&name("received_bytes"), Kind::Histogram, help);
         for ((_, status), counts) in &completed {
             self.sizes(&of(status), &counts.received);
         }
-        let help = "Total bytes sent in request body (not including headers), by HTTP method and response status";
+        let help = "Total bytes sent in request body (not including headers), by HTTP method and \
+            response status";
         self.family(&name("sent_bytes"), Kind::Histogram, help);
         for ((_, status), counts) in &completed {
             self.sizes(&of(status), &counts.sent);

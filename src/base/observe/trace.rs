@@ -1,4 +1,5 @@
-//! Distributed tracing: records spans and exports them to an OpenTelemetry collector over OTLP/HTTP.
+//! Distributed tracing: records spans and exports them to an OpenTelemetry collector over
+//! OTLP/HTTP.
 //!
 //! ```text
 //!   incoming HTTP ─┐                  ┌─ RPC calls to other peers
@@ -8,8 +9,9 @@
 //!                   bounded queue ──▶ exporter task, which sends batches
 //! ```
 //!
-//! While tracing is disabled, [`span`] returns a no-op span. If the collector is slow or unreachable, the queue fills
-//! up and further spans are counted and dropped. Requests never wait for the collector.
+//! While tracing is disabled, [`span`] returns a no-op span. If the collector is slow or
+//! unreachable, the queue fills up and further spans are counted and dropped. Requests never wait
+//! for the collector.
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -27,7 +29,8 @@ use super::span::FinishedSpan;
 pub use super::span::{Context, Kind, Value};
 use crate::task::Tasks;
 
-/// Capacity of the queue of finished spans, which fills up while the collector is slow or unreachable.
+/// Capacity of the queue of finished spans, which fills up while the collector is slow or
+/// unreachable.
 const QUEUE_CAPACITY: usize = 4096;
 
 /// Maximum number of spans in one request to the collector.
@@ -42,7 +45,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of the final request to the collector during shutdown.
 const LAST_SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Initial backoff if a busy collector sends no `Retry-After` header. The backoff doubles after each attempt.
+/// Initial backoff if a busy collector sends no `Retry-After` header. The backoff doubles after
+/// each attempt.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How long one batch is retried against a busy collector. New spans wait in the queue meanwhile.
@@ -86,7 +90,8 @@ struct ActiveSpan {
     finished: FinishedSpan,
 }
 
-/// Starts a span. Its parent is `remote` if given, or else the current span. Without either, it starts a new trace.
+/// Starts a span. Its parent is `remote` if given, or else the current span. Without either, it
+/// starts a new trace.
 pub fn span(kind: Kind, name: impl Into<Cow<'static, str>>, remote: Option<Context>) -> Span {
     let Some(tracer) = TRACER.get() else {
         return Span(None);
@@ -186,8 +191,8 @@ impl Drop for Span {
 
 /// Arguments of [`start`].
 pub struct TraceArgs<'a> {
-    /// The configured Jaeger agent address. The collector is expected on the same host, unless an `OTEL_*` environment
-    /// variable names another endpoint.
+    /// The configured Jaeger agent address. The collector is expected on the same host, unless an
+    /// `OTEL_*` environment variable names another endpoint.
     pub jaeger_agent_endpoint: &'a Multiaddr,
     /// The fraction of traces that are exported.
     pub sampling_prob: f64,
@@ -217,7 +222,8 @@ pub enum Error {
     AlreadySet,
 }
 
-/// Enables tracing for the rest of the process. The exporter flushes its queue and exits when `tasks` stops.
+/// Enables tracing for the rest of the process. The exporter flushes its queue and exits when
+/// `tasks` stops.
 pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
     let (key, url) = collector(args)?;
     let parsed: reqwest::Url = url.parse().map_err(
@@ -269,7 +275,8 @@ pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the collector's URL, preceded by the name of the configuration key or environment variable that set it.
+/// Returns the collector's URL, preceded by the name of the configuration key or environment
+/// variable that set it.
 fn collector(args: &TraceArgs<'_>) -> Result<(&'static str, String), Error> {
     let set = |name: &str| (args.env)(name).filter(|value| !value.is_empty());
     if let Some(url) = set("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {
@@ -311,7 +318,8 @@ fn collector(args: &TraceArgs<'_>) -> Result<(&'static str, String), Error> {
     }
 }
 
-/// Parses extra HTTP headers (`k=v,k2=v2`) from the OTLP environment variable for traces, or else from the general one.
+/// Parses extra HTTP headers (`k=v,k2=v2`) from the OTLP environment variable for traces, or else
+/// from the general one.
 fn headers(env: &dyn Fn(&str) -> Option<String>) -> http::HeaderMap {
     let names = [
         "OTEL_EXPORTER_OTLP_TRACES_HEADERS",
@@ -386,8 +394,9 @@ impl Exporter {
         }
     }
 
-    /// Sends a batch of spans and clears it, even on failure. A request without a response is not retried, because the
-    /// collector may have accepted it. If the collector reports that it is busy, the request is retried with backoff.
+    /// Sends a batch of spans and clears it, even on failure. A request without a response is not
+    /// retried, because the collector may have accepted it. If the collector reports that it is
+    /// busy, the request is retried with backoff.
     async fn send(
         &mut self,
         batch: &mut Vec<FinishedSpan>,
@@ -448,8 +457,8 @@ impl Exporter {
     }
 }
 
-/// Returns `None` if the HTTP status is not retryable. Otherwise returns the delay from the `Retry-After` header
-/// (seconds or a date), if there is one.
+/// Returns `None` if the HTTP status is not retryable. Otherwise returns the delay from the
+/// `Retry-After` header (seconds or a date), if there is one.
 fn retry_after(
     status: u16,
     headers: &http::HeaderMap,

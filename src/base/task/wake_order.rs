@@ -1,8 +1,9 @@
 //! For simulations: makes the order in which tasks run depend on a seed alone.
 //!
-//! Tokio's single-threaded scheduler runs tasks in the order in which they were woken. But a `watch` channel wakes its
-//! receivers in a random order, from a generator that only unstable builds of Tokio can seed. The wake-ups that a task
-//! causes are therefore deferred until its poll ends, and then delivered in an order that the seed determines.
+//! Tokio's single-threaded scheduler runs tasks in the order in which they were woken. But a
+//! `watch` channel wakes its receivers in a random order, from a generator that only unstable
+//! builds of Tokio can seed. The wake-ups that a task causes are therefore deferred until its poll
+//! ends, and then delivered in an order that the seed determines.
 
 use std::cell::{Cell, RefCell};
 use std::pin::Pin;
@@ -16,9 +17,11 @@ use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 thread_local! {
-    /// The random generator that shuffles task wake-ups. It is set only while a simulation runs on this thread.
+    /// The random generator that shuffles task wake-ups. It is set only while a simulation runs on
+    /// this thread.
     static ORDER: RefCell<Option<StdRng>> = const { RefCell::new(None) };
-    /// Whether this thread is polling a task whose wake-ups must be deferred and delivered in seeded order.
+    /// Whether this thread is polling a task whose wake-ups must be deferred and delivered in
+    /// seeded order.
     static IS_POLLING: Cell<bool> = const { Cell::new(false) };
     /// The tasks that the current poll has woken.
     static WOKEN: RefCell<Vec<Arc<HeldWaker>>> = const { RefCell::new(Vec::new()) };
@@ -50,7 +53,8 @@ pub(super) fn seeded_fraction() -> Option<f64> {
     ORDER.with_borrow_mut(|order| order.as_mut().map(|rng| rng.random()))
 }
 
-/// Orders the wake-ups of a task if a simulation runs on this thread. Otherwise returns the task unchanged.
+/// Orders the wake-ups of a task if a simulation runs on this thread. Otherwise returns the task
+/// unchanged.
 pub fn apply(future: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
     if ORDER.with_borrow(Option::is_none) {
         future
@@ -59,12 +63,13 @@ pub fn apply(future: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
     }
 }
 
-/// Wraps a task so that a seed determines the order of its wake-ups. Has no effect without a [`SeededWakeOrder`].
+/// Wraps a task so that a seed determines the order of its wake-ups. Has no effect without a
+/// [`SeededWakeOrder`].
 pub struct Ordered<F> {
     future: Pin<Box<F>>,
     number: u64,
-    /// A wrapper around the task's waker, created at the first poll in a simulation. Caching it is safe because a Tokio
-    /// task's waker never changes.
+    /// A wrapper around the task's waker, created at the first poll in a simulation. Caching it is
+    /// safe because a Tokio task's waker never changes.
     waker: Option<Waker>,
 }
 

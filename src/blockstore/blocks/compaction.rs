@@ -1,8 +1,9 @@
 //! Removes blocks, and returns their space to the file system.
 //!
-//! A pack without live blocks is deleted. A large dead block becomes a hole at once, which copies nothing. A pack that
-//! still wastes much space is compacted: its live blocks are appended to another pack, last first. If the disk is nearly
-//! full, the old pack is cut short after every step, so a compaction needs only a few MB of free space.
+//! A pack without live blocks is deleted. A large dead block becomes a hole at once, which copies
+//! nothing. A pack that still wastes much space is compacted: its live blocks are appended to
+//! another pack, last first. If the disk is nearly full, the old pack is cut short after every
+//! step, so a compaction needs only a few MB of free space.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,7 +18,8 @@ use crate::lsm::paged;
 use crate::record::Scanner;
 use crate::{Error, files};
 
-/// Size of the smallest dead block for which a hole is punched. Smaller ones cover too few whole pages.
+/// Size of the smallest dead block for which a hole is punched. Smaller ones cover too few whole
+/// pages.
 const MIN_HOLE_BYTES: u32 = 16 << 10;
 /// Number of dead blocks that wait for a checkpoint before their holes are punched.
 const MAX_PENDING_HOLES: usize = 65_536;
@@ -25,7 +27,8 @@ const MAX_PENDING_HOLES: usize = 65_536;
 pub(super) const STEP_BYTES: u64 = if cfg!(test) { 32 << 10 } else { 4 << 20 };
 /// Free disk space below which a pack is cut short while it is compacted.
 const LOW_SPACE_BYTES: u64 = 4 << 30;
-/// An upper bound on the header of a typical record, and on the parts of two pages that a hole leaves.
+/// An upper bound on the header of a typical record, and on the parts of two pages that a hole
+/// leaves.
 const HEADER_BYTES: u64 = 64;
 const HOLE_EDGE_BYTES: u64 = 8 << 10;
 
@@ -49,8 +52,9 @@ impl<'a> Remover<'a> {
         })
     }
 
-    /// Removes the entries of `keys` for which `is_garbage` is true under the write lock, and returns the keys and sizes
-    /// of those that were present. `is_garbage` is also told whether an operation has marked the block as live.
+    /// Removes the entries of `keys` for which `is_garbage` is true under the write lock, and
+    /// returns the keys and sizes of those that were present. `is_garbage` is also told whether an
+    /// operation has marked the block as live.
     pub(crate) fn remove(
         &mut self,
         keys: Vec<Vec<u8>>,
@@ -90,7 +94,8 @@ impl<'a> Remover<'a> {
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         let store = self.store;
         let _reclaiming = store.lock_reclaiming(self.generation)?;
-        // Deleting a pack invalidates its entries, so it need not wait for the checkpoint, which may need the space.
+        // Deleting a pack invalidates its entries, so it need not wait for the checkpoint, which
+        // may need the space.
         let empty: Vec<u64> = store
             .index
             .packs()
@@ -151,7 +156,8 @@ pub(super) fn delete_if_empty(store: &Blocks, id: u64) -> Result<(), Error> {
     }
     let path = store.pack_path(id);
     match fs::remove_file(&path) {
-        // The pack is already reported, and must not keep the space of the others from being released.
+        // The pack is already reported, and must not keep the space of the others from being
+        // released.
         Err(_)
             if store
                 .index
@@ -173,8 +179,9 @@ pub(super) fn delete_if_empty(store: &Blocks, id: u64) -> Result<(), Error> {
     }
 }
 
-/// Compacts the packs that are damaged, that are in a directory with the limit zero, or in which dead blocks take more
-/// than one part in `waste_divisor`. Without a divisor, waste is ignored. A pack that fails does not hold up the others.
+/// Compacts the packs that are damaged, that are in a directory with the limit zero, or in which
+/// dead blocks take more than one part in `waste_divisor`. Without a divisor, waste is ignored. A
+/// pack that fails does not hold up the others.
 pub(crate) fn compact(store: &Blocks, waste_divisor: Option<u64>) -> Result<(), Error> {
     let ids: Vec<u64> = store
         .index
@@ -205,7 +212,8 @@ fn is_wasteful(store: &Blocks, id: u64, pack: &Pack, divisor: u64) -> bool {
     if pack.file_bytes.saturating_sub(needed) <= pack.file_bytes / divisor {
         return false;
     }
-    // A pack that is mostly holes is compacted too, so that the number of files stays proportional to the data.
+    // A pack that is mostly holes is compacted too, so that the number of files stays proportional
+    // to the data.
     let allocated = store
         .pack_path(id)
         .metadata()
@@ -295,7 +303,8 @@ pub(super) fn live_by_index(store: &Blocks, id: u64) -> Result<Vec<Live>, Error>
     Ok(live)
 }
 
-/// Verifies blocks of a pack and appends them to another. A corrupt block is dropped. Fails if one stays behind.
+/// Verifies blocks of a pack and appends them to another. A corrupt block is dropped. Fails if one
+/// stays behind.
 pub(super) fn move_blocks(store: &Blocks, id: u64, blocks: Vec<Live>) -> Result<(), Error> {
     let mut job = Job {
         blocks: Vec::new(),

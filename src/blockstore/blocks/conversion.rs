@@ -1,8 +1,8 @@
 //! Converts the LMDB file of an earlier release into packs, while the node serves its blocks.
 //!
-//! The file is treated as a pack: its blocks get index entries, and until then they are found through its B-tree. They
-//! are then moved in key order, and a hole is punched over each converted leaf page and its values. The holes record the
-//! progress and return the space.
+//! The file is treated as a pack: its blocks get index entries, and until then they are found
+//! through its B-tree. They are then moved in key order, and a hole is punched over each converted
+//! leaf page and its values. The holes record the progress and return the space.
 
 use std::fs;
 use std::ops::Range;
@@ -20,7 +20,8 @@ use crate::{Error, files};
 
 /// The creation stamp of converted blocks, which is older than every pin.
 const CREATED: u64 = 1;
-/// Number of bytes that are converted between two checkpoints, and so the free space that a conversion needs.
+/// Number of bytes that are converted between two checkpoints, and so the free space that a
+/// conversion needs.
 const CHECKPOINT_BYTES: u64 = 8 * STEP_BYTES;
 
 fn entry_of(row: &RowExtent) -> Entry {
@@ -93,7 +94,8 @@ pub(crate) fn convert(store: &Blocks) -> Result<(), Error> {
         let Leaf::Rows(page, leaf_rows) = leaf else {
             return Ok::<_, Error>(());
         };
-        // The values of one leaf page can exceed the free space, so they are released before their page.
+        // The values of one leaf page can exceed the free space, so they are released before their
+        // page.
         for row in leaf_rows {
             n_bytes += row.value.end - row.value.start + row.key.len() as u64;
             rows.push(row);
@@ -131,7 +133,8 @@ pub(crate) fn convert(store: &Blocks) -> Result<(), Error> {
     Ok(())
 }
 
-/// Moves the blocks of `rows`, and then releases their pages and the leaf `pages`, all of whose rows have been moved.
+/// Moves the blocks of `rows`, and then releases their pages and the leaf `pages`, all of whose
+/// rows have been moved.
 fn convert_step(
     store: &Blocks,
     generation: u64,
@@ -155,8 +158,8 @@ fn convert_step(
     let Ok(file) = open_for_writing(&store.pack_path(LEGACY_PACK)) else {
         return Ok(());
     };
-    // The extent of a damaged row may cover the pages of other rows, so only verified rows are released. Without holes,
-    // the space returns when the file is deleted.
+    // The extent of a damaged row may cover the pages of other rows, so only verified rows are
+    // released. Without holes, the space returns when the file is deleted.
     let mut holes = pages;
     for row in rows.into_iter().filter(|row| !row.own_pages.is_empty()) {
         let is_moved = |entry: Entry| {

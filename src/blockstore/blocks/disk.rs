@@ -54,12 +54,14 @@ pub(crate) fn has_packs(dir: &Path) -> bool {
     })
 }
 
-/// Creates the subdirectory for packs. A directory without it is offline, so that an empty mount point gets no blocks.
+/// Creates the subdirectory for packs. A directory without it is offline, so that an empty mount
+/// point gets no blocks.
 pub(crate) fn initialize(dir: &Path) -> io::Result<()> {
     files::create_dir(&dir.join(PACKS))
 }
 
-/// Marks a directory as belonging to a node. Fails if it belongs to another, whose blocks this node would collect.
+/// Marks a directory as belonging to a node. Fails if it belongs to another, whose blocks this node
+/// would collect.
 pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), String> {
     let Ok(names) = fs::read_dir(dir.join(PACKS)) else {
         return Ok(());
@@ -72,11 +74,12 @@ pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), String> {
         .collect();
     match owners.iter().find(|other| other.as_str() != owner) {
         Some(other) => Err(format!(
-            "{} holds the blocks of the IPFS node {other}: use another directory, or delete {PACKS}/{OWNER_PREFIX}{other} \
-             in it if that node no longer exists",
+            "{} holds the blocks of the IPFS node {other}: use another directory, or delete \
+             {PACKS}/{OWNER_PREFIX}{other} in it if that node no longer exists",
             dir.display()
         )),
-        // The mark cannot be written on a full or failed disk, which must not keep the node from starting.
+        // The mark cannot be written on a full or failed disk, which must not keep the node from
+        // starting.
         None if owners.is_empty() => {
             let _ = files::create(&dir.join(PACKS).join(format!("{OWNER_PREFIX}{owner}")));
             Ok(())
@@ -95,7 +98,8 @@ impl Disk {
         }
     }
 
-    /// Fails if the directory belongs to another node. Another disk can be mounted in its place at any time.
+    /// Fails if the directory belongs to another node. Another disk can be mounted in its place at
+    /// any time.
     pub(super) fn check_owner(&self) -> Result<(), String> {
         self.owner
             .as_deref()
@@ -109,8 +113,8 @@ impl Disk {
         }
     }
 
-    /// Lists the IDs and lengths of the packs. A directory that is missing, cannot be read or belongs to another node
-    /// is offline and has none.
+    /// Lists the IDs and lengths of the packs. A directory that is missing, cannot be read or
+    /// belongs to another node is offline and has none.
     pub(super) fn list(&self) -> io::Result<Vec<(u64, u64)>> {
         let dir = self.dir.display();
         let packs_dir = self.dir.join(PACKS);
@@ -141,7 +145,8 @@ impl Disk {
             Ok(packs)
         };
         let (packs, offline) = match list() {
-            // The check follows the listing, so it also covers a disk that was mounted just before it.
+            // The check follows the listing, so it also covers a disk that was mounted just before
+            // it.
             Ok(packs) => match self.check_owner() {
                 Ok(()) => (packs, None),
                 Err(cause) => (Vec::new(), Some(format!("The block directory {cause}."))),
@@ -149,7 +154,8 @@ impl Disk {
             Err(cause) if files::is_shortage(&cause) => return Err(cause),
             Err(cause) => {
                 let fault = format!(
-                    "The block directory {dir} is offline: {cause}. Mount its disk again, or create {} on a new disk.",
+                    "The block directory {dir} is offline: {cause}. Mount its disk again, or \
+                     create {} on a new disk.",
                     packs_dir.display()
                 );
                 (Vec::new(), Some(fault))
@@ -183,7 +189,8 @@ impl Disk {
         set_fault(&mut self.faults.lock().write, Some(fault));
     }
 
-    /// Puts the directory back into use after a failed write, if a file can be written and synced in it.
+    /// Puts the directory back into use after a failed write, if a file can be written and synced
+    /// in it.
     pub(super) fn probe(&self) {
         if self.faults.lock().write.is_none() {
             return;

@@ -23,11 +23,12 @@ pub enum Coverage {
     Complete,
 }
 
-/// Says up to when a block's creation stamp may be too late. If the index has forgotten a lost block, the block gets a
-/// new stamp when it is repaired, although it may belong to an older pin.
+/// Says up to when a block's creation stamp may be too late. If the index has forgotten a lost
+/// block, the block gets a new stamp when it is repaired, although it may belong to an older pin.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Doubt {
-    /// The stamp up to which a new block may have been such a repair and may have lost its parent since.
+    /// The stamp up to which a new block may have been such a repair and may have lost its parent
+    /// since.
     pub(super) until: u64,
     /// Whether forgotten blocks may still be missing.
     pub(super) is_open: bool,
@@ -75,8 +76,8 @@ impl Health {
         *self.coverage.lock()
     }
 
-    /// Returns a number that changes whenever packs are scanned. A scan brings removed blocks back, so whatever was
-    /// known to be dead before it may be live afterwards.
+    /// Returns a number that changes whenever packs are scanned. A scan brings removed blocks back,
+    /// so whatever was known to be dead before it may be live afterwards.
     pub(super) fn generation(&self) -> u64 {
         self.generation.load(Ordering::SeqCst)
     }
@@ -151,7 +152,8 @@ impl Health {
         *self.doubt.lock()
     }
 
-    /// Returns the stamp up to which a block may belong to a pin that is older than its creation stamp.
+    /// Returns the stamp up to which a block may belong to a pin that is older than its creation
+    /// stamp.
     pub(crate) fn repaired_until(&self) -> u64 {
         self.doubt().until
     }

@@ -1,7 +1,9 @@
-//! The block index, which maps multihashes to locations, and its manifest, which lists its runs and the packs.
+//! The block index, which maps multihashes to locations, and its manifest, which lists its runs and
+//! the packs.
 //!
-//! A checkpoint flushes the index and replaces the manifest. The manifest says how much of each pack the runs cover, so
-//! the rest of the packs serves as the write-ahead log. Changes require the store's write lock.
+//! A checkpoint flushes the index and replaces the manifest. The manifest says how much of each
+//! pack the runs cover, so the rest of the packs serves as the write-ahead log. Changes require the
+//! store's write lock.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,7 +32,8 @@ const ROW_BYTES: usize = 37;
 /// Number of failed reads in one pack after which all of its blocks count as missing.
 const MAX_UNREADABLE: usize = 64;
 
-/// What the index knows about a block. If the location no longer exists, the entry records that the block was lost.
+/// What the index knows about a block. If the location no longer exists, the entry records that the
+/// block was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
     pub(super) location: Location,
@@ -118,10 +121,11 @@ pub(super) struct Pack {
     /// The places at which the disk has reported an error. The blocks count as missing, but their
     /// entries stay, because the error may be temporary.
     pub(super) unreadable: Vec<Location>,
-    /// The first place at which indexing met a disk error. The pack is then not compacted, and is indexed again once
-    /// that place can be read, or at the next start.
+    /// The first place at which indexing met a disk error. The pack is then not compacted, and is
+    /// indexed again once that place can be read, or at the next start.
     pub(super) unindexed: Option<Location>,
-    /// The fault, while the file cannot be opened. All of its blocks count as missing, but their entries stay.
+    /// The fault, while the file cannot be opened. All of its blocks count as missing, but their
+    /// entries stay.
     pub(super) open_fault: Option<String>,
 }
 
@@ -157,8 +161,8 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// Opens the index, or returns an empty one without a summary if it is missing or damaged. The packs of the manifest
-    /// are on disk 0 until they are found.
+    /// Opens the index, or returns an empty one without a summary if it is missing or damaged. The
+    /// packs of the manifest are on disk 0 until they are found.
     pub(super) fn open(dir: &Path) -> io::Result<(Self, Option<Summary>)> {
         let (rows, summary, packs) = match read_manifest(dir) {
             Ok((rows, summary, packs)) => (rows, Some(summary), packs),
@@ -185,7 +189,8 @@ impl Index {
         self.remove_unused_files(false);
     }
 
-    /// A directory that cannot be listed is left to the next checkpoint, which creates it or reports the fault.
+    /// A directory that cannot be listed is left to the next checkpoint, which creates it or
+    /// reports the fault.
     fn remove_unused_files(&self, keeps_manifest: bool) {
         let mut used: Vec<PathBuf> = self
             .rows
@@ -200,7 +205,8 @@ impl Index {
             .map_while(Result::ok)
         {
             let path = file.path();
-            // A damaged file may also refuse to be deleted. It is then only in the way of its own name.
+            // A damaged file may also refuse to be deleted. It is then only in the way of its own
+            // name.
             if path.is_file()
                 && !used.contains(&path)
                 && let Err(cause) = fs::remove_file(&path)
@@ -247,7 +253,8 @@ impl Index {
             })
     }
 
-    /// Returns whether a location exists in a pack that can be relied on, so that its block need not be written again.
+    /// Returns whether a location exists in a pack that can be relied on, so that its block need
+    /// not be written again.
     pub(super) fn is_durable(&self, location: Location) -> bool {
         self.exists(location)
             && self

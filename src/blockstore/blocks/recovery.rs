@@ -1,5 +1,5 @@
-//! Keeps the index in step with the files. One mechanism serves a crash, a lost index, and a disk that leaves or returns:
-//! the packs are listed, and whatever the index does not cover is scanned.
+//! Keeps the index in step with the files. One mechanism serves a crash, a lost index, and a disk
+//! that leaves or returns: the packs are listed, and whatever the index does not cover is scanned.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -41,7 +41,8 @@ pub(super) fn start(store: &Blocks, summary: Option<Summary>, is_new: bool) -> i
             warn!(target: "node", "there is no usable block index, so it is built from the pack files");
             store.health.start_rebuild();
         }
-        // Without a manifest, a crash would look like the loss of the index. A full disk must not prevent the start.
+        // Without a manifest, a crash would look like the loss of the index. A full disk must not
+        // prevent the start.
         None if is_new => drop(writer.checkpoint(store)),
         // The packs may have been lost together with the index.
         None => store.health.record_unknown_loss(),
@@ -91,13 +92,15 @@ pub(super) fn update_packs(store: &Blocks, writer: &mut Writer) -> io::Result<()
             pack.disk = disk;
             pack.file_bytes = file_bytes;
             if id == LEGACY_PACK {
-                // Entries beyond the end of a truncated file count too, until they are found to be lost.
+                // Entries beyond the end of a truncated file count too, until they are found to be
+                // lost.
                 pack.indexed_bytes = u64::MAX;
             }
         }
     });
     if lost.n_objects > 0 {
-        error!(target: "node", "the pack files of {} blocks ({}) are missing; check that all disks are mounted and listed in ipfs_connector.blockstore.directories", lost.n_objects, size::bytes(lost.n_bytes));
+        error!(target: "node", "the pack files of {} blocks ({}) are missing; check that all disks \
+            are mounted and listed in ipfs_connector.blockstore.directories", lost.n_objects, size::bytes(lost.n_bytes));
     }
     if lost.n_objects > 0 || has_lost_records {
         store.health.record_loss(0);
@@ -106,8 +109,8 @@ pub(super) fn update_packs(store: &Blocks, writer: &mut Writer) -> io::Result<()
     Ok(())
 }
 
-/// Rebuilds or completes the index if necessary, saves it, and merges its runs. `probes` says whether to look for files
-/// that have disappeared or appeared.
+/// Rebuilds or completes the index if necessary, saves it, and merges its runs. `probes` says
+/// whether to look for files that have disappeared or appeared.
 pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
     let failed = |cause: io::Error| Error::message(format!("listing the block files: {cause}"));
     if probes && !store.index.has_its_files() {
@@ -156,7 +159,8 @@ fn probe_faults(store: &Blocks) {
         .into_iter()
         .filter(|(id, _)| File::open(store.pack_path(*id)).is_ok())
     {
-        // A bad sector takes long to fail, so the first one ends the probe, and is tried last in the next.
+        // A bad sector takes long to fail, so the first one ends the probe, and is tried last in
+        // the next.
         let n_readable = pack
             .unreadable
             .iter()
@@ -273,11 +277,12 @@ fn index_packs(store: &Blocks) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes a pack durable before more of it is indexed. After a crash of the program, its last records may be only in the
-/// page cache, and a new write of their blocks would be acknowledged without a sync.
+/// Makes a pack durable before more of it is indexed. After a crash of the program, its last
+/// records may be only in the page cache, and a new write of their blocks would be acknowledged
+/// without a sync.
 ///
-/// If the sync fails, the records can still be read, but no later sync would save them. The pack then counts as damaged,
-/// so its blocks are moved, and a new write of one is not skipped.
+/// If the sync fails, the records can still be read, but no later sync would save them. The pack
+/// then counts as damaged, so its blocks are moved, and a new write of one is not skipped.
 fn sync_tail(store: &Blocks, id: u64, pack: &Pack, file: &File) {
     match files::sync(file) {
         // A file system that accepts no writes has none to sync.

@@ -19,8 +19,8 @@ pub(crate) struct Cursor {
     pub(crate) offset: u64,
 }
 
-/// Verifies the next blocks, and drops those that are corrupt. Returns the next cursor and the number of bytes that were
-/// verified, or `None` after the last pack.
+/// Verifies the next blocks, and drops those that are corrupt. Returns the next cursor and the
+/// number of bytes that were verified, or `None` after the last pack.
 pub(crate) fn step(store: &Blocks, cursor: Cursor) -> Result<Option<(Cursor, u64)>, Error> {
     store.wait_for(Coverage::Complete)?;
     let next = store
@@ -104,7 +104,8 @@ pub(crate) fn step(store: &Blocks, cursor: Cursor) -> Result<Option<(Cursor, u64
     )))
 }
 
-/// Verifies the rest of a pack in which a scan misses records, and returns the number of bytes that were verified.
+/// Verifies the rest of a pack in which a scan misses records, and returns the number of bytes that
+/// were verified.
 fn verify_by_index(store: &Blocks, id: u64, start: u64) -> Result<u64, Error> {
     if store
         .index

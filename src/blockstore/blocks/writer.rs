@@ -1,4 +1,5 @@
-//! The state behind the block store's write lock: it appends records to packs, updates the index and checkpoints it.
+//! The state behind the block store's write lock: it appends records to packs, updates the index
+//! and checkpoints it.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
@@ -32,7 +33,8 @@ pub(super) struct NewBlock {
     pub(super) data: Bytes,
     pub(super) leaf_flags: u8,
     pub(super) checksum: u32,
-    /// The block's present location if it is being moved. The move is skipped if the block is no longer there.
+    /// The block's present location if it is being moved. The move is skipped if the block is no
+    /// longer there.
     pub(super) moved_from: Option<Location>,
 }
 
@@ -58,7 +60,8 @@ type Selected<'j> = (&'j NewBlock, Option<Entry>);
 
 #[derive(Default)]
 pub(super) struct Writer {
-    /// The pack that each disk appends to. Packs from before the start of the program are never appended to.
+    /// The pack that each disk appends to. Packs from before the start of the program are never
+    /// appended to.
     open_packs: BTreeMap<usize, OpenPack>,
     unsaved_bytes: u64,
     has_unsaved_changes: bool,
@@ -75,7 +78,8 @@ struct OpenPack {
 }
 
 impl Writer {
-    /// Stores the blocks of several jobs with one sync per disk, starting with the disk that has the most space.
+    /// Stores the blocks of several jobs with one sync per disk, starting with the disk that has
+    /// the most space.
     pub(super) fn commit(&mut self, store: &Blocks, jobs: &[Job]) -> Vec<Stored> {
         let stamp = store.leases.next_stamp();
         let mut results: Vec<Option<Stored>> = jobs.iter().map(|_| None).collect();
@@ -142,8 +146,8 @@ impl Writer {
             .collect()
     }
 
-    /// Returns the blocks of a job that must be written. Stamps the others, so that a collection treats them as just
-    /// written.
+    /// Returns the blocks of a job that must be written. Stamps the others, so that a collection
+    /// treats them as just written.
     fn select<'j>(
         &mut self,
         store: &Blocks,
@@ -295,7 +299,8 @@ impl Writer {
         self.has_unsaved_changes = true;
     }
 
-    /// Checkpoints if many changes are unsaved. A failure loses nothing, because the packs have the blocks.
+    /// Checkpoints if many changes are unsaved. A failure loses nothing, because the packs have the
+    /// blocks.
     pub(super) fn checkpoint_if_due(&mut self, store: &Blocks) {
         if std::mem::take(&mut self.is_checkpoint_due) {
             if let Err(cause) = self.checkpoint(store) {
@@ -393,7 +398,8 @@ fn no_space(store: &Blocks, job: &Job) -> NoSpace {
     let keys = match store.disks.len() {
         1 => "ipfs_connector.embedded.storage_max_bytes",
         _ => {
-            "ipfs_connector.embedded.storage_max_bytes or a limit in ipfs_connector.blockstore.directories"
+            "ipfs_connector.embedded.storage_max_bytes or a limit in \
+             ipfs_connector.blockstore.directories"
         }
     };
     let is_at_limit = (0..store.disks.len())
@@ -410,8 +416,8 @@ fn no_space(store: &Blocks, job: &Job) -> NoSpace {
     let limit = size::bytes(store.max_bytes());
     let needed = size::bytes(n_bytes);
     let message = format!(
-        "{} and run `ipfs-cluster-ctl ipfs gc`, or {remedy} (the limit is {limit}, {used} are used, and the next write \
-         needs {needed})",
+        "{} and run `ipfs-cluster-ctl ipfs gc`, or {remedy} (the limit is {limit}, {used} are \
+         used, and the next write needs {needed})",
         Error::FULL
     );
     NoSpace {

@@ -1,7 +1,9 @@
-//! Decides when the repository counts as full, and when and how much garbage is collected automatically.
+//! Decides when the repository counts as full, and when and how much garbage is collected
+//! automatically.
 //!
-//! Above the watermark, garbage older than the grace period is removed. If a write does not fit or the repository counts
-//! as full, the period is shortened step by step until there is enough space, so the oldest garbage goes first.
+//! Above the watermark, garbage older than the grace period is removed. If a write does not fit or
+//! the repository counts as full, the period is shortened step by step until there is enough space,
+//! so the oldest garbage goes first.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -20,7 +22,8 @@ const GRACE_DIVISOR: u32 = 8;
 const MIN_GRACE: Duration = Duration::from_millis(100);
 /// Like [`WASTE_DIVISOR`], if the disk lacks space that the limit would allow.
 const URGENT_WASTE_DIVISOR: u64 = 50;
-/// Minimum time until a collection that did not free enough is repeated although nothing has changed.
+/// Minimum time until a collection that did not free enough is repeated although nothing has
+/// changed.
 const MIN_BACKOFF: Duration = Duration::from_secs(60);
 /// After a collection that did not free enough, the next one waits this many times its duration.
 const BACKOFF_FACTOR: u32 = 10;
@@ -98,7 +101,8 @@ impl Usage {
         self.used.saturating_add(self.free)
     }
 
-    /// Returns the free space below which the repository counts as full. It is left for pins that are in progress.
+    /// Returns the free space below which the repository counts as full. It is left for pins that
+    /// are in progress.
     fn headroom(self) -> u64 {
         (self.capacity() / 50)
             .min(1 << 30)
@@ -110,9 +114,9 @@ impl Usage {
     }
 }
 
-/// Returns the storage limit that the node reports, from which a cluster computes its free space. It is capped by the
-/// free disk space, and leaves nothing free once the repository counts as full, or cannot write its catalog or index.
-/// Performs blocking I/O.
+/// Returns the storage limit that the node reports, from which a cluster computes its free space.
+/// It is capped by the free disk space, and leaves nothing free once the repository counts as full,
+/// or cannot write its catalog or index. Performs blocking I/O.
 pub fn reported_limit(repo: &Repo) -> u64 {
     let usage = Usage::of(repo);
     let is_closed = usage.free < usage.headroom() || repo.write_fault().is_some();
@@ -124,8 +128,8 @@ pub fn reported_limit(repo: &Repo) -> u64 {
     limit.min(repo.blocks().max_bytes())
 }
 
-/// Collects garbage if that is automatic and due. `needed_bytes` is the size of a write that was refused, or zero.
-/// Performs blocking I/O.
+/// Collects garbage if that is automatic and due. `needed_bytes` is the size of a write that was
+/// refused, or zero. Performs blocking I/O.
 pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     let Some(policy) = &repo.collector().policy else {
         return;
@@ -188,7 +192,8 @@ pub(crate) fn forget_old_unpins(repo: &Repo) -> Result<(), Error> {
     repo.pins().forget_unpins(stamp_before(grace))
 }
 
-/// Removes the garbage that is older than the grace period, and younger garbage until `wanted_bytes` are free.
+/// Removes the garbage that is older than the grace period, and younger garbage until
+/// `wanted_bytes` are free.
 fn collect(repo: &Repo, policy: &Policy, wanted_bytes: u64) -> Result<(), Error> {
     if repo.has_lost_pins() {
         return Err(Error::message(

@@ -6,8 +6,8 @@
 //!   row  = key length u16 | value length u32, or all ones for a tombstone | key | value
 //! ```
 //!
-//! The fence page stays in memory. It maps a short lower bound of each page's keys to the page's offset, so a lookup
-//! reads one page.
+//! The fence page stays in memory. It maps a short lower bound of each page's keys to the page's
+//! offset, so a lookup reads one page.
 
 use std::fs::File;
 use std::io::{self, BufWriter, ErrorKind, Write as _};
@@ -20,7 +20,8 @@ use crate::record::checksum;
 
 const PAGE_BYTES: usize = 4096;
 const TOMBSTONE: u32 = u32::MAX;
-/// Upper bound on the fence page, which limits what a damaged offset can allocate. It suffices for 3 billion rows.
+/// Upper bound on the fence page, which limits what a damaged offset can allocate. It suffices for
+/// 3 billion rows.
 const MAX_FENCE_BYTES: u64 = 1 << 30;
 
 /// A key and its value, or `None` for a tombstone.

@@ -164,7 +164,8 @@ fn write_fault_lasts_until_a_write_succeeds() {
     let packs = dir.path().join("blocks/packs");
     fs::remove_dir(&packs).unwrap();
     assert!(repo.put(&[noise(1, 10)]).is_err());
-    // The directory can be listed again, but a directory in the place of the probe's file refuses the write.
+    // The directory can be listed again, but a directory in the place of the probe's file refuses
+    // the write.
     fs::create_dir_all(packs.join("probe")).unwrap();
     maintain_once(&repo);
     assert!(repo.blocks().faults()[0].starts_with("Writing to") && repo.blocks().space() == 0);

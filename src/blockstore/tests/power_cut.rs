@@ -92,7 +92,8 @@ impl Disk {
         paths.sort();
         paths.dedup();
         for path in paths {
-            // A name that was created, replaced or deleted since the directory's last sync has either state.
+            // A name that was created, replaced or deleted since the directory's last sync has
+            // either state.
             let old = self.names.get(&path).map(|file| file.try_clone().unwrap());
             let new = File::open(&path).ok();
             let copy = image.path().join(path.strip_prefix(&self.dir).unwrap());

@@ -1,4 +1,5 @@
-//! HTTP over libp2p streams, which `ipfs-cluster-ctl` uses for API addresses that contain a peer id.
+//! HTTP over libp2p streams, which `ipfs-cluster-ctl` uses for API addresses that contain a peer
+//! id.
 
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use net::host::{HTTP, Host, HostArgs};
 use tokio::sync::OnceCell;
 use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 
-/// Returns a dialer with an ephemeral identity, which uses the cluster secret if one is given. All requests of a
-/// command share one libp2p host.
+/// Returns a dialer with an ephemeral identity, which uses the cluster secret if one is given. All
+/// requests of a command share one libp2p host.
 pub(in crate::cli) fn dialer(secret: Option<[u8; 32]>) -> Dialer {
     let host = Arc::new(OnceCell::new());
     let tasks = Tasks::new();

@@ -1,7 +1,8 @@
-//! Argument parsing for the follower. Each cluster acts as a subprogram: `ipfs-cluster-follow NAME …`.
+//! Argument parsing for the follower. Each cluster acts as a subprogram:
+//! `ipfs-cluster-follow NAME …`.
 //!
-//! Unlike in `ipfs-cluster-service` and `ipfs-cluster-ctl`, flags must precede positional arguments at every level, and
-//! an unknown command runs `info`. Go: urfave/cli v2.
+//! Unlike in `ipfs-cluster-service` and `ipfs-cluster-ctl`, flags must precede positional arguments
+//! at every level, and an unknown command runs `info`. Go: urfave/cli v2.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -47,7 +48,8 @@ pub(in crate::cli) enum Action {
     },
 }
 
-/// Parses a command line. `args` excludes the program name, and `home` is the default of `--config`.
+/// Parses a command line. `args` excludes the program name, and `home` is the default of
+/// `--config`.
 pub(in crate::cli) fn parse(
     home: &Path,
     args: Vec<OsString>,
@@ -198,7 +200,8 @@ pub(in crate::cli) fn program(home: &Path) -> App {
                 home.to_string_lossy(),
             )
             .env("IPFS_CLUSTER_PATH"),
-            // These options are flags and not subcommands, because any first argument could be the name of a cluster.
+            // These options are flags and not subcommands, because any first argument could be the
+            // name of a cluster.
             Flag::string(
                 "completion",
                 "print a completion script for bash, zsh or fish",
@@ -248,7 +251,8 @@ pub(in crate::cli) fn cluster(name: &str) -> App {
                     ),
                     Flag::bool(
                         "start-empty",
-                        "start with an empty pinset although the directory has the data of a Go peer",
+                        "start with an empty pinset although the directory has the data of a Go \
+                         peer",
                     ),
                     gateway(),
                 ],

@@ -62,7 +62,8 @@ fn listing(names: &[String]) -> String {
     )
 }
 
-/// Runs `info`: prints the configuration directory and source, and whether the peer and its IPFS daemon are online.
+/// Runs `info`: prints the configuration directory and source, and whether the peer and its IPFS
+/// daemon are online.
 pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
     follower.check_initialized()?;
     let (source, daemon) = match follower.load().await {
@@ -85,7 +86,8 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
         Err(cause) => return Err(follower.load_failure(&cause)),
     };
     print(&format!(
-        "Information about follower peer for Cluster \"{}\":\n\nConfig folder: {}\nConfig source URL: {}\n",
+        "Information about follower peer for Cluster \"{}\":\n\nConfig folder: {}\nConfig source \
+         URL: {}\n",
         follower.name,
         follower.folder.display(),
         one_line(&source)
@@ -111,7 +113,8 @@ fn daemon_of(follower: &Follower, config: &Config) -> IpfsHttp {
     daemon
 }
 
-/// Runs `list`: prints the pins of the running peer, or reads them from disk if the peer does not respond.
+/// Runs `list`: prints the pins of the running peer, or reads them from disk if the peer does not
+/// respond.
 pub(super) async fn list(follower: &Follower) -> Result<(), Failure> {
     follower.check_initialized()?;
     let client = follower.client().await?;
@@ -121,12 +124,13 @@ pub(super) async fn list(follower: &Follower) -> Result<(), Failure> {
         match item {
             Ok(info) => {
                 has_printed = true;
-                // The status request is local, so the map of statuses by peer contains only this peer.
+                // The status request is local, so the map of statuses by peer contains only this
+                // peer.
                 let view = info.peer_map.iter().next().map(|(_, view)| view);
                 print(&line(info.cid.as_ref(), &info.name, view));
             }
-            // If the running peer fails after some pins were printed, reading the pinset from disk would list those
-            // pins twice.
+            // If the running peer fails after some pins were printed, reading the pinset from disk
+            // would list those pins twice.
             Err(cause) if has_printed => {
                 return Err(failure(cause, "error obtaining the pinset"));
             }
@@ -158,8 +162,8 @@ fn row(status: &str, cid: Option<&Cid>, name: &str, error: &str) -> String {
     )
 }
 
-/// Prints the pinset from the stopped peer's database. The remote configuration is not fetched, because it may be
-/// served by an IPFS daemon that is not running either.
+/// Prints the pinset from the stopped peer's database. The remote configuration is not fetched,
+/// because it may be served by an IPFS daemon that is not running either.
 fn list_offline(follower: &Follower) -> Result<(), Failure> {
     let operation = "error obtaining the pinset";
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);

@@ -17,7 +17,8 @@ pub(super) fn init(follower: &Follower, flags: &Values, url: &str) -> Result<(),
     }
     if follower.folder.exists() {
         print_error(&format!(
-            "Configuration for this cluster already exists.\nPlease delete {} if you wish to re-initialize.",
+            "Configuration for this cluster already exists.\nPlease delete {} if you wish to \
+             re-initialize.",
             follower.folder.display()
         ));
         return Err(silent_failure());
@@ -25,7 +26,8 @@ pub(super) fn init(follower: &Follower, flags: &Values, url: &str) -> Result<(),
     write(follower, flags, url)
 }
 
-/// Initializes the cluster for `run --init`. An existing directory is left unchanged and is not an error.
+/// Initializes the cluster for `run --init`. An existing directory is left unchanged and is not an
+/// error.
 pub(super) fn init_if_missing(
     follower: &Follower,
     flags: &Values,
@@ -80,8 +82,8 @@ fn write(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Returns the configuration source: `url` itself if it is an HTTP URL, and otherwise its path on the IPFS gateway. A
-/// gateway without a scheme is kept as given, and is fetched over HTTP.
+/// Returns the configuration source: `url` itself if it is an HTTP URL, and otherwise its path on
+/// the IPFS gateway. A gateway without a scheme is kept as given, and is fetched over HTTP.
 fn source(gateway: &str, url: &str) -> String {
     if url.starts_with("http://") || url.starts_with("https://") {
         return url.to_owned();

@@ -6,12 +6,14 @@
 //!                              └─ run:  wait for IPFS ─ load ─ apply follower settings ─ daemon::run
 //! ```
 //!
-//! - Each cluster has its own directory under `--config`. A cluster is initialized if that directory exists.
-//! - A follower runs the same peer as `ipfs-cluster-service`, with some settings that the remote configuration (the
-//!   template) cannot override. See `run::apply_follower_settings`.
-//! - Unlike the service, a follower keeps no `cluster.lock` in its configuration directory. A lock in the database
-//!   directory prevents two peers from sharing it.
-//! - An error prints its cause and then the failed operation, on separate lines. The exit code is 1.
+//! - Each cluster has its own directory under `--config`. A cluster is initialized if that
+//!   directory exists.
+//! - A follower runs the same peer as `ipfs-cluster-service`, with some settings that the remote
+//!   configuration (the template) cannot override. See `run::apply_follower_settings`.
+//! - Unlike the service, a follower keeps no `cluster.lock` in its configuration directory. A lock
+//!   in the database directory prevents two peers from sharing it.
+//! - An error prints its cause and then the failed operation, on separate lines. The exit code
+//!   is 1.
 
 pub(super) mod app;
 mod info;
@@ -66,7 +68,8 @@ impl Follower {
             return Ok(());
         }
         print(&format!(
-            "\nThis cluster peer has not been initialized.\n\nTry running \"{NAME} {} init <config-url>\" first.\n",
+            "\nThis cluster peer has not been initialized.\n\nTry running \"{NAME} {} init \
+             <config-url>\" first.\n",
             self.name
         ));
         Err(silent_failure())
@@ -78,8 +81,8 @@ impl Follower {
         Ok((config, identity))
     }
 
-    /// Loads the configuration and identity for starting the peer. Unlike [`Follower::load`], it uses a cached copy if
-    /// the remote configuration is unreachable.
+    /// Loads the configuration and identity for starting the peer. Unlike [`Follower::load`], it
+    /// uses a cached copy if the remote configuration is unreachable.
     async fn load_to_run(&self) -> Result<(Config, Identity), Error> {
         let config = Config::load_to_run(&self.service_json(), &self.env).await?;
         let (identity, _) = Identity::load(&self.identity_json(), &self.service_json(), &self.env)?;
@@ -105,8 +108,8 @@ impl Follower {
     async fn client(&self) -> Result<RestClient, Failure> {
         let operation = "error creating client";
         let addr = match self.env.get(API_VARIABLE).filter(|value| !value.is_empty()) {
-            // The variable may list several API addresses. The peer listens on all of them, and the client uses the
-            // first.
+            // The variable may list several API addresses. The peer listens on all of them, and the
+            // client uses the first.
             Some(list) => {
                 let first = list.split(',').next().unwrap_or_default();
                 parse_multiaddr(first).map_err(|cause| {
@@ -188,7 +191,8 @@ fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), F
     }
     let runtime = tokio::runtime::Runtime::new().map_err(failed("starting the runtime"))?;
     let result = runtime.block_on(dispatch(&follower, command, &flags, env));
-    // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for it.
+    // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for
+    // it.
     runtime.shutdown_background();
     result
 }

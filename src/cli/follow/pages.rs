@@ -1,4 +1,5 @@
-//! Help pages of the follower, in the layout of urfave/cli v2: descriptions are indented and `--help` is always listed.
+//! Help pages of the follower, in the layout of urfave/cli v2: descriptions are indented and
+//! `--help` is always listed.
 
 use crate::cli::help::{aligned, commands, options};
 use crate::cli::table::{App, Command, Flag};

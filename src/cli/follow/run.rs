@@ -23,10 +23,9 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Number of attempts to reach the IPFS daemon per progress message.
 const POLLS_PER_MESSAGE: u32 = 10;
 
-/// Log levels of a follower: `info` everywhere, including libraries, except for the REST request log, which every
-/// `list` command would write to. Go: `setLogLevels`.
-const LEVELS: &str = "info,restapilog:error,p2p-gorpc:info,swarm2:info,libp2p-raft:info,raftlib:info,badger:info,\
-                      badger3:info,pebble:info";
+/// Log levels of a follower: `info` everywhere, including libraries, except for the REST request
+/// log, which every `list` command would write to. Go: `setLogLevels`.
+const LEVELS: &str = "info,restapilog:error,p2p-gorpc:info,swarm2:info,libp2p-raft:info,raftlib:info,badger:info,badger3:info,pebble:info";
 
 pub(super) async fn run(
     follower: &Follower,
@@ -68,7 +67,8 @@ pub(super) async fn run(
     }
 }
 
-/// Waits for the IPFS daemon, loads the remote configuration, and applies the fixed settings of a follower over it.
+/// Waits for the IPFS daemon, loads the remote configuration, and applies the fixed settings of a
+/// follower over it.
 async fn prepare(
     follower: &Follower,
     is_embedded: bool,
@@ -96,8 +96,9 @@ async fn prepare(
     })
 }
 
-/// Waits until the IPFS daemon responds, because its gateway may serve the remote configuration. Returns early if that
-/// configuration is available without the daemon and enables the embedded IPFS node.
+/// Waits until the IPFS daemon responds, because its gateway may serve the remote configuration.
+/// Returns early if that configuration is available without the daemon and enables the embedded
+/// IPFS node.
 async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
     print("Checking if IPFS is online (will wait for 2 minutes)...\n");
     let config = IpfsHttp::from_env(&follower.env).unwrap_or_default();
@@ -141,9 +142,9 @@ async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
         .map_err(timed_out)
 }
 
-/// Applies the settings that every follower has, regardless of its remote configuration: no writes, no metrics, no
-/// tracing, and no API except the REST API on its Unix socket. Only `CLUSTER_RESTAPI_*` environment variables can
-/// change that API's settings. Go: `runCmd`.
+/// Applies the settings that every follower has, regardless of its remote configuration: no writes,
+/// no metrics, no tracing, and no API except the REST API on its Unix socket. Only
+/// `CLUSTER_RESTAPI_*` environment variables can change that API's settings. Go: `runCmd`.
 fn apply_follower_settings(follower: &Follower, config: &mut Config) -> Result<(), Failure> {
     config.crdt.present = true;
     config.raft.present = false;
@@ -175,8 +176,9 @@ fn apply_follower_settings(follower: &Follower, config: &mut Config) -> Result<(
     Ok(())
 }
 
-/// Takes the lock that excludes a second follower and the commands of `ipfs-cluster-service`. The lock file is in the
-/// database directory, because a follower keeps none in its configuration directory.
+/// Takes the lock that excludes a second follower and the commands of `ipfs-cluster-service`. The
+/// lock file is in the database directory, because a follower keeps none in its configuration
+/// directory.
 fn lock(config: &Config) -> Result<Lock, Failure> {
     let directory = config.datastore.lmdb.path(&config.folder);
     let lock = Lock::check(&config.folder).and_then(|()| Lock::take(&directory));

@@ -35,7 +35,8 @@ async fn rebuild(context: &Context) -> Result<(), Failure> {
     let directory = config.embedded.path(&folder);
     if !directory.is_dir() {
         let cause = format!(
-            "there is no embedded IPFS node in {}; name the peer's configuration directory with --config",
+            "there is no embedded IPFS node in {}; name the peer's configuration directory with \
+             --config",
             directory.display()
         );
         return Err(Failure::new(OPERATION, cause));

@@ -1,4 +1,5 @@
-//! The `demo` command: runs several peers with embedded IPFS nodes in this process, and shows a live status table.
+//! The `demo` command: runs several peers with embedded IPFS nodes in this process, and shows a
+//! live status table.
 
 use std::cell::RefCell;
 use std::io::IsTerminal as _;
@@ -94,7 +95,8 @@ fn addresses(demo: &Demo) -> String {
     }
     if let Some(peer) = demo.peers().first() {
         text.push_str(&format!(
-            "\nIn a browser:  http://{}/ui/\nAdd a file:    ipfs-cluster-ctl --host {} add FILE\nCtrl-C stops the cluster and removes what it has stored.\n\n",
+            "\nIn a browser:  http://{}/ui/\nAdd a file:    ipfs-cluster-ctl --host {} add \
+             FILE\nCtrl-C stops the cluster and removes what it has stored.\n\n",
             authority(&peer.rest),
             peer.rest
         ));

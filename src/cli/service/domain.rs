@@ -1,6 +1,8 @@
-//! `up --domain`: opens the embedded node to the public under a host name, behind a reverse proxy on the same machine.
+//! `up --domain`: opens the embedded node to the public under a host name, behind a reverse proxy
+//! on the same machine.
 //!
-//! The gateway and the secure WebSocket share that name and port 443. The proxy tells them apart by `Upgrade`.
+//! The gateway and the secure WebSocket share that name and port 443. The proxy tells them apart by
+//! `Upgrade`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -26,13 +28,15 @@ impl Domain {
             Ok(Self(text.to_ascii_lowercase()))
         } else {
             Err(format!(
-                "--domain {text:?} is not a host name; write it as ipfs.example.org, without a scheme or a port"
+                "--domain {text:?} is not a host name; write it as ipfs.example.org, without a \
+                 scheme or a port"
             ))
         }
     }
 
-    /// Changes `config` and its file at `path`, and returns the text for the user, which includes the Caddyfile. If the
-    /// domain is already announced, the operator's later changes are kept. Performs blocking I/O.
+    /// Changes `config` and its file at `path`, and returns the text for the user, which includes
+    /// the Caddyfile. If the domain is already announced, the operator's later changes are kept.
+    /// Performs blocking I/O.
     pub(super) fn apply(
         &self,
         config: &mut Config,
@@ -145,7 +149,8 @@ impl Domain {
         let changed = changed.ok_or_else(|| {
             let source = display_source(config.source.as_deref().unwrap_or("another file"));
             format!(
-                "--domain cannot change the configuration, because it comes from {source}; change it there"
+                "--domain cannot change the configuration, because it comes from {source}; \
+                 change it there"
             )
         })?;
         let lists = config.folder.join(DENYLISTS);
@@ -175,7 +180,8 @@ fn add_websocket(listeners: &mut Vec<Multiaddr>) {
     }
 }
 
-/// Returns where a proxy reaches a listener that has a fixed TCP port, followed by exactly the protocols `suffix`.
+/// Returns where a proxy reaches a listener that has a fixed TCP port, followed by exactly the
+/// protocols `suffix`.
 fn socket_of(addr: &Multiaddr, suffix: &[&str]) -> Option<SocketAddr> {
     let mut parts = addr.iter();
     let ip: IpAddr = match parts.next()? {
@@ -194,8 +200,8 @@ fn socket_of(addr: &Multiaddr, suffix: &[&str]) -> Option<SocketAddr> {
         .then(|| SocketAddr::new(ip, port))
 }
 
-/// Returns the first suitable listener. Fails if its port is in use, because the node would move to another port, and
-/// the proxy would expose the other program.
+/// Returns the first suitable listener. Fails if its port is in use, because the node would move to
+/// another port, and the proxy would expose the other program.
 fn local_socket(listeners: &[Multiaddr], suffix: &[&str], key: &str) -> Result<SocketAddr, String> {
     let found = listeners
         .iter()

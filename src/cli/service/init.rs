@@ -46,8 +46,8 @@ pub(super) fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     release_lock(lock, result)
 }
 
-/// Handles `init` in a directory that already has a configuration or an identity: converts, overwrites or keeps the
-/// configuration, depending on the flags and the user's confirmation.
+/// Handles `init` in a directory that already has a configuration or an identity: converts,
+/// overwrites or keeps the configuration, depending on the flags and the user's confirmation.
 fn replace(
     context: &Context,
     run: &Run,
@@ -93,7 +93,8 @@ fn flat_text(context: &Context) -> Result<String, Failure> {
     }
 }
 
-/// Converts a 0.0.x configuration to the current layout. The old file is kept as `service.json.0.0`.
+/// Converts a 0.0.x configuration to the current layout. The old file is kept as
+/// `service.json.0.0`.
 fn convert(
     context: &Context,
     run: &Run,
@@ -134,8 +135,8 @@ fn convert(
     save(context, &converted.config, &converted.peers)
 }
 
-/// Writes a default configuration without prompting, for `daemon --init`. The caller holds the lock and has checked
-/// that no configuration exists.
+/// Writes a default configuration without prompting, for `daemon --init`. The caller holds the lock
+/// and has checked that no configuration exists.
 pub(super) fn write_defaults(context: &Context, embedded: bool) -> Result<(), Failure> {
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &context.folder);
     if embedded {
@@ -148,8 +149,8 @@ pub(super) fn write_defaults(context: &Context, embedded: bool) -> Result<(), Fa
     save(context, &config, &[])
 }
 
-/// Adds the embedded IPFS node's section to a new configuration. The `ipfshttp` section is omitted, because its daemon
-/// address would be ignored and its other settings have defaults.
+/// Adds the embedded IPFS node's section to a new configuration. The `ipfshttp` section is omitted,
+/// because its daemon address would be ignored and its other settings have defaults.
 pub(super) fn embed(config: &mut Config) {
     config.embedded.present = true;
     config.ipfshttp.present = false;
@@ -192,7 +193,8 @@ fn write(
     save(context, &config, &addrs)
 }
 
-/// Writes the configuration, an identity if there is none, and the peerstore file unless the configuration is remote.
+/// Writes the configuration, an identity if there is none, and the peerstore file unless the
+/// configuration is remote.
 pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> Result<(), Failure> {
     config
         .save(&context.service_json())
@@ -270,7 +272,8 @@ fn randomize_ports(config: &mut Config) -> Result<(), String> {
         &mut config.pinsvcapi.http_listen_multiaddress,
         &mut config.embedded.swarm_listen_multiaddress,
     ] {
-        // The sockets stay bound until every address of this setting has a port, so that no port is chosen twice.
+        // The sockets stay bound until every address of this setting has a port, so that no port is
+        // chosen twice.
         let mut reserved = Vec::new();
         for addr in addrs {
             *addr = with_free_ports(addr, &mut reserved)?;

@@ -1,6 +1,8 @@
-//! The invitation, which `invite` prints and `up` reads: a version prefix, followed by JSON in URL-safe base64.
+//! The invitation, which `invite` prints and `up` reads: a version prefix, followed by JSON in
+//! URL-safe base64.
 //!
-//! The invitation contains the cluster secret. No error message quotes it, and its types do not implement `Debug`.
+//! The invitation contains the cluster secret. No error message quotes it, and its types do not
+//! implement `Debug`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -96,7 +98,8 @@ impl Invitation {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let refuse = |problem: &str| {
             format!(
-                "the invitation {problem}. Run `ipfs-cluster-service invite` on a member, and copy all of it"
+                "the invitation {problem}. Run `ipfs-cluster-service invite` on a member, and \
+                 copy all of it"
             )
         };
         let token = text
@@ -111,7 +114,8 @@ impl Invitation {
         Self::decode(body).ok_or_else(|| refuse("is incomplete or damaged"))
     }
 
-    /// Decodes the text after the prefix. The causes of errors are dropped, because they may quote the secret.
+    /// Decodes the text after the prefix. The causes of errors are dropped, because they may quote
+    /// the secret.
     fn decode(body: &str) -> Option<Self> {
         let encoded: Encoded = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(body).ok()?).ok()?;
         let key = |text: String| {

@@ -1,4 +1,5 @@
-//! The `invite` command: prints the command line with which another machine joins this peer's cluster.
+//! The `invite` command: prints the command line with which another machine joins this peer's
+//! cluster.
 //!
 //! It takes no lock and does not contact the peer, so it works whether or not the peer runs.
 
@@ -19,7 +20,8 @@ use crate::cli::table::Run;
 
 const OPERATION: &str = "creating the invitation";
 
-/// Maximum number of detected addresses in an invitation. The new peer may have to try each of them.
+/// Maximum number of detected addresses in an invitation. The new peer may have to try each of
+/// them.
 const MAX_ADDRS: usize = 8;
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
@@ -102,7 +104,8 @@ fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
     }
     notes.push_str(match invitation.secret {
         Some(_) => {
-            "The invitation contains the cluster secret and does not expire. Treat it like a password.\n"
+            "The invitation contains the cluster secret and does not expire. Treat it like a \
+             password.\n"
         }
         None => "Warning: this cluster has no secret, so anyone who can reach it can join.\n",
     });
@@ -115,8 +118,8 @@ fn interface_ips() -> Result<Vec<IpAddr>, String> {
     Ok(interfaces.iter().map(if_addrs::Interface::ip).collect())
 }
 
-/// Returns the addresses that the peer announces on a machine with the given IP addresses. Loopback addresses are left
-/// out unless there are no others.
+/// Returns the addresses that the peer announces on a machine with the given IP addresses. Loopback
+/// addresses are left out unless there are no others.
 fn detect(cluster: &config::Cluster, ips: &[IpAddr]) -> Result<Vec<Multiaddr>, String> {
     let mut listening = Vec::new();
     for addr in fixed_listeners(cluster) {

@@ -1,7 +1,8 @@
-//! The `key` commands, which copy the IPNS keys of the embedded IPFS node to and from files in Kubo's formats.
+//! The `key` commands, which copy the IPNS keys of the embedded IPFS node to and from files in
+//! Kubo's formats.
 //!
-//! They use the keystore directly and take no lock, so they work whether or not the peer runs. As in Kubo, no HTTP API
-//! returns a private key.
+//! They use the keystore directly and take no lock, so they work whether or not the peer runs. As
+//! in Kubo, no HTTP API returns a private key.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -72,8 +73,8 @@ pub(super) async fn run(context: &Context, run: &Run, command: &str) -> Result<(
     let is_configured = config.embedded.present && context.service_json().exists();
     if !is_configured && !directory.is_dir() {
         let cause = format!(
-            "there is no embedded IPFS node in {}; name the peer's configuration directory with --config, or use \
-             \"ipfs key\" if the peer uses Kubo",
+            "there is no embedded IPFS node in {}; name the peer's configuration directory with \
+             --config, or use \"ipfs key\" if the peer uses Kubo",
             directory.display()
         );
         return Err(Failure::new("opening the keystore", cause));
@@ -142,7 +143,8 @@ fn export(keystore: &Keystore, run: &Run) -> Result<String, String> {
     ))
 }
 
-/// Writes a new file with mode 0600. An existing file is refused, because it may be the only copy of another key.
+/// Writes a new file with mode 0600. An existing file is refused, because it may be the only copy
+/// of another key.
 fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::options()
         .write(true)

@@ -1,8 +1,9 @@
-//! `ipfs-cluster-service`: creates a configuration, runs a peer, and manages the state of a stopped peer.
+//! `ipfs-cluster-service`: creates a configuration, runs a peer, and manages the state of a stopped
+//! peer.
 //!
-//! Every command works in one configuration directory (`Context`). Commands that access files of a running peer hold
-//! the directory's lock (`daemon::lock`). An error prints one line, `error <operation>: <cause>`, and exits with code
-//! 1.
+//! Every command works in one configuration directory (`Context`). Commands that access files of a
+//! running peer hold the directory's lock (`daemon::lock`). An error prints one line,
+//! `error <operation>: <cause>`, and exits with code 1.
 
 mod adopt;
 mod blockstore;
@@ -36,7 +37,8 @@ use super::table::{App, Command, Flag, Parsed, Run, Values};
 use super::{complete, paths};
 use crate::daemon::lock::Lock;
 
-/// The version of the Go implementation that ipfs-cluster-rs is compatible with. Tools compare this value.
+/// The version of the Go implementation that ipfs-cluster-rs is compatible with. Tools compare this
+/// value.
 pub const VERSION: &str = "1.1.6";
 
 const NAME: &str = "ipfs-cluster-service";
@@ -56,13 +58,14 @@ impl Context {
         self.folder.join("identity.json")
     }
 
-    /// Locks the configuration directory. Also fails if `ipfs-cluster-follow` has locked the database directory.
+    /// Locks the configuration directory. Also fails if `ipfs-cluster-follow` has locked the
+    /// database directory.
     fn lock(&self) -> Result<Lock, Failure> {
         let refused = |folder: &Path, why: String| {
             let path = folder.join("cluster.lock");
             let cause = format!(
-                "{why}. If no other {NAME} process is running, remove {}, or make sure that the config folder is \
-                 writable for the user running {NAME}.",
+                "{why}. If no other {NAME} process is running, remove {}, or make sure that the \
+                 config folder is writable for the user running {NAME}.",
                 path.display()
             );
             Failure::new("obtaining execution lock", cause)
@@ -78,8 +81,8 @@ impl Context {
         self.with_identity(Config::load(&self.service_json(), &self.env).await)
     }
 
-    /// Loads the configuration and identity for starting the peer. Unlike [`Context::load`], it uses a cached copy if
-    /// the remote configuration is unreachable.
+    /// Loads the configuration and identity for starting the peer. Unlike [`Context::load`], it
+    /// uses a cached copy if the remote configuration is unreachable.
     async fn load_to_run(&self) -> Result<(Config, Identity), Failure> {
         self.with_identity(Config::load_to_run(&self.service_json(), &self.env).await)
     }
@@ -104,7 +107,8 @@ impl Context {
     }
 }
 
-/// Releases the configuration directory's lock after a command, and combines the errors of the command and the release.
+/// Releases the configuration directory's lock after a command, and combines the errors of the
+/// command and the release.
 fn release_lock(lock: Lock, result: Result<(), Failure>) -> Result<(), Failure> {
     let release = lock.release();
     match (result, release) {
@@ -164,7 +168,8 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
     runtime.block_on(dispatch(&context, run))
 }
 
-/// Finds the configuration directory, and makes root act as its owner. No other thread may exist yet.
+/// Finds the configuration directory, and makes root act as its owner. No other thread may exist
+/// yet.
 fn context(run: &Run) -> Result<Context, Failure> {
     let folder = paths::absolute(run.globals.string("config"));
     let folder = folder.map_err(failed("finding the configuration folder"))?;
@@ -251,7 +256,8 @@ pub(super) fn app(folder: &Path) -> App {
                     ),
                     Flag::string(
                         "storage",
-                        "storage `LIMIT` of the embedded node, such as 500GB, 2TiB or 80% of the disk",
+                        "storage `LIMIT` of the embedded node, such as 500GB, 2TiB or 80% of the \
+                         disk",
                         "",
                     ),
                     Flag::string(
@@ -347,7 +353,8 @@ pub(super) fn app(folder: &Path) -> App {
                     ),
                     Flag::string(
                         "bootstrap, j",
-                        "join a cluster providing a comma-separated list of existing peers multiaddress(es)",
+                        "join a cluster providing a comma-separated list of existing peers \
+                         multiaddress(es)",
                         "",
                     ),
                     Flag::bool(
@@ -362,7 +369,8 @@ pub(super) fn app(folder: &Path) -> App {
                     ),
                     Flag::bool(
                         "start-empty",
-                        "start with an empty pinset although the directory has the data of a Go peer",
+                        "start with an empty pinset although the directory has the data of a Go \
+                         peer",
                     ),
                     Flag::bool(
                         "embedded",
@@ -450,7 +458,8 @@ fn state_commands() -> Command {
                     ),
                     Flag::string(
                         "allocations, allocs",
-                        "Overwrite allocations for all pins on import. Comma-separated list of peer IDs",
+                        "Overwrite allocations for all pins on import. Comma-separated list of \
+                         peer IDs",
                         "",
                     ),
                 ],

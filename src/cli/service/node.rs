@@ -28,7 +28,8 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     release_lock(lock, result)
 }
 
-/// Loads `service.json` if it exists. Otherwise returns the defaults with environment variables applied.
+/// Loads `service.json` if it exists. Otherwise returns the defaults with environment variables
+/// applied.
 pub(super) async fn config(context: &Context) -> Result<Config, Failure> {
     let failed = failed("loading configurations");
     if context.service_json().exists() {

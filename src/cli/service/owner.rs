@@ -1,7 +1,8 @@
-//! Makes root act as the user who owns the peer, so that `sudo` leaves no files that the peer cannot open.
+//! Makes root act as the user who owns the peer, so that `sudo` leaves no files that the peer
+//! cannot open.
 //!
-//! The process changes its user before it starts other threads, which inherit the change. It keeps root as its saved
-//! user ID, and uses that only to open the files that the command line names.
+//! The process changes its user before it starts other threads, which inherit the change. It keeps
+//! root as its saved user ID, and uses that only to open the files that the command line names.
 
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -18,13 +19,15 @@ const OPERATION: &str = "acting as the owner of the configuration folder";
 /// Whether root started the process, which now runs as another user.
 static HAS_SWITCHED: AtomicBool = AtomicBool::new(false);
 
-/// If the process runs as root and another user owns the peer in `folder`, continues as that user. `is_service` says
-/// that the directory is that of the systemd unit. Must be called before the process starts threads.
+/// If the process runs as root and another user owns the peer in `folder`, continues as that user.
+/// `is_service` says that the directory is that of the systemd unit. Must be called before the
+/// process starts threads.
 pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Result<(), Failure> {
     if !geteuid().is_root() {
         return Ok(());
     }
-    // The identity shows who created the peer. Root may run its own peer in a volume that another user owns.
+    // The identity shows who created the peer. Root may run its own peer in a volume that another
+    // user owns.
     let identity = folder
         .join("identity.json")
         .metadata()
@@ -56,7 +59,8 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
         return Ok(());
     };
     let problem = format!(
-        "user {uid} owns the peer, but cannot use {}. Run `chown -R USER: {directory}` with the user that runs the peer",
+        "user {uid} owns the peer, but cannot use {}. Run `chown -R USER: {directory}` with the \
+         user that runs the peer",
         path.display()
     );
     if is_service && command != ["state", "export"]
@@ -73,7 +77,8 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
         .map_err(failed)
 }
 
-/// Runs `open` with the rights of the user who started the process. It is for files that the command line names.
+/// Runs `open` with the rights of the user who started the process. It is for files that the
+/// command line names.
 pub(super) fn as_caller<T>(open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     if !HAS_SWITCHED.load(Ordering::Relaxed) {
         return open();
@@ -85,7 +90,8 @@ pub(super) fn as_caller<T>(open: impl FnOnce() -> io::Result<T>) -> io::Result<T
     result
 }
 
-/// Returns the first of a peer's main files and directories that exists, and that the current user cannot use.
+/// Returns the first of a peer's main files and directories that exists, and that the current user
+/// cannot use.
 fn first_inaccessible(folder: &Path) -> Option<PathBuf> {
     let read = Access::READ_OK;
     let write = Access::READ_OK | Access::WRITE_OK;

@@ -7,8 +7,8 @@ use crate::cli::exit::print;
 /// Number of invalid answers after which a yes/no question counts as declined.
 const MAX_ATTEMPTS: usize = 3;
 
-/// Asks a yes/no question until the answer is valid. An empty line or the end of input means "no" on the first attempt,
-/// and repeats the previous answer on later attempts.
+/// Asks a yes/no question until the answer is valid. An empty line or the end of input means "no"
+/// on the first attempt, and repeats the previous answer on later attempts.
 pub(super) fn confirm(question: &str, input: &mut impl BufRead) -> bool {
     let mut answer = String::new();
     for _ in 0..MAX_ATTEMPTS {
@@ -31,7 +31,8 @@ pub(super) fn ask(question: &str, input: &mut impl BufRead) -> String {
     read_line(input)
 }
 
-/// Reads one line without its terminator. Returns an empty string at the end of input or on a read error.
+/// Reads one line without its terminator. Returns an empty string at the end of input or on a read
+/// error.
 fn read_line(input: &mut impl BufRead) -> String {
     let mut line = Vec::new();
     match input.read_until(b'\n', &mut line) {

@@ -60,7 +60,8 @@ fn bootstrap(list: &str) -> Result<Vec<Multiaddr>, Failure> {
         .collect()
 }
 
-/// Checks that the configuration selects a consensus and, for CRDT, a datastore. Go: `cmdutils/state.go`, `daemon.go`.
+/// Checks that the configuration selects a consensus and, for CRDT, a datastore. Go:
+/// `cmdutils/state.go`, `daemon.go`.
 pub(super) fn check_sections(config: &Config) -> Result<(), Failure> {
     match config.consensus() {
         None => Err(Failure::new(

@@ -1,4 +1,5 @@
-//! `daemon --shell`: runs a peer with the interactive shell in the foreground. The shell calls the peer in-process.
+//! `daemon --shell`: runs a peer with the interactive shell in the foreground. The shell calls the
+//! peer in-process.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,8 +27,8 @@ pub(super) async fn run(args: RunArgs) -> Result<Ended, Error> {
         step: "listening for signals",
         cause: cause.to_string(),
     })?;
-    // A signal may stop the peer while the line editor has the terminal in raw mode, so the settings are restored
-    // below.
+    // A signal may stop the peer while the line editor has the terminal in raw mode, so the
+    // settings are restored below.
     let before = tcgetattr(std::io::stdin()).ok();
     let ended = run_beside(args, signals, run_shell).await;
     if let Some(before) = before {

@@ -1,4 +1,5 @@
-//! The `state` commands: export, import and cleanup of a stopped peer's pinset, and inspection of its CRDT.
+//! The `state` commands: export, import and cleanup of a stopped peer's pinset, and inspection of
+//! its CRDT.
 
 use std::fs::File;
 use std::io::{BufRead, BufWriter, Read, Write};
@@ -26,7 +27,8 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
     let result = async {
         let (config, _) = load(context).await?;
         check_datastore(&config, operation)?;
-        // The pins are opened before the output file, so that unreadable ones do not truncate an earlier export.
+        // The pins are opened before the output file, so that unreadable ones do not truncate an
+        // earlier export.
         let mut source = Exported::open(&config)?;
         let file = run.flags.string("file");
         let is_empty = source.is_empty().map_err(failed(operation))?;
@@ -34,7 +36,8 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
             || as_caller(|| Ok(may_hold_pins(Path::new(file)))).map_err(failed(operation));
         if is_empty && !run.flags.bool("allow-empty") && holds_pins()? {
             let cause = format!(
-                "the pinset is empty, so {file} was not replaced; choose another file, or use --allow-empty"
+                "the pinset is empty, so {file} was not replaced; choose another file, or use \
+                 --allow-empty"
             );
             return Err(Failure::new(operation, cause));
         }
@@ -142,7 +145,8 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
     Ok(())
 }
 
-/// Parses `--allocations`. A stopped peer cannot look up names. As in Go, a list with some valid IDs is accepted.
+/// Parses `--allocations`. A stopped peer cannot look up names. As in Go, a list with some valid
+/// IDs is accepted.
 fn allocations(list: &str) -> Result<Vec<PeerId>, String> {
     let entries = list
         .split(',')
@@ -304,7 +308,8 @@ fn output(
     )))
 }
 
-/// Syncs an output file to disk, because the user's next command may delete the state. Pipes and devices are skipped.
+/// Syncs an output file to disk, because the user's next command may delete the state. Pipes and
+/// devices are skipped.
 fn sync_output(path: &Path) -> std::io::Result<()> {
     let Some(path) = path.canonicalize().ok().filter(|path| path.is_file()) else {
         return Ok(());

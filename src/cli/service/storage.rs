@@ -27,7 +27,8 @@ impl StorageLimit {
                 .ok()
                 .filter(|share| *share > 0.0 && *share <= 100.0)
                 .map(Self::Percent),
-            // A bare number is refused, because `80` is more likely a share or gigabytes than 80 bytes.
+            // A bare number is refused, because `80` is more likely a share or gigabytes than 80
+            // bytes.
             None if !text.trim().ends_with(char::is_alphabetic) => None,
             None => size::parse_bytes(text)
                 .filter(|bytes| *bytes > 0)
@@ -35,8 +36,8 @@ impl StorageLimit {
         };
         limit.ok_or_else(|| {
             format!(
-                "--storage {text:?} is not a valid limit; give a size above zero with a unit, such as 500GB or \
-                 2TiB, or a share of the disk up to 100%, such as 80%"
+                "--storage {text:?} is not a valid limit; give a size above zero with a unit, \
+                 such as 500GB or 2TiB, or a share of the disk up to 100%, such as 80%"
             )
         })
     }
@@ -48,14 +49,16 @@ impl StorageLimit {
             Self::Percent(percent) => percent,
         };
         let directory = config.embedded.path(&config.folder);
-        // A directory that does not exist yet will be on the file system of its closest existing ancestor.
+        // A directory that does not exist yet will be on the file system of its closest existing
+        // ancestor.
         let existing = directory
             .ancestors()
             .find(|path| path.exists())
             .unwrap_or(Path::new("."));
         let failed = |cause: &dyn std::fmt::Display| {
             format!(
-                "cannot compute {percent}% of the disk of {}: {cause}; give --storage a size such as 500GB",
+                "cannot compute {percent}% of the disk of {}: {cause}; give --storage a size \
+                 such as 500GB",
                 existing.display()
             )
         };
@@ -67,8 +70,8 @@ impl StorageLimit {
     }
 }
 
-/// Changes the limit in `config` and in its file at `path`, and leaves the rest of the file as it is. Returns a sentence
-/// for the user if the limit has changed.
+/// Changes the limit in `config` and in its file at `path`, and leaves the rest of the file as it
+/// is. Returns a sentence for the user if the limit has changed.
 pub(super) fn change(
     config: &mut Config,
     path: &Path,

@@ -1,4 +1,5 @@
-//! Finds the directory and the environment variables of the systemd unit, for the commands that manage its peer.
+//! Finds the directory and the environment variables of the systemd unit, for the commands that
+//! manage its peer.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -14,11 +15,12 @@ const DIRECTORY: &str = "/var/lib/ipfs-cluster";
 /// The unit's `EnvironmentFile`.
 const ENVIRONMENT_FILE: &str = "/etc/default/ipfs-cluster";
 
-/// The commands that work on an existing peer. The others create or run one, so they never choose the unit's directory.
+/// The commands that work on an existing peer. The others create or run one, so they never choose
+/// the unit's directory.
 const MANAGING: [&str; 6] = ["doctor", "invite", "state", "key", "blockstore", "adopt"];
 
-/// Returns the context of `command`, and whether its directory is the unit's. `is_chosen` says that the user has named
-/// `folder`.
+/// Returns the context of `command`, and whether its directory is the unit's. `is_chosen` says that
+/// the user has named `folder`.
 pub(super) fn context(
     folder: PathBuf,
     is_chosen: bool,
@@ -52,14 +54,18 @@ impl Unit<'_> {
         let directory = moved.map_or(self.directory.to_owned(), |(_, path)| path.into());
         let mut is_service = folder == directory;
         if is_managing && !is_chosen && !folder.join("service.json").exists() {
-            is_service = directory.join("service.json").try_exists().map_err(|cause| {
-                let cause = format!(
-                    "{} has no peer, and the service's {} cannot be read: {cause}; use sudo or --config",
-                    folder.display(),
-                    directory.display()
-                );
-                Failure::new("finding the configuration folder", cause)
-            })?;
+            is_service = directory
+                .join("service.json")
+                .try_exists()
+                .map_err(|cause| {
+                    let cause = format!(
+                        "{} has no peer, and the service's {} cannot be read: {cause}; use sudo or \
+                     --config",
+                        folder.display(),
+                        directory.display()
+                    );
+                    Failure::new("finding the configuration folder", cause)
+                })?;
             if is_service {
                 print_error(&format!(
                     "Using the service's directory {}.\n",

@@ -1,7 +1,8 @@
 //! The `up` command: writes the recommended configuration if there is none, and runs the peer.
 //!
-//! Only `--storage` and `--domain` change an existing configuration. `up` refuses to start if another flag or its token contradicts
-//! the configuration, and checks a new configuration in the same way before it saves it.
+//! Only `--storage` and `--domain` change an existing configuration. `up` refuses to start if
+//! another flag or its token contradicts the configuration, and checks a new configuration in the
+//! same way before it saves it.
 
 use std::io::Read as _;
 
@@ -27,7 +28,8 @@ const OPERATION: &str = "setting up the peer";
 /// The environment variable that stands in for `--kubo`.
 const KUBO_VARIABLE: &str = "CLUSTER_IPFSHTTP_NODEMULTIADDRESS";
 
-/// What the command line asks for. `None` means that it leaves the choice to the configuration or the defaults.
+/// What the command line asks for. `None` means that it leaves the choice to the configuration or
+/// the defaults.
 #[derive(Default)]
 struct Request {
     invitation: Option<Invitation>,
@@ -57,8 +59,8 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
     check_sections(&config)?;
     let key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
     let mut advice = format!(
-        "Change the command, the CLUSTER_* environment variables or {}. For a new peer, choose another \
-         directory with --config.",
+        "Change the command, the CLUSTER_* environment variables or {}. For a new peer, choose \
+         another directory with --config.",
         context.service_json().display()
     );
     if request.invitation.is_some() {
@@ -105,7 +107,8 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
     })
 }
 
-/// Writes the configuration, the identity, the peerstore file and, for a private IPFS network, the swarm key.
+/// Writes the configuration, the identity, the peerstore file and, for a private IPFS network, the
+/// swarm key.
 fn create(context: &Context, request: &Request) -> Result<(), Failure> {
     let invitation = request.invitation.as_ref();
     let consensus = invitation
@@ -166,7 +169,8 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
     if key.is_some() && config.embedded.bootstrap == Embedded::default().bootstrap {
         config.embedded.bootstrap.clear();
     }
-    // A public gateway serves DNSLink websites under any name, and has nothing to hide from a rebound page.
+    // A public gateway serves DNSLink websites under any name, and has nothing to hide from a
+    // rebound page.
     if key.is_some() && config.network.gateway_allowed_hosts.is_empty() {
         config.network.gateway_allowed_hosts = hosts;
     }
@@ -180,7 +184,8 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
         key,
         "Change the command or the CLUSTER_* environment variables.",
     )?;
-    // The key is written first, so that a crash cannot leave a configuration that joins the public network.
+    // The key is written first, so that a crash cannot leave a configuration that joins the public
+    // network.
     if let (Some(key), None) = (key, existing_key) {
         swarm_key::save(&config.folder, &key).map_err(failed("saving the swarm key"))?;
     }
@@ -273,7 +278,8 @@ impl Request {
             .unwrap_or_default()
     }
 
-    /// Fails with a list of all contradictions between this request and a configuration with its swarm key.
+    /// Fails with a list of all contradictions between this request and a configuration with its
+    /// swarm key.
     fn check(&self, config: &Config, key: Option<[u8; 32]>, advice: &str) -> Result<(), Failure> {
         let mut conflicts = self.flag_conflicts(config, key.is_some());
         if let Some(invitation) = &self.invitation {
@@ -318,7 +324,8 @@ impl Request {
         }
         let privacy = match (self.is_private, has_key) {
             (Some(true), _) if !config.embedded.present => Some(
-                "--private needs the embedded node; a Kubo daemon is private only with its own swarm.key",
+                "--private needs the embedded node; a Kubo daemon is private only with its own \
+                 swarm.key",
             ),
             (Some(true), false) => {
                 Some("--private is given, but the IPFS node is public: it has no swarm.key")
@@ -329,7 +336,8 @@ impl Request {
         conflicts.extend(privacy.map(str::to_owned));
         if self.storage.is_some() && !config.embedded.present {
             conflicts.push(
-                "--storage needs the embedded node; the limit of a Kubo daemon is its own Datastore.StorageMax"
+                "--storage needs the embedded node; the limit of a Kubo daemon is its own \
+                 Datastore.StorageMax"
                     .to_owned(),
             );
         }
@@ -341,15 +349,16 @@ impl Request {
         if let Some((min, max)) = self.replication.filter(|wanted| *wanted != factors(config)) {
             let (own_min, own_max) = factors(config);
             conflicts.push(format!(
-                "--replication-min and --replication-max are {min} and {max}, but the peer has {own_min} and \
-                 {own_max}"
+                "--replication-min and --replication-max are {min} and {max}, but the peer has \
+                 {own_min} and {own_max}"
             ));
         }
         conflicts
     }
 }
 
-/// Lists the differences that would keep the peer, or its IPFS node, out of the invitation's cluster.
+/// Lists the differences that would keep the peer, or its IPFS node, out of the invitation's
+/// cluster.
 fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32]>) -> Vec<String> {
     let mut conflicts = Vec::new();
     if invitation.secret != config.cluster.secret {
@@ -372,7 +381,8 @@ fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32
     }
     let privacy = match (invitation.swarm_key, key) {
         (Some(_), _) if !config.embedded.present => Some(
-            "the invitation is for a private IPFS network, which needs the embedded node instead of Kubo",
+            "the invitation is for a private IPFS network, which needs the embedded node instead \
+             of Kubo",
         ),
         (Some(_), None) => {
             Some("the invitation is for a private IPFS network, but the peer has no swarm.key")
@@ -389,8 +399,9 @@ fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32
     conflicts
 }
 
-/// Returns the invitation from the flags or, if they name none, from the environment. An empty environment variable
-/// counts as unset, but an empty flag or file does not: the peer would start a cluster of its own by mistake.
+/// Returns the invitation from the flags or, if they name none, from the environment. An empty
+/// environment variable counts as unset, but an empty flag or file does not: the peer would start a
+/// cluster of its own by mistake.
 fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
     let flag = |name: &str| flags.is_set(name).then(|| flags.string(name));
     let variable = |name: &str| env.get(name).filter(|value| !value.is_empty());
@@ -412,11 +423,14 @@ fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
             let limit = 2 * invitation::MAX_BYTES as u64;
             let file = super::owner::as_caller(|| std::fs::File::open(path));
             match file.and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
-                Ok(_) => Ok(Some(String::from_utf8_lossy(&text::to_utf8(bytes)).into_owned())),
-                Err(_) if path.contains(invitation::PREFIX) => {
-                    Err("an invitation was given in place of a file name; use --join or IPFS_CLUSTER_JOIN"
-                        .into())
-                }
+                Ok(_) => Ok(Some(
+                    String::from_utf8_lossy(&text::to_utf8(bytes)).into_owned(),
+                )),
+                Err(_) if path.contains(invitation::PREFIX) => Err(
+                    "an invitation was given in place of a file name; use --join or \
+                        IPFS_CLUSTER_JOIN"
+                        .into(),
+                ),
                 Err(cause) => Err(format!("cannot read the invitation file {path:?}: {cause}")),
             }
         }
@@ -443,13 +457,15 @@ fn summary(
 ) -> String {
     let mut lines = vec![format!("Starting peer {peer} in {} mode.", mode(config))];
     lines.push(match (config.embedded.present, has_key) {
-        (true, true) => "The IPFS node is private: it does not join the public IPFS network.".to_owned(),
+        (true, true) => {
+            "The IPFS node is private: it does not join the public IPFS network.".to_owned()
+        }
         (true, false) => {
             "The IPFS node joins the public IPFS network: anyone can fetch what you add.".to_owned()
         }
         (false, _) => format!(
-            "The peer uses the IPFS daemon at {}, whose own settings decide whether it joins the public IPFS \
-             network.",
+            "The peer uses the IPFS daemon at {}, whose own settings decide whether it joins the \
+             public IPFS network.",
             config.ipfshttp.node_multiaddress
         ),
     });

@@ -1,8 +1,9 @@
 //! Reads the adds of a key, and determines which of them are live (not tombstoned).
 //!
-//! An add is one write of a key. Its value is normally read from the block of its DAG node. If that block is not
-//! stored, the value is in the key's row if the add is the current one, and otherwise in the add's own row in
-//! [`Table::Adds`]. An add written by a repair or an edit always has its own row if its block is not stored.
+//! An add is one write of a key. Its value is normally read from the block of its DAG node. If that
+//! block is not stored, the value is in the key's row if the add is the current one, and otherwise
+//! in the add's own row in [`Table::Adds`]. An add written by a repair or an edit always has its
+//! own row if its block is not stored.
 
 use std::ops::ControlFlow;
 
@@ -14,8 +15,8 @@ use wire::key::encode_key;
 use super::{Error, Row, causal_context, keys};
 pub use crate::protocol::set_pb::Add;
 
-/// An add (one write of a key) whose value is borrowed from the database or from a snapshot frame, so that listing the
-/// adds of a key copies no values.
+/// An add (one write of a key) whose value is borrowed from the database or from a snapshot frame,
+/// so that listing the adds of a key copies no values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AddRef<'a> {
     /// Multihash of the DAG node that added the key.
@@ -39,7 +40,8 @@ impl<'a> From<&'a Add> for AddRef<'a> {
 }
 
 impl<'a> AddRef<'a> {
-    /// Returns the add (one write of a key) that is stored in the same database row as the key's current value.
+    /// Returns the add (one write of a key) that is stored in the same database row as the key's
+    /// current value.
     pub(super) fn of_row(row: &Row<'a>) -> Self {
         Self {
             node: row.add.to_vec(),
@@ -49,7 +51,8 @@ impl<'a> AddRef<'a> {
         }
     }
 
-    /// Returns the add that results from merging `element`, one key-value write in the DAG node `node`.
+    /// Returns the add that results from merging `element`, one key-value write in the DAG node
+    /// `node`.
     pub(super) fn of_element(node: &[u8], priority: u64, element: &Element<'a>) -> Self {
         let stands_for = Some(element.id).filter(|id| !id.is_empty());
         Self {
@@ -75,7 +78,8 @@ impl<'a> AddRef<'a> {
         encode_key(&self.node)
     }
 
-    /// Returns the sort key (DAG height, then value) that decides between writes of the same key. The greatest wins.
+    /// Returns the sort key (DAG height, then value) that decides between writes of the same key.
+    /// The greatest wins.
     pub(super) fn rank(&self) -> (u64, &'a [u8]) {
         (self.priority, self.value)
     }
@@ -85,8 +89,9 @@ impl<'a> AddRef<'a> {
         32 + self.node.len() + self.value.len() + self.stands_for.map_or(0, str::len)
     }
 
-    /// Encodes the [`Table::Adds`] row for an add whose block is not stored. The row holds the priority (8 bytes), the
-    /// id of the add that this one replaces, if any (prefixed with a 4-byte length), and the value.
+    /// Encodes the [`Table::Adds`] row for an add whose block is not stored. The row holds the
+    /// priority (8 bytes), the id of the add that this one replaces, if any (prefixed with a 4-byte
+    /// length), and the value.
     pub(super) fn row(&self) -> Vec<u8> {
         let id = self.stands_for.unwrap_or_default().as_bytes();
         let mut row = Vec::with_capacity(12 + id.len() + self.value.len());
@@ -115,8 +120,8 @@ impl<'a> AddRef<'a> {
     }
 }
 
-/// Reads the add that a database key (set key and add id) identifies. Returns `None` if the id does not name a DAG
-/// node.
+/// Reads the add that a database key (set key and add id) identifies. Returns `None` if the id does
+/// not name a DAG node.
 pub(super) fn read<'a>(
     key: &str,
     pair: &[u8],
@@ -163,8 +168,8 @@ pub(super) fn live<'a>(key: &str, view: &'a dyn KvRead) -> Result<Vec<AddRef<'a>
     Ok(found)
 }
 
-/// Returns whether the write of `key` by the DAG node `node` is stored and not deleted. Does not read the key's other
-/// writes.
+/// Returns whether the write of `key` by the DAG node `node` is stored and not deleted. Does not
+/// read the key's other writes.
 pub(super) fn is_live(key: &str, node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     let pair = keys::pair_of_node(keys::pair_prefix(key), node);
     let is_recorded =
@@ -172,15 +177,16 @@ pub(super) fn is_live(key: &str, node: &[u8], view: &dyn KvRead) -> Result<bool,
     Ok(is_recorded && !view.has(Table::Tombs, &pair)?)
 }
 
-/// Returns the winning add: the one with the highest priority, with ties broken by the greatest value.
+/// Returns the winning add: the one with the highest priority, with ties broken by the greatest
+/// value.
 pub(super) fn best<'a, 'b>(
     adds: impl IntoIterator<Item = &'b AddRef<'a>>,
 ) -> Option<&'b AddRef<'a>> {
     adds.into_iter().max_by_key(|add| add.rank())
 }
 
-/// Returns the database keys (set key and add id) of all recorded adds of a key. This includes tombstoned adds, and the
-/// add that is stored inline with the key's current value.
+/// Returns the database keys (set key and add id) of all recorded adds of a key. This includes
+/// tombstoned adds, and the add that is stored inline with the key's current value.
 pub(super) fn recorded_pairs(
     key: &str,
     prefix: &[u8],
@@ -217,8 +223,8 @@ pub(super) fn live_pairs(
     Ok(live)
 }
 
-/// Returns whether an add is known to be deleted. That is the case if it has a tombstone, or if its DAG node has been
-/// merged but the database no longer has the add.
+/// Returns whether an add is known to be deleted. That is the case if it has a tombstone, or if its
+/// DAG node has been merged but the database no longer has the add.
 pub(super) fn is_dead(key: &str, id: &str, view: &dyn KvRead) -> Result<bool, Error> {
     let prefix = keys::pair_prefix(key);
     let pair = keys::pair(&prefix, id);

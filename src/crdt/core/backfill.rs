@@ -1,8 +1,9 @@
-//! Backfill: fetches the blocks of DAG nodes that were merged through a snapshot, because Go peers need the blocks.
+//! Backfill: fetches the blocks of DAG nodes that were merged through a snapshot, because Go peers
+//! need the blocks.
 //!
-//! Backfilled blocks are stored but not merged again. Each block is fetched individually, and its parents are fetched
-//! next. If no peer serves a block, the block is skipped and the replica records that Go peers need a checkpoint
-//! ([`super::checkpoint`]).
+//! Backfilled blocks are stored but not merged again. Each block is fetched individually, and its
+//! parents are fetched next. If no peer serves a block, the block is skipped and the replica
+//! records that Go peers need a checkpoint ([`super::checkpoint`]).
 
 use std::collections::{HashSet, VecDeque};
 use std::ops::ControlFlow;
@@ -13,19 +14,21 @@ use wire::crdt_pb;
 
 use super::{Effects, Error, Fetch, State, causal_context, checkpoint};
 
-/// Maximum number of concurrent fetches for the blocks of DAG nodes that a snapshot transfer skipped.
+/// Maximum number of concurrent fetches for the blocks of DAG nodes that a snapshot transfer
+/// skipped.
 const MAX_FETCHES: usize = 64;
 
 /// Number of DAG node hashes read from the database at once when searching for missing blocks.
 const PAGE_NAMES: usize = 256;
 
-/// After this many unavailable blocks, the backfill stops and assumes that the other peers have compacted their
-/// history.
+/// After this many unavailable blocks, the backfill stops and assumes that the other peers have
+/// compacted their history.
 const MAX_MISSING: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Backfill {
-    /// The last node hash read from [`Table::Merged`]. The scan for missing blocks resumes after it.
+    /// The last node hash read from [`Table::Merged`]. The scan for missing blocks resumes after
+    /// it.
     after: Vec<u8>,
     is_at_end: bool,
     queue: VecDeque<Cid>,
@@ -41,8 +44,8 @@ impl Backfill {
 }
 
 impl State {
-    /// Starts fetching the blocks of DAG nodes that a snapshot transfer skipped, unless that backfill is already
-    /// running.
+    /// Starts fetching the blocks of DAG nodes that a snapshot transfer skipped, unless that
+    /// backfill is already running.
     pub(super) fn start_backfill(&mut self) {
         self.backfill.get_or_insert_default();
     }
@@ -135,9 +138,10 @@ impl State {
     }
 }
 
-/// Returns whether a DAG node's missing block need not be fetched, because Go peers get the whole pinset from an
-/// existing or planned checkpoint instead. Fetching such a block would probably fail. That would trigger another
-/// checkpoint, and delay the fetches of [`super::reconcile`] by minutes.
+/// Returns whether a DAG node's missing block need not be fetched, because Go peers get the whole
+/// pinset from an existing or planned checkpoint instead. Fetching such a block would probably
+/// fail. That would trigger another checkpoint, and delay the fetches of [`super::reconcile`] by
+/// minutes.
 fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     if checkpoint::is_needed(view)? {
         return Ok(true);

@@ -8,32 +8,34 @@ use wire::crdt_pb::{Delta, Element};
 
 use super::{Effects, Error, adds, checkpoint, conditional_add};
 
-/// A batch is committed immediately once its encoded writes and deletes exceed this size. Go: `MaxBatchDeltaSize`.
+/// A batch is committed immediately once its encoded writes and deletes exceed this size. Go:
+/// `MaxBatchDeltaSize`.
 const MAX_DELTA_BYTES: usize = 1024 * 1024;
 
-/// Maximum size of a value that may share a batch with other items. With a larger value, the batch's DAG node could
-/// become too large to fetch.
+/// Maximum size of a value that may share a batch with other items. With a larger value, the
+/// batch's DAG node could become too large to fetch.
 pub const MAX_BATCHED_VALUE_BYTES: usize = 512 * 1024;
 
-/// Tag of a write in the journal, the database table that preserves the uncommitted batch across restarts. The key
-/// length (4 bytes), the key and the value follow.
+/// Tag of a write in the journal, the database table that preserves the uncommitted batch across
+/// restarts. The key length (4 bytes), the key and the value follow.
 const WRITE: u8 = 1;
 
-/// Tag of a delete in the journal, the database table that preserves the uncommitted batch across restarts. The key
-/// follows.
+/// Tag of a delete in the journal, the database table that preserves the uncommitted batch across
+/// restarts. The key follows.
 const DELETE: u8 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     elements: Vec<Pending>,
-    /// Number of pending writes per key, so that most deletes need not scan the batch for writes to cancel.
+    /// Number of pending writes per key, so that most deletes need not scan the batch for writes to
+    /// cancel.
     n_by_key: HashMap<String, usize>,
     tombstones: Vec<(String, String)>,
     /// Encoded size of the batch's delta, excluding the priority field.
     delta_bytes: usize,
     n_items: usize,
-    /// Sequence numbers of the database rows that preserve this batch across a restart. The end of the range is the
-    /// next number to use.
+    /// Sequence numbers of the database rows that preserve this batch across a restart. The end of
+    /// the range is the next number to use.
     journalled: std::ops::Range<u64>,
 }
 
@@ -126,8 +128,9 @@ impl Batch {
         Ok(())
     }
 
-    /// Adds a write or a delete to the batch. A delete cancels the key's pending writes and tombstones its stored adds.
-    /// If history compaction is on, a write also tombstones the stored adds that it supersedes.
+    /// Adds a write or a delete to the batch. A delete cancels the key's pending writes and
+    /// tombstones its stored adds. If history compaction is on, a write also tombstones the stored
+    /// adds that it supersedes.
     fn insert_item(
         &mut self,
         key: &str,
@@ -161,9 +164,10 @@ impl Batch {
             });
         }
         self.tombstone_live_adds(key, view)?;
-        // Deleting a key takes two more kinds of tombstones. If a repair or an edit replaced a version of the key that
-        // has not arrived yet, that version must be tombstoned. So must the key's entries in checkpoints, because Go
-        // peers that joined after a compaction know the key only by those entries.
+        // Deleting a key takes two more kinds of tombstones. If a repair or an edit replaced a
+        // version of the key that has not arrived yet, that version must be tombstoned. So must the
+        // key's entries in checkpoints, because Go peers that joined after a compaction know the
+        // key only by those entries.
         if self
             .tombstones
             .last()
@@ -196,8 +200,8 @@ impl Batch {
         Ok(())
     }
 
-    /// Returns the delta for this batch's DAG node. The delta is empty if deletes cancelled all writes; as in
-    /// go-ds-crdt, the node is still created.
+    /// Returns the delta for this batch's DAG node. The delta is empty if deletes cancelled all
+    /// writes; as in go-ds-crdt, the node is still created.
     pub(super) fn delta(&self) -> Delta<'_> {
         Delta {
             elements: self
@@ -222,7 +226,8 @@ impl Batch {
         }
     }
 
-    /// Deletes the database rows that preserved this batch across restarts, and returns the next, empty batch.
+    /// Deletes the database rows that preserved this batch across restarts, and returns the next,
+    /// empty batch.
     pub(super) fn emptied(self, effects: &mut Effects) -> Self {
         for number in self.journalled.clone() {
             effects.delete(Table::Journal, number.to_be_bytes().to_vec());

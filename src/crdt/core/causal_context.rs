@@ -1,12 +1,14 @@
-//! The causal context: the set of DAG nodes that this replica has merged, whether or not their blocks are stored.
+//! The causal context: the set of DAG nodes that this replica has merged, whether or not their
+//! blocks are stored.
 //!
-//! After a snapshot transfer or a compaction, only the hash of a merged node remains, in [`Table::Merged`]. The values
-//! of its live adds are then stored with the adds ([`super::adds`]). The hashes make deletes permanent without
-//! tombstones: if a node is merged and its add is not live, the add has been deleted.
+//! After a snapshot transfer or a compaction, only the hash of a merged node remains, in
+//! [`Table::Merged`]. The values of its live adds are then stored with the adds ([`super::adds`]).
+//! The hashes make deletes permanent without tombstones: if a node is merged and its add is not
+//! live, the add has been deleted.
 //!
-//! Snapshots are numbered consecutively. A node counts as merged if its `merged_in` number is at most that of the last
-//! complete snapshot. An incoming snapshot uses the next number, so one write marks all of its nodes as merged
-//! atomically.
+//! Snapshots are numbered consecutively. A node counts as merged if its `merged_in` number is at
+//! most that of the last complete snapshot. An incoming snapshot uses the next number, so one write
+//! marks all of its nodes as merged atomically.
 
 use std::ops::ControlFlow;
 
@@ -15,21 +17,22 @@ use store::{KvRead, Table, blocks};
 /// Key in [`Table::Meta`] for the sequence number of the last completely merged snapshot.
 const LAST_SNAPSHOT_KEY: &[u8] = store::meta::CRDT_LAST_SNAPSHOT;
 
-/// Key in [`Table::Meta`] for the sequence number of the snapshot that is being received. The key exists during the
-/// merge, and after an abort until the snapshot has been cleaned up.
+/// Key in [`Table::Meta`] for the sequence number of the snapshot that is being received. The key
+/// exists during the merge, and after an abort until the snapshot has been cleaned up.
 const INCOMING_SNAPSHOT_KEY: &[u8] = store::meta::CRDT_SNAPSHOT_IN_PROGRESS;
 
 /// Encoded size in bytes of a snapshot's sequence number.
 const NUMBER: usize = size_of::<u32>();
 
-/// The keys in [`Table::Meta`] that belong to the causal context, the record of which DAG nodes have been merged.
+/// The keys in [`Table::Meta`] that belong to the causal context, the record of which DAG nodes
+/// have been merged.
 pub(super) const ROWS: [&[u8]; 2] = [LAST_SNAPSHOT_KEY, INCOMING_SNAPSHOT_KEY];
 
 /// A row of [`Table::Merged`], which describes a DAG node without its block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MergedNode {
-    /// Sequence number of the received snapshot through which this DAG node was merged, or 0 if it was merged from its
-    /// block.
+    /// Sequence number of the received snapshot through which this DAG node was merged, or 0 if it
+    /// was merged from its block.
     pub(super) merged_in: u32,
     /// Sequence number of the latest received snapshot whose sender had merged this DAG node.
     pub(super) listed_in: u32,
@@ -63,7 +66,8 @@ pub(super) fn last_snapshot(view: &dyn KvRead) -> Result<u32, store::Error> {
     Ok(number(LAST_SNAPSHOT_KEY, view)?.unwrap_or(0))
 }
 
-/// Returns the number of the snapshot that is being merged, or that was aborted and is not cleaned up yet.
+/// Returns the number of the snapshot that is being merged, or that was aborted and is not cleaned
+/// up yet.
 pub(super) fn incoming_snapshot(view: &dyn KvRead) -> Result<Option<u32>, store::Error> {
     number(INCOMING_SNAPSHOT_KEY, view)
 }
@@ -89,7 +93,8 @@ pub(super) fn merged_node(
     Ok(view.get(Table::Merged, node)?.and_then(MergedNode::parse))
 }
 
-/// Returns whether a [`Table::Merged`] row marks its node as merged, given the number of the last complete snapshot.
+/// Returns whether a [`Table::Merged`] row marks its node as merged, given the number of the last
+/// complete snapshot.
 pub(super) fn is_merged_row(row: &[u8], last_snapshot: u32) -> bool {
     MergedNode::parse(row).is_some_and(|node| node.merged_in <= last_snapshot)
 }
@@ -105,7 +110,8 @@ pub fn is_merged(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     }
 }
 
-/// Returns whether the incoming snapshot lists a DAG node, which means that the sender has merged the node.
+/// Returns whether the incoming snapshot lists a DAG node, which means that the sender has merged
+/// the node.
 pub(super) fn is_in_snapshot(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     match merged_node(node, view)? {
         Some(name) => Ok(Some(name.listed_in) == incoming_snapshot(view)?),
@@ -113,7 +119,8 @@ pub(super) fn is_in_snapshot(node: &[u8], view: &dyn KvRead) -> Result<bool, sto
     }
 }
 
-/// Visits the multihashes of all merged DAG nodes: first those with a stored block, then the others.
+/// Visits the multihashes of all merged DAG nodes: first those with a stored block, then the
+/// others.
 pub(super) fn scan(
     view: &dyn KvRead,
     visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,

@@ -1,4 +1,5 @@
-//! Checkpoints: DAG nodes that contain the whole set, for Go peers that join after a compaction ([`super::compact`]).
+//! Checkpoints: DAG nodes that contain the whole set, for Go peers that join after a compaction
+//! ([`super::compact`]).
 //!
 //! ```text
 //!             top ····▶ the previous heads (parents for Rust peers only)
@@ -6,16 +7,16 @@
 //!       chunk chunk chunk    one key range each; no parents
 //! ```
 //!
-//! A Go peer follows the links of the top node to the chunks, where its walk ends. It merges a chunk like any other
-//! node. Chunks have the lowest heights, so later writes win over them. A Rust peer keeps its existing adds instead. It
-//! treats the element of a chunk as an *alias* for the adds listed in the element's `id`: a tombstone for the alias
-//! deletes those adds too.
+//! A Go peer follows the links of the top node to the chunks, where its walk ends. It merges a
+//! chunk like any other node. Chunks have the lowest heights, so later writes win over them. A Rust
+//! peer keeps its existing adds instead. It treats the element of a chunk as an *alias* for the
+//! adds listed in the element's `id`: a tombstone for the alias deletes those adds too.
 //!
-//! Every checkpoint node has a tombstone for [`MARKER_KEY`], a key that is not a pin. In a chunk, the tombstone's id is
-//! the name of the checkpoint. In a top node, the ids are the previous heads.
+//! Every checkpoint node has a tombstone for [`MARKER_KEY`], a key that is not a pin. In a chunk,
+//! the tombstone's id is the name of the checkpoint. In a top node, the ids are the previous heads.
 //!
-//! If a key has too many adds for one `id`, further chunks list the rest. Their elements have no value and priority 0,
-//! so Go peers never show them, but tombstone them when they delete the key.
+//! If a key has too many adds for one `id`, further chunks list the rest. Their elements have no
+//! value and priority 0, so Go peers never show them, but tombstone them when they delete the key.
 
 use std::ops::ControlFlow;
 
@@ -30,33 +31,36 @@ use super::{Effects, Error, causal_context, keys};
 /// The key whose tombstone identifies a DAG node as part of a checkpoint.
 pub(super) const MARKER_KEY: &str = "/ROOT-OF-IPFS-CLUSTER-RS";
 
-/// Prefix of the keys in [`Table::Meta`] that index checkpoint chunks (the DAG nodes that each hold one key range).
-/// These rows are included in a snapshot.
+/// Prefix of the keys in [`Table::Meta`] that index checkpoint chunks (the DAG nodes that each hold
+/// one key range). These rows are included in a snapshot.
 pub(super) const ROWS: &[u8] = store::meta::CRDT_CHECKPOINT_NAMESPACE;
 
-/// Key in [`Table::Meta`] that is present while Go peers need a new checkpoint, because blocks of the history are
-/// missing.
+/// Key in [`Table::Meta`] that is present while Go peers need a new checkpoint, because blocks of
+/// the history are missing.
 const NEEDED: &[u8] = store::meta::CRDT_CHECKPOINT_NEEDED;
 
-/// Key prefix of the rows that map the multihash of a checkpoint chunk to the chunk's key in the [`POSITION`] index.
+/// Key prefix of the rows that map the multihash of a checkpoint chunk to the chunk's key in the
+/// [`POSITION`] index.
 const CHUNK: &[u8] = store::meta::CRDT_CHECKPOINT_CHUNK_PREFIX;
 
-/// Key prefix of the rows that map a chunk's position (checkpoint name, height, last key) to its multihash.
+/// Key prefix of the rows that map a chunk's position (checkpoint name, height, last key) to its
+/// multihash.
 const POSITION: &[u8] = store::meta::CRDT_CHECKPOINT_POSITION_PREFIX;
 
-/// Key prefix of the rows that list the known checkpoints: one row for each checkpoint name and each DAG height at
-/// which that checkpoint has chunks.
+/// Key prefix of the rows that list the known checkpoints: one row for each checkpoint name and
+/// each DAG height at which that checkpoint has chunks.
 const NAME: &[u8] = store::meta::CRDT_CHECKPOINT_NAME_PREFIX;
 
-/// Key in [`Table::Meta`] for the latest [`Checkpoint`]. The row is local and is not part of a snapshot.
+/// Key in [`Table::Meta`] for the latest [`Checkpoint`]. The row is local and is not part of a
+/// snapshot.
 pub(super) const CHECKPOINT: &[u8] = store::meta::CRDT_LATEST_CHECKPOINT;
 
-/// The stored record of the latest checkpoint. The record is deleted as soon as compaction deletes another block,
-/// because that makes the checkpoint outdated.
+/// The stored record of the latest checkpoint. The record is deleted as soon as compaction deletes
+/// another block, because that makes the checkpoint outdated.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Checkpoint {
-    /// Height of the checkpoint's top DAG node, which links to all its chunks. The history that the checkpoint replaces
-    /// has lower heights.
+    /// Height of the checkpoint's top DAG node, which links to all its chunks. The history that the
+    /// checkpoint replaces has lower heights.
     pub(super) height: u64,
     /// Number of the last snapshot that this replica had merged when it recorded the checkpoint.
     pub(super) n_snapshots: u32,
@@ -74,8 +78,8 @@ impl Checkpoint {
         }))
     }
 
-    /// Records a new checkpoint, whose top DAG node has the height `height`, and clears the flag that says one is
-    /// needed.
+    /// Records a new checkpoint, whose top DAG node has the height `height`, and clears the flag
+    /// that says one is needed.
     pub(super) fn record(
         height: u64,
         view: &dyn KvRead,
@@ -94,8 +98,9 @@ impl Checkpoint {
     }
 }
 
-/// Returns whether a DAG node is in the index of checkpoint chunks, the DAG nodes that each hold one key range of the
-/// pinset. A local delete also tombstones the key in the indexed chunks that cover it ([`aliases`]).
+/// Returns whether a DAG node is in the index of checkpoint chunks, the DAG nodes that each hold
+/// one key range of the pinset. A local delete also tombstones the key in the indexed chunks that
+/// cover it ([`aliases`]).
 pub(super) fn is_known_chunk(multihash: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, &[CHUNK, multihash].concat())
 }
@@ -108,7 +113,8 @@ pub(super) fn is_checkpoint_node(node: &Node<'_>) -> bool {
         .is_some_and(|tombstone| tombstone.key == MARKER_KEY)
 }
 
-/// Returns the heads from before a checkpoint, which its top node stores as the ids of special tombstones.
+/// Returns the heads from before a checkpoint, which its top node stores as the ids of special
+/// tombstones.
 pub(super) fn covered_heads(node: &Node<'_>) -> Vec<Cid> {
     let marks = node
         .delta
@@ -120,8 +126,8 @@ pub(super) fn covered_heads(node: &Node<'_>) -> Vec<Cid> {
         .collect()
 }
 
-/// Returns the parents of a DAG node as Rust peers see them: its links and, for the top node of a checkpoint, the heads
-/// from before the checkpoint.
+/// Returns the parents of a DAG node as Rust peers see them: its links and, for the top node of a
+/// checkpoint, the heads from before the checkpoint.
 pub(super) fn parents(node: &Node<'_>) -> Vec<Cid> {
     let mut parents = node.links.clone();
     if is_checkpoint_node(node) {
@@ -130,7 +136,8 @@ pub(super) fn parents(node: &Node<'_>) -> Vec<Cid> {
     parents
 }
 
-/// Splits the `id` field of a checkpoint entry into the ids of the original writes that the entry stands for.
+/// Splits the `id` field of a checkpoint entry into the ids of the original writes that the entry
+/// stands for.
 pub(super) fn listed_ids(list: &str) -> impl Iterator<Item = String> {
     list.split('/')
         .filter(|id| !id.is_empty())
@@ -189,8 +196,8 @@ pub(super) fn forget(
     Ok(())
 }
 
-/// Returns the ids of the checkpoint chunks whose key range covers `key`. A Go peer that got the key from such a chunk
-/// only deletes the key if a tombstone names that chunk.
+/// Returns the ids of the checkpoint chunks whose key range covers `key`. A Go peer that got the
+/// key from such a chunk only deletes the key if a tombstone names that chunk.
 pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
     let mut checkpoints = Vec::new();
     view.scan(Table::Meta, NAME, None, &mut |row, _| {
@@ -213,8 +220,8 @@ pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error
     Ok(found)
 }
 
-/// Maps the tombstoned checkpoint entries of a key to the original adds that they stand for. Both are given as database
-/// keys (set key and add id).
+/// Maps the tombstoned checkpoint entries of a key to the original adds that they stand for. Both
+/// are given as database keys (set key and add id).
 pub(super) fn aliased_adds(
     key: &str,
     prefix: &[u8],

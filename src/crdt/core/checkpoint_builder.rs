@@ -12,19 +12,21 @@ use super::adds::{self, AddRef};
 use super::checkpoint::{Checkpoint, MARKER_KEY, aliases, index_chunk};
 use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, snapshot_export};
 
-/// Target size of the elements and tombstones in a checkpoint chunk. A larger value gets a chunk of its own.
+/// Target size of the elements and tombstones in a checkpoint chunk. A larger value gets a chunk of
+/// its own.
 const CHUNK_BYTES: usize = 600 * 1024;
 
-/// A checkpoint entry lists the ids of the writes that it stands for. This is the maximum number of ids in an entry
-/// that also has a value. They take 14 KiB, which still fits into a DAG node together with the largest value.
+/// A checkpoint entry lists the ids of the writes that it stands for. This is the maximum number of
+/// ids in an entry that also has a value. They take 14 KiB, which still fits into a DAG node
+/// together with the largest value.
 const MAX_IDS_WITH_VALUE: usize = 256;
 
-/// Maximum number of add ids in an extra checkpoint chunk. Such chunks are written if a key has too many adds to list
-/// in its regular checkpoint entry.
+/// Maximum number of add ids in an extra checkpoint chunk. Such chunks are written if a key has too
+/// many adds to list in its regular checkpoint entry.
 const IDS_PER_CHUNK: usize = 8192;
 
-/// DAG heights of a checkpoint's chunks: 1 for regular chunks, and 2 for chunks that override them with later changes
-/// or corrections.
+/// DAG heights of a checkpoint's chunks: 1 for regular chunks, and 2 for chunks that override them
+/// with later changes or corrections.
 pub(super) const CHUNK_HEIGHTS: [u64; 2] = [1, 2];
 
 /// Progress of a checkpoint that is being written.
@@ -38,8 +40,8 @@ pub(super) struct CheckpointBuilder {
     changed: BTreeSet<String>,
 }
 
-/// Derives a checkpoint name from a DAG head. All chunks of the checkpoint carry this name, which cannot be mistaken
-/// for the id of a DAG node.
+/// Derives a checkpoint name from a DAG head. All chunks of the checkpoint carry this name, which
+/// cannot be mistaken for the id of a DAG node.
 pub(super) fn checkpoint_name(head: &Cid) -> String {
     format!("/ROOT-{}", &encode_key(&blocks::key(head))[1..])
 }
@@ -59,7 +61,8 @@ impl State {
             });
     }
 
-    /// Records changes to keys that the checkpoint in progress has already written, so that they are written again.
+    /// Records changes to keys that the checkpoint in progress has already written, so that they
+    /// are written again.
     pub(super) fn track_checkpoint_changes(&mut self, effects: &Effects) {
         if let Some(checkpoint_builder) = &mut self.checkpoint_builder {
             let keys = effects.changes.iter().map(super::Change::key);
@@ -70,8 +73,8 @@ impl State {
         }
     }
 
-    /// Writes the next chunk of the checkpoint. After the last chunk, writes the top DAG node, which links to all
-    /// chunks.
+    /// Writes the next chunk of the checkpoint. After the last chunk, writes the top DAG node,
+    /// which links to all chunks.
     pub(super) fn checkpoint_step(
         &mut self,
         view: &dyn KvRead,
@@ -97,7 +100,8 @@ impl State {
             self.checkpoint_builder = Some(checkpoint_builder);
             return Ok(());
         }
-        // Keys that changed after their chunk was written go into extra chunks with a higher priority.
+        // Keys that changed after their chunk was written go into extra chunks with a higher
+        // priority.
         let mut writer = ChunkWriter::new(&checkpoint_builder.name, CHUNK_HEIGHTS[1]);
         for key in &checkpoint_builder.changed {
             match Row::read(key, view)? {
@@ -116,8 +120,9 @@ impl State {
         Ok(Checkpoint::record(height, view, effects)?)
     }
 
-    /// Writes the top DAG node of a checkpoint, makes it the only head, and returns its height. It links to `links`.
-    /// Each id in `marks` is stored in a special tombstone, which identifies the DAG node as part of a checkpoint.
+    /// Writes the top DAG node of a checkpoint, makes it the only head, and returns its height. It
+    /// links to `links`. Each id in `marks` is stored in a special tombstone, which identifies the
+    /// DAG node as part of a checkpoint.
     pub(super) fn make_top(
         &mut self,
         mut links: Vec<Cid>,
@@ -152,13 +157,13 @@ impl State {
     }
 }
 
-/// Splits keys into checkpoint chunks that are small enough for Go peers to fetch, however many adds and tombstones a
-/// key has. Keys must be added in sorted order.
+/// Splits keys into checkpoint chunks that are small enough for Go peers to fetch, however many
+/// adds and tombstones a key has. Keys must be added in sorted order.
 pub(super) struct ChunkWriter<'a> {
     name: &'a str,
     priority: u64,
-    /// Entries for the next checkpoint chunk. Each holds a key, the concatenated ids of the writes of that key, and the
-    /// key's value.
+    /// Entries for the next checkpoint chunk. Each holds a key, the concatenated ids of the writes
+    /// of that key, and the key's value.
     elements: Vec<(String, String, &'a [u8])>,
     /// Tombstones of the next chunk: the key and the id of the add.
     tombstones: Vec<(String, String)>,
@@ -183,8 +188,9 @@ impl<'a> ChunkWriter<'a> {
         !self.chunks.is_empty() || self.n_bytes >= CHUNK_BYTES * 9 / 10
     }
 
-    /// Writes one key into the checkpoint: tombstones for the ids in `dead`, and the value of the winning add in
-    /// `live`. A value that is too large to fetch is omitted, because Go peers would wait for its chunk forever.
+    /// Writes one key into the checkpoint: tombstones for the ids in `dead`, and the value of the
+    /// winning add in `live`. A value that is too large to fetch is omitted, because Go peers would
+    /// wait for its chunk forever.
     pub(super) fn add(
         &mut self,
         key: &str,
@@ -213,8 +219,8 @@ impl<'a> ChunkWriter<'a> {
             }
             .encoded_len()
         };
-        // A Go peer unpins at every tombstone and pins at every new value, so a key's tombstones and value share a
-        // chunk if they fit.
+        // A Go peer unpins at every tombstone and pins at every new value, so a key's tombstones
+        // and value share a chunk if they fit.
         if self.n_bytes + element_bytes + dead.iter().map(tombstone_bytes).sum::<usize>()
             > CHUNK_BYTES
         {

@@ -1,9 +1,11 @@
-//! Merges the claims of concurrent writes of one pin, so that the winning write does not hide another party's claim.
+//! Merges the claims of concurrent writes of one pin, so that the winning write does not hide
+//! another party's claim.
 //!
-//! Each claim has a version, which is the height of the DAG node that last changed it. A write of a pin with marks
-//! appends the versions to its value, including those of the claims that have been released. A plain add without
-//! versions has its own height as the version of each claim. For each party, the highest version among the live adds
-//! wins, and a release wins over the version that it names. `docs/design/writes.md` has examples.
+//! Each claim has a version, which is the height of the DAG node that last changed it. A write of a
+//! pin with marks appends the versions to its value, including those of the claims that have been
+//! released. A plain add without versions has its own height as the version of each claim. For each
+//! party, the highest version among the live adds wins, and a release wins over the version that it
+//! names. `docs/design/writes.md` has examples.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +46,8 @@ fn claims_of(pin: &Pin) -> Claims {
         .collect()
 }
 
-/// Returns the versions that an add states or implies. `None` for a conditional add that states none.
+/// Returns the versions that an add states or implies. `None` for a conditional add that states
+/// none.
 fn versions_of(add: &AddRef<'_>, claims: &Claims) -> Option<BTreeMap<String, u64>> {
     let stated = pin_pb::claim_versions(add.value).unwrap_or_default();
     if stated.is_empty() {
@@ -64,8 +67,8 @@ fn versions_of(add: &AddRef<'_>, claims: &Claims) -> Option<BTreeMap<String, u64
     }
 }
 
-/// Infers the versions of a conditional add that states none, from its base. Returns `None` if a later conditional add
-/// has replaced it.
+/// Infers the versions of a conditional add that states none, from its base. Returns `None` if a
+/// later conditional add has replaced it.
 fn inferred_versions(
     add: &AddRef<'_>,
     claims: &Claims,
@@ -131,12 +134,14 @@ impl Merged {
         merged
     }
 
-    /// Appends the versions of its claims to `value`, which replaces `read` in a DAG node of the given height.
+    /// Appends the versions of its claims to `value`, which replaces `read` in a DAG node of the
+    /// given height.
     pub(super) fn stamp(&self, read: &[u8], value: &[u8], height: u64) -> Vec<u8> {
         let claims = |value| decode(value).as_ref().map(claims_of).unwrap_or_default();
         let before = decode(read);
         let now = decode(value);
-        // A party that pins again with the same options changes only the timestamp. That must beat a concurrent release.
+        // A party that pins again with the same options changes only the timestamp. That must beat
+        // a concurrent release.
         let renewed = before
             .zip(now)
             .filter(|(before, now)| before.timestamp != now.timestamp);
@@ -149,7 +154,8 @@ impl Merged {
         for (key, claim) in &now {
             let is_unchanged = before.get(key).is_some_and(|old| old.is_same(claim))
                 && renewed.as_ref() != Some(&claim.party);
-            // If the writer has not seen the latest version of a claim, its copy must not compete with that version.
+            // If the writer has not seen the latest version of a claim, its copy must not compete
+            // with that version.
             let current = self.by_key.get(key).filter(|entry| {
                 entry
                     .claim
@@ -187,7 +193,8 @@ impl Merged {
         value
     }
 
-    /// Returns `value` with the merged claims, or `None` if it has them already. The result is empty if no claim is left.
+    /// Returns `value` with the merged claims, or `None` if it has them already. The result is
+    /// empty if no claim is left.
     pub(super) fn correct(&self, value: &[u8]) -> Option<Vec<u8>> {
         let mut pin = decode(value)?;
         let shown = pin.claims();

@@ -1,9 +1,9 @@
 //! History compaction: deletes the blocks of old DAG nodes and keeps their hashes.
 //!
-//! In compacted mode ([`State::is_compacted`]), a write also tombstones the earlier adds of its key, and deleted adds
-//! leave no rows. A key therefore has one row however often it was written, and a merged block is only needed by peers
-//! that have not merged it yet. Blocks are kept for a few rounds for those peers. A peer that comes later gets a
-//! snapshot ([`super::snapshot_merge`]).
+//! In compacted mode ([`State::is_compacted`]), a write also tombstones the earlier adds of its
+//! key, and deleted adds leave no rows. A key therefore has one row however often it was written,
+//! and a merged block is only needed by peers that have not merged it yet. Blocks are kept for a
+//! few rounds for those peers. A peer that comes later gets a snapshot ([`super::snapshot_merge`]).
 
 use std::ops::ControlFlow;
 
@@ -18,8 +18,8 @@ use super::{
 /// Maximum number of blocks examined in one compaction step.
 const STEP_ROWS: usize = 256;
 
-/// Approximate limit on the bytes of blocks deleted in one compaction step. The limit keeps steps short, because each
-/// key in a deleted block costs database lookups.
+/// Approximate limit on the bytes of blocks deleted in one compaction step. The limit keeps steps
+/// short, because each key in a deleted block costs database lookups.
 const STEP_BYTES: usize = 256 * 1024;
 
 /// Progress of one scan that deletes old blocks.
@@ -32,8 +32,9 @@ pub(super) struct CompactionPass {
 }
 
 impl State {
-    /// Returns whether the replica is in compacted mode. In that mode it discards what only Go peers need: deleted
-    /// adds, old blocks, and the earlier adds of a rewritten key. Merging produces the same set in both modes.
+    /// Returns whether the replica is in compacted mode. In that mode it discards what only Go
+    /// peers need: deleted adds, old blocks, and the earlier adds of a rewritten key. Merging
+    /// produces the same set in both modes.
     pub fn is_compacted(&self) -> bool {
         self.is_compacted
     }
@@ -54,7 +55,8 @@ impl State {
         }
     }
 
-    /// Starts a compaction pass, which deletes the blocks of the DAG nodes that already existed `n_kept` passes ago.
+    /// Starts a compaction pass, which deletes the blocks of the DAG nodes that already existed
+    /// `n_kept` passes ago.
     pub(super) fn on_compact(&mut self, n_kept: usize) {
         if !self.is_compacted {
             return;
@@ -108,8 +110,8 @@ impl State {
         Ok(())
     }
 
-    /// Deletes a block if it is old enough, is not a head, and is not an announced head whose ancestors are still being
-    /// fetched. Returns the number of bytes deleted.
+    /// Deletes a block if it is old enough, is not a head, and is not an announced head whose
+    /// ancestors are still being fetched. Returns the number of bytes deleted.
     fn remove(
         &self,
         node: &[u8],
@@ -147,8 +149,8 @@ impl State {
             if is_kept_elsewhere || is_dead || current.is_none() && !view.has(Table::Adds, &pair)? {
                 continue;
             }
-            // If one DAG node writes a key several times, keep the greatest value. The same rule applies when a key's
-            // value is recomputed after a delete.
+            // If one DAG node writes a key several times, keep the greatest value. The same rule
+            // applies when a key's value is recomputed after a delete.
             let same = delta
                 .elements
                 .iter()

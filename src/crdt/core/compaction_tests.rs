@@ -25,7 +25,8 @@ fn find(replica: &Replica) -> Option<prune::Plan> {
     kv::read(&replica.kv, |view| prune::find(&mut Vec::new(), view)).unwrap()
 }
 
-/// Returns a replica that got `n_adds` live adds of one key from a snapshot. The winning add has `value`.
+/// Returns a replica that got `n_adds` live adds of one key from a snapshot. The winning add has
+/// `value`.
 fn with_many_adds(n_adds: u64, value: &[u8]) -> Replica {
     let cid = |n: u64| crdt_pb::node_cid(&n.to_be_bytes());
     let add = |n| {
@@ -106,7 +107,8 @@ fn pruning_keeps_an_add_that_a_late_delete_has_not_seen() {
     receive(&one, &mut other);
     let theirs = confirm(&other).unwrap();
     plan.heads.extend(theirs);
-    // Pruning must keep an add that is concurrent with a delete of its key, both before and after the delete is merged.
+    // Pruning must keep an add that is concurrent with a delete of its key, both before and after
+    // the delete is merged.
     one.feed(Event::Prune(&plan));
     receive(&other, &mut one);
     one.feed(Event::Prune(&plan));

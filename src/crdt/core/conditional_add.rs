@@ -1,17 +1,19 @@
-//! Conditional adds: writes that replace an earlier add, for example to reallocate a pin during a repair.
+//! Conditional adds: writes that replace an earlier add, for example to reallocate a pin during a
+//! repair.
 //!
-//! Normally an add wins over a concurrent delete, and the higher of two adds wins. That is right for a user's pin. But
-//! a repair must neither resurrect a pin that was concurrently unpinned, nor overwrite a concurrent re-pin. So a
-//! conditional add names the plain add that it replaces, its *base*, and conflicts are resolved by a further write:
+//! Normally an add wins over a concurrent delete, and the higher of two adds wins. That is right
+//! for a user's pin. But a repair must neither resurrect a pin that was concurrently unpinned, nor
+//! overwrite a concurrent re-pin. So a conditional add names the plain add that it replaces, its
+//! *base*, and conflicts are resolved by a further write:
 //! - If all live adds are conditional and their bases are deleted, the key is deleted again.
 //! - If a live plain add ranks above the base, the value of that add is written again.
 //!
-//! A user's edit is also a conditional add. It appends a generation to the base (`id#2`), which counts the edits so
-//! far. If the current value has a lower generation than another live add with the same base, a repair has hidden an
-//! edit, and the edit is written again.
+//! A user's edit is also a conditional add. It appends a generation to the base (`id#2`), which
+//! counts the edits so far. If the current value has a lower generation than another live add with
+//! the same base, a repair has hidden an edit, and the edit is written again.
 //!
-//! Go peers merge conditional adds as ordinary adds. The base is stored in the `id` field of the element, which
-//! go-ds-crdt 0.6.8 overwrites in adds (`set.go`, `putElems`).
+//! Go peers merge conditional adds as ordinary adds. The base is stored in the `id` field of the
+//! element, which go-ds-crdt 0.6.8 overwrites in adds (`set.go`, `putElems`).
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -25,11 +27,12 @@ use super::adds::{self, AddRef, best, live};
 use super::claims::{self, Merged};
 use super::{Effects, Error, Row, State};
 
-/// Key prefix in [`Table::Meta`] that flags the pins for which a repair or an edit may conflict with a concurrent write
-/// or delete.
+/// Key prefix in [`Table::Meta`] that flags the pins for which a repair or an edit may conflict
+/// with a concurrent write or delete.
 const UNSETTLED: &[u8] = store::meta::CRDT_CONFLICT_PREFIX;
 
-/// Key prefix in [`Table::Meta`] that flags the pins whose current value was written by a repair or an edit.
+/// Key prefix in [`Table::Meta`] that flags the pins whose current value was written by a repair or
+/// an edit.
 const WINNER: &[u8] = store::meta::CRDT_CONDITIONAL_WINNER_PREFIX;
 
 /// A conditional write, which is only applied if the key still has the value that the caller read.
@@ -61,9 +64,10 @@ pub fn split_into_nodes<'a, 'b>(
 }
 
 impl State {
-    /// Writes, in one DAG node, the items whose key still has the value that the caller read, and sets
-    /// [`Effects::replaced`]. Each write records which version it replaces, and raises the key's count of user edits by
-    /// `n_edits`. If `n_edits` is `None`, the writes record neither and are merged like ordinary writes.
+    /// Writes, in one DAG node, the items whose key still has the value that the caller read, and
+    /// sets [`Effects::replaced`]. Each write records which version it replaces, and raises the
+    /// key's count of user edits by `n_edits`. If `n_edits` is `None`, the writes record neither
+    /// and are merged like ordinary writes.
     pub(super) fn on_replace(
         &mut self,
         items: &[Replacement<'_>],
@@ -122,8 +126,9 @@ impl State {
         )
     }
 
-    /// Resolves a conflict on `key`. If a repair or an edit has undone a concurrent delete, deletes the key again. If
-    /// it has overridden a concurrent write, writes that value again. Also merges the [`claims`] of concurrent writes.
+    /// Resolves a conflict on `key`. If a repair or an edit has undone a concurrent delete, deletes
+    /// the key again. If it has overridden a concurrent write, writes that value again. Also merges
+    /// the [`claims`] of concurrent writes.
     pub(super) fn resolve_conflict(
         &mut self,
         key: &str,
@@ -166,8 +171,9 @@ impl State {
     }
 }
 
-/// Flags a key for conflict resolution if a newly merged write may conflict with a repair or an edit, or is itself a
-/// repair or an edit that may conflict. `wins` is whether the merged write becomes the key's current value.
+/// Flags a key for conflict resolution if a newly merged write may conflict with a repair or an
+/// edit, or is itself a repair or an edit that may conflict. `wins` is whether the merged write
+/// becomes the key's current value.
 pub(super) fn on_element(
     key: &str,
     element: &Element<'_>,
@@ -203,16 +209,16 @@ pub(super) fn on_element(
     Ok(())
 }
 
-/// Splits the `id` field of a repair or an edit into the id of the ordinary write that it replaces and the number of
-/// user edits since that write.
+/// Splits the `id` field of a repair or an edit into the id of the ordinary write that it replaces
+/// and the number of user edits since that write.
 pub(super) fn split_name(name: &str) -> (&str, u64) {
     name.split_once('#')
         .and_then(|(id, n)| Some((id, n.parse().ok()?)))
         .unwrap_or((name, 0))
 }
 
-/// Returns the `id` field for a repair or an edit that replaces `add`. It holds the id of the original ordinary write
-/// and the number of user edits since, raised by `n_edits`.
+/// Returns the `id` field for a repair or an edit that replaces `add`. It holds the id of the
+/// original ordinary write and the number of user edits since, raised by `n_edits`.
 fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
     let name = add.stands_for.map_or_else(|| add.id(), str::to_owned);
     let (base, generation) = split_name(&name);
@@ -222,8 +228,8 @@ fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
     }
 }
 
-/// Among the repairs and edits that replace the write `base`, returns the one with the highest count of user edits, if
-/// that count exceeds `generation`.
+/// Among the repairs and edits that replace the write `base`, returns the one with the highest
+/// count of user edits, if that count exceeds `generation`.
 fn latest_edit<'a, 'b>(
     adds: &'b [AddRef<'a>],
     base: &str,
@@ -238,8 +244,8 @@ fn latest_edit<'a, 'b>(
         .map(|(_, add)| add)
 }
 
-/// After a delete has been merged, records whether the key's remaining value was written by a repair or an edit. If so,
-/// flags the key for conflict resolution.
+/// After a delete has been merged, records whether the key's remaining value was written by a
+/// repair or an edit. If so, flags the key for conflict resolution.
 pub(super) fn on_tombstoned(
     key: &str,
     is_conditional: bool,
@@ -249,8 +255,8 @@ pub(super) fn on_tombstoned(
     on_joined(key, is_conditional, !is_conditional, view, effects)
 }
 
-/// After a key has been merged from a snapshot, records whether its value was written by a repair or an edit. Flags the
-/// key for conflict resolution unless `is_valid` is set.
+/// After a key has been merged from a snapshot, records whether its value was written by a repair
+/// or an edit. Flags the key for conflict resolution unless `is_valid` is set.
 pub(super) fn on_joined(
     key: &str,
     is_conditional: bool,
@@ -275,11 +281,12 @@ pub(super) fn is_winner(key: &str, view: &dyn KvRead) -> Result<bool, store::Err
     view.has(Table::Meta, &row_of(WINNER, key))
 }
 
-/// Returns the ids of the versions of a key that a repair or an edit has replaced, but that this replica has not merged
-/// yet.
+/// Returns the ids of the versions of a key that a repair or an edit has replaced, but that this
+/// replica has not merged yet.
 ///
-/// The newest DAG nodes are merged first, so a user can see and unpin a repaired pin before its original version has
-/// arrived. The delete must tombstone that version too, or its arrival would bring the pin back.
+/// The newest DAG nodes are merged first, so a user can see and unpin a repaired pin before its
+/// original version has arrived. The delete must tombstone that version too, or its arrival would
+/// bring the pin back.
 pub(super) fn unmerged_bases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
     let mut bases = Vec::new();
     if !is_winner(key, view)? {
@@ -301,8 +308,8 @@ pub fn is_unsettled(key: &str, view: &dyn KvRead) -> Result<bool, store::Error> 
     view.has(Table::Meta, &row_of(UNSETTLED, key))
 }
 
-/// Returns whether a new value of a key may tombstone the earlier adds. It must not if they can have a claim that its
-/// writer has not seen.
+/// Returns whether a new value of a key may tombstone the earlier adds. It must not if they can
+/// have a claim that its writer has not seen.
 pub(super) fn may_supersede(
     key: &str,
     value: &[u8],
@@ -340,8 +347,8 @@ fn flagged_keys(prefix: &[u8], view: &dyn KvRead) -> Result<Vec<String>, store::
     Ok(found)
 }
 
-/// Deletes the flags that mark keys as possibly conflicting, and the flags that mark values as written by a repair or
-/// an edit.
+/// Deletes the flags that mark keys as possibly conflicting, and the flags that mark values as
+/// written by a repair or an edit.
 pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for prefix in [UNSETTLED, WINNER] {
         for key in flagged_keys(prefix, transaction.as_read())? {
@@ -351,12 +358,13 @@ pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> 
     Ok(())
 }
 
-/// The result of checking whether a repair or an edit of a key has overridden a concurrent write or delete.
+/// The result of checking whether a repair or an edit of a key has overridden a concurrent write or
+/// delete.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
     Valid,
-    /// Only repairs and edits keep the key alive, and the versions that they replace have been deleted. The key must be
-    /// deleted again.
+    /// Only repairs and edits keep the key alive, and the versions that they replace have been
+    /// deleted. The key must be deleted again.
     Dead,
     /// A repair or an edit has overridden this concurrent write, whose value must be written again.
     Hides(AddRef<'a>),
@@ -366,8 +374,9 @@ pub(super) fn evaluate<'a>(key: &str, view: &'a dyn KvRead) -> Result<Verdict<'a
     evaluate_adds(&live(key, view)?, |id| adds::is_dead(key, id, view))
 }
 
-/// Checks whether a repair or an edit of a key has overridden a concurrent write or delete. Unlike [`evaluate`], it
-/// takes the key's live adds and a predicate for deleted adds instead of reading the database.
+/// Checks whether a repair or an edit of a key has overridden a concurrent write or delete. Unlike
+/// [`evaluate`], it takes the key's live adds and a predicate for deleted adds instead of reading
+/// the database.
 pub(super) fn evaluate_adds<'a>(
     adds: &[AddRef<'a>],
     is_dead: impl Fn(&str) -> Result<bool, Error>,
@@ -388,8 +397,8 @@ pub(super) fn evaluate_adds<'a>(
     Ok(edit.cloned().map_or(Verdict::Valid, Verdict::Hides))
 }
 
-/// Checks whether the repair or edit that wrote a key's current value conflicts with an ordinary write or a delete.
-/// `base` is the id of the version that it replaced.
+/// Checks whether the repair or edit that wrote a key's current value conflicts with an ordinary
+/// write or a delete. `base` is the id of the version that it replaced.
 fn evaluate_base<'a>(
     adds: &[AddRef<'a>],
     base: &str,
@@ -397,12 +406,12 @@ fn evaluate_base<'a>(
 ) -> Result<Verdict<'a>, Error> {
     let others = || adds.iter().filter(|add| add.stands_for.is_none());
     if !others().any(|add| add.id() == base) && !is_dead(base)? {
-        // The version that the repair or edit replaces has not arrived yet. Merging that version will flag the key for
-        // another conflict check.
+        // The version that the repair or edit replaces has not arrived yet. Merging that version
+        // will flag the key for another conflict check.
         return Ok(Verdict::Valid);
     }
-    // Ordinary writes with the same DAG height and value are equivalent, so a repair or an edit may replace either one
-    // without a conflict.
+    // Ordinary writes with the same DAG height and value are equivalent, so a repair or an edit may
+    // replace either one without a conflict.
     let is_latest = |add: &AddRef<'_>| {
         let named = others().find(|other| other.id() == base);
         named.is_some_and(|named| named.rank() >= add.rank())

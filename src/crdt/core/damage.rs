@@ -4,7 +4,8 @@ use store::{KvRead, Table};
 
 use super::Effects;
 
-/// Key in [`Table::Meta`] that is present while a branch of the DAG is known or suspected to be incomplete.
+/// Key in [`Table::Meta`] that is present while a branch of the DAG is known or suspected to be
+/// incomplete.
 pub(super) const DIRTY_KEY: &[u8] = store::meta::CRDT_DIRTY;
 
 /// Value of [`DIRTY_KEY`] if [`Table::Unfinished`] lists all missing DAG nodes.

@@ -17,7 +17,8 @@ pub enum Write {
 /// A change of the current value of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// The key has a new current value: it was written, or its newest version was deleted and an older version remains.
+    /// The key has a new current value: it was written, or its newest version was deleted and an
+    /// older version remains.
     Put {
         /// The changed key.
         key: String,
@@ -42,8 +43,8 @@ impl Change {
     }
 }
 
-/// The result of handling an event. The caller applies the writes first, and reports the changes once the writes are
-/// durable.
+/// The result of handling an event. The caller applies the writes first, and reports the changes
+/// once the writes are durable.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Database writes, to be applied in order in one transaction.
@@ -58,16 +59,18 @@ pub struct Effects {
     pub more: bool,
     /// Fetched DAG nodes that could not be decoded, with the error to log.
     pub skipped: Vec<(Cid, Error)>,
-    /// DAG nodes that stay unmerged until a later retry, because they were unavailable or could not be decoded.
+    /// DAG nodes that stay unmerged until a later retry, because they were unavailable or could not
+    /// be decoded.
     pub given_up: Vec<Fetch>,
     /// The DAG node of another peer that this event merged.
     pub merged: Option<Cid>,
     /// For each compare-and-swap write in the event, whether it was applied.
     pub replaced: Vec<bool>,
-    /// Keys for which a repair or an edit may conflict with a concurrent write or delete. `Event::Settle` resolves
-    /// each conflict.
+    /// Keys for which a repair or an edit may conflict with a concurrent write or delete.
+    /// `Event::Settle` resolves each conflict.
     pub unsettled: Vec<String>,
-    /// If the event merged only some of the snapshot entries that it was given, the last key that it merged.
+    /// If the event merged only some of the snapshot entries that it was given, the last key that
+    /// it merged.
     pub joined: Option<String>,
     /// Whether this event completed a snapshot merge, which may have changed the heads.
     pub is_taken: bool,
@@ -75,7 +78,8 @@ pub struct Effects {
     pub n_compacted: usize,
     /// Number of superseded adds (older versions of rewritten pins) that were pruned.
     pub n_pruned: usize,
-    /// Number of keys for which corrections were written, because Go peers had stale values from before a compaction.
+    /// Number of keys for which corrections were written, because Go peers had stale values from
+    /// before a compaction.
     pub n_reconciled: usize,
 }
 
@@ -84,7 +88,8 @@ pub struct Effects {
 pub struct Fetch {
     /// The CID of the block.
     pub cid: Cid,
-    /// The announced head that led to this block. The peer that announced the head probably has the block.
+    /// The announced head that led to this block. The peer that announced the head probably has the
+    /// block.
     pub tip: Cid,
 }
 
@@ -97,7 +102,8 @@ impl Effects {
         self.writes.push(Write::Delete(table, key));
     }
 
-    /// Returns the keys whose adds or tombstones are changed by the writes. A key may appear more than once.
+    /// Returns the keys whose adds or tombstones are changed by the writes. A key may appear more
+    /// than once.
     pub fn touched(&self) -> impl Iterator<Item = String> {
         self.writes.iter().filter_map(|write| {
             let (Write::Put(table, key, _) | Write::Delete(table, key)) = write;

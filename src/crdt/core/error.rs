@@ -1,6 +1,7 @@
 //! The error type of the CRDT core.
 
-/// An error from handling an event. The caller must reload the core's state from the database afterwards.
+/// An error from handling an event. The caller must reload the core's state from the database
+/// afterwards.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A database operation failed.

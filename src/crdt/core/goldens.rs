@@ -1,4 +1,5 @@
-//! Compares the CRDT core with DAG nodes, pin listings and datastores recorded from the Go implementation.
+//! Compares the CRDT core with DAG nodes, pin listings and datastores recorded from the Go
+//! implementation.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -116,8 +117,8 @@ fn recorded_nodes_decode_and_encode_as_in_go() {
     assert!(crdt_pb::decode_node(&unreadable[0]).is_err());
 }
 
-/// Computes the size of the CRDT delta in a DAG block without decoding the block. Each link takes 44 bytes; the rest is
-/// a protobuf tag, a length and the delta.
+/// Computes the size of the CRDT delta in a DAG block without decoding the block. Each link takes
+/// 44 bytes; the rest is a protobuf tag, a length and the delta.
 fn delta_len(block: &[u8], n_links: usize) -> usize {
     let rest = block.len() - 44 * n_links;
     let head = (1..).find(|n| rest - 1 - n < 1 << (7 * n)).unwrap();
@@ -127,8 +128,8 @@ fn delta_len(block: &[u8], n_links: usize) -> usize {
 #[test]
 fn recorded_histories_list_same_pins_as_go() {
     for history in histories() {
-        // A recorded test history has an `ours` entry with a different expected result if ipfs-cluster-rs deliberately
-        // differs from go-ds-crdt.
+        // A recorded test history has an `ours` entry with a different expected result if
+        // ipfs-cluster-rs deliberately differs from go-ds-crdt.
         let variant = if history["ours"].is_null() {
             "expected"
         } else {
@@ -228,7 +229,8 @@ fn three_recorded_datastores_hold_the_same_rows() {
     assert_eq!(stores.len(), 3);
 }
 
-/// Replays random histories and compares the rows with those of go-ds-crdt. `tests/it/crdt_oracle.rs` records them.
+/// Replays random histories and compares the rows with those of go-ds-crdt.
+/// `tests/it/crdt_oracle.rs` records them.
 #[test]
 fn random_histories_produce_same_rows_as_go() {
     let mut n_histories = 0;
@@ -245,8 +247,8 @@ fn random_histories_produce_same_rows_as_go() {
     assert!(n_histories >= 11);
 }
 
-/// go-ds-crdt ignores an announcement that is a bare CID or has an unknown field. This implementation reads a bare CID
-/// as one head, and skips unknown fields as protobuf specifies.
+/// go-ds-crdt ignores an announcement that is a bare CID or has an unknown field. This
+/// implementation reads a bare CID as one head, and skips unknown fields as protobuf specifies.
 #[test]
 fn legacy_and_extended_broadcasts_are_decoded() {
     let history = histories()

@@ -9,7 +9,8 @@ use wire::crdt_pb;
 
 use super::{Effects, Error};
 
-/// An in-memory copy of the stored heads and their heights. Every change also emits the matching database write.
+/// An in-memory copy of the stored heads and their heights. Every change also emits the matching
+/// database write.
 #[derive(Debug, Clone, Default)]
 pub struct Heads {
     heights: BTreeMap<Vec<u8>, (Cid, u64)>,

@@ -1,8 +1,9 @@
 //! Database encoding of set keys and add ids.
 //!
-//! Keys and ids are normally a slash followed by base32 ([`wire::key`]), but other peers may write any text.
-//! [`Table::Values`](store::Table) is keyed by the text, so that pins are listed in the same order as in Go. The tables
-//! of adds and tombstones are keyed by a *pair* of key and id, in which base32 is packed back into bytes.
+//! Keys and ids are normally a slash followed by base32 ([`wire::key`]), but other peers may write
+//! any text. [`Table::Values`](store::Table) is keyed by the text, so that pins are listed in the
+//! same order as in Go. The tables of adds and tombstones are keyed by a *pair* of key and id, in
+//! which base32 is packed back into bytes.
 
 use std::borrow::Cow;
 
@@ -55,8 +56,9 @@ fn pack(text: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Returns the prefix of the database keys of all adds and tombstones of `key`, which no other key shares. It is the
-/// length of the binary-encoded key (one byte, or 255 followed by four bytes), then that encoded key.
+/// Returns the prefix of the database keys of all adds and tombstones of `key`, which no other key
+/// shares. It is the length of the binary-encoded key (one byte, or 255 followed by four bytes),
+/// then that encoded key.
 pub fn pair_prefix(key: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(2 + key.len() + 40);
     out.push(0);
@@ -74,7 +76,8 @@ pub fn pair_prefix(key: &str) -> Vec<u8> {
     out
 }
 
-/// Encodes the database key of an add or tombstone: the set key's prefix followed by the binary-encoded add id.
+/// Encodes the database key of an add or tombstone: the set key's prefix followed by the
+/// binary-encoded add id.
 pub fn pair(prefix: &[u8], id: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(prefix.len() + 1 + id.len());
     out.extend_from_slice(prefix);
@@ -89,7 +92,8 @@ pub fn pair_of_node(mut prefix: Vec<u8>, multihash: &[u8]) -> Vec<u8> {
     prefix
 }
 
-/// Returns the DAG node multihash in the database key of an add or tombstone, or `None` if the add id is plain text.
+/// Returns the DAG node multihash in the database key of an add or tombstone, or `None` if the add
+/// id is plain text.
 pub fn node_of_pair(packed_id: &[u8]) -> Option<&[u8]> {
     match packed_id {
         [PACKED, multihash @ ..] => Some(multihash),
@@ -106,7 +110,8 @@ pub fn id_of_pair(packed_id: &[u8]) -> Option<String> {
     }
 }
 
-/// Splits the database key of an add or tombstone into the set key and the add id, both still binary-encoded.
+/// Splits the database key of an add or tombstone into the set key and the add id, both still
+/// binary-encoded.
 pub(super) fn split_pair(pair: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = pair.split_first()?;
     if *length < 0xff {

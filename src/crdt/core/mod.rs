@@ -4,14 +4,17 @@
 //!   Event ──▶ State::handle(event, view) ──▶ Effects: database writes, changed keys, blocks to fetch
 //! ```
 //!
-//! The core does no I/O and never reads a clock. It reads the database view that it is given and returns effects. The
-//! caller applies the writes in order before the next event, and reports changes only after the writes are durable. One
-//! call merges at most one DAG node; the caller sends [`Event::Continue`] while [`Effects::more`] is set.
+//! The core does no I/O and never reads a clock. It reads the database view that it is given and
+//! returns effects. The caller applies the writes in order before the next event, and reports
+//! changes only after the writes are durable. One call merges at most one DAG node; the caller
+//! sends [`Event::Continue`] while [`Effects::more`] is set.
 //!
 //! Invariants (`docs/design/crdt.md` has the full list):
-//! - A DAG node's block, adds and tombstones are written in the transaction that marks it as processed.
+//! - A DAG node's block, adds and tombstones are written in the transaction that marks it as
+//!   processed.
 //! - A locally created DAG node descends from all current heads and becomes the only head.
-//! - [`Table::Journal`] holds exactly those items of the uncommitted batch that must survive a restart.
+//! - [`Table::Journal`] holds exactly those items of the uncommitted batch that must survive a
+//!   restart.
 
 mod adds;
 mod backfill;
@@ -78,11 +81,12 @@ use self::walk::Walk;
 /// Key in [`Table::Meta`] that is present while history compaction is on ([`State::is_compacted`]).
 const COMPACTED_KEY: &[u8] = store::meta::CRDT_COMPACTED;
 
-/// Maximum size of the writes and deletes in a locally created DAG node. The rest of a bitswap message is reserved for
-/// the links to the node's parents.
+/// Maximum size of the writes and deletes in a locally created DAG node. The rest of a bitswap
+/// message is reserved for the links to the node's parents.
 const MAX_DELTA_BYTES: usize = crdt_pb::MAX_VALUE_BYTES + (16 << 10);
 
-/// Bytes of tombstones per DAG node when a change is too large for one DAG node and is split into several.
+/// Bytes of tombstones per DAG node when a change is too large for one DAG node and is split into
+/// several.
 const SPLIT_TOMBSTONE_BYTES: usize = 512 << 10;
 
 /// An input to the CRDT state machine.
@@ -100,28 +104,31 @@ pub enum Event<'a> {
         /// The key to delete.
         key: &'a str,
     },
-    /// Adds a write or a delete to the pending batch, and commits the batch if it has become too large.
+    /// Adds a write or a delete to the pending batch, and commits the batch if it has become too
+    /// large.
     Queue {
         /// The key to write or delete.
         key: &'a str,
         /// The value to write, or `None` for a delete.
         value: Option<&'a [u8]>,
-        /// Whether the item is also stored in the database, so that it survives a restart before the batch is
-        /// committed. If this is `false`, a delete of a key that does not exist is ignored.
+        /// Whether the item is also stored in the database, so that it survives a restart before
+        /// the batch is committed. If this is `false`, a delete of a key that does not exist is
+        /// ignored.
         is_journalled: bool,
     },
-    /// Conditionally writes values in one DAG node. An item is skipped if its key no longer has the value that was
-    /// read.
+    /// Conditionally writes values in one DAG node. An item is skipped if its key no longer has the
+    /// value that was read.
     Replace(&'a [Replacement<'a>]),
-    /// Writes a user's edit if the key still has the value that was read. The edit wins over concurrent
-    /// [`Event::Replace`] writes.
+    /// Writes a user's edit if the key still has the value that was read. The edit wins over
+    /// concurrent [`Event::Replace`] writes.
     Edit {
         /// The new value and the value that it replaces.
         item: Replacement<'a>,
         /// Whether the edit also wins over a concurrent delete.
         survives_deletes: bool,
     },
-    /// Resolves a conflict between a repair or edit of a pin and a concurrent write or delete of the same pin.
+    /// Resolves a conflict between a repair or edit of a pin and a concurrent write or delete of
+    /// the same pin.
     Settle {
         /// The key of the pin whose concurrent writes may conflict.
         key: &'a str,
@@ -139,31 +146,34 @@ pub enum Event<'a> {
     },
     /// No peer served a requested block in time.
     Unavailable(Cid),
-    /// Performs the next step of background work. The caller sends this event while [`Effects::more`] is set.
+    /// Performs the next step of background work. The caller sends this event while
+    /// [`Effects::more`] is set.
     Continue,
     /// Retries the unavailable blocks, and walks the whole DAG if it was marked dirty.
     Repair,
     /// Sets or clears the dirty flag, which requests a walk of the whole DAG.
     MarkDirty(bool),
-    /// Merges one step of another replica's snapshot. Between the first and the last step, the caller may send local
-    /// writes but must hold back the DAG nodes of other peers.
+    /// Merges one step of another replica's snapshot. Between the first and the last step, the
+    /// caller may send local writes but must hold back the DAG nodes of other peers.
     Take(Step<'a>),
     /// Turns history compaction on or off ([`State::is_compacted`]).
     Lean(bool),
-    /// In compacted mode, deletes the blocks of the DAG nodes that already existed this many `Compact` events ago.
+    /// In compacted mode, deletes the blocks of the DAG nodes that already existed this many
+    /// `Compact` events ago.
     Compact(usize),
-    /// Writes a checkpoint: DAG nodes that contain the whole set, for Go peers that cannot fetch the deleted history
-    /// ([`needs_checkpoint`]).
+    /// Writes a checkpoint: DAG nodes that contain the whole set, for Go peers that cannot fetch
+    /// the deleted history ([`needs_checkpoint`]).
     Root,
-    /// Removes the superseded adds (older versions of rewritten pins) in this plan, which every member has confirmed.
+    /// Removes the superseded adds (older versions of rewritten pins) in this plan, which every
+    /// member has confirmed.
     Prune(&'a prune::Plan),
-    /// Writes DAG nodes that correct the outdated pins of Go peers which were offline during a history compaction. The
-    /// field holds the heads that those peers announced.
+    /// Writes DAG nodes that correct the outdated pins of Go peers which were offline during a
+    /// history compaction. The field holds the heads that those peers announced.
     Reconcile(&'a [Cid]),
 }
 
-/// The in-memory state of one replica. [`State::load`] rebuilds it from the database, except for the progress of
-/// background work.
+/// The in-memory state of one replica. [`State::load`] rebuilds it from the database, except for
+/// the progress of background work.
 #[derive(Debug)]
 pub struct State {
     heads: Heads,
@@ -178,7 +188,8 @@ pub struct State {
     checkpoint_builder: Option<CheckpointBuilder>,
     reconciling: Option<Reconciling>,
     split: SplitEntry,
-    /// Makes a simulated replica behave like a Go peer, which merges checkpoint nodes as ordinary nodes.
+    /// Makes a simulated replica behave like a Go peer, which merges checkpoint nodes as ordinary
+    /// nodes.
     #[cfg(test)]
     pub(super) is_go_peer: bool,
     /// Whether history compaction is on ([`State::is_compacted`]).
@@ -186,8 +197,8 @@ pub struct State {
 }
 
 impl State {
-    /// Loads the state, including the pending batch and the interrupted DAG traversals. [`Event::Continue`] resumes the
-    /// traversals.
+    /// Loads the state, including the pending batch and the interrupted DAG traversals.
+    /// [`Event::Continue`] resumes the traversals.
     pub fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let heads = Heads::load(view)?;
         let walk = Walk::load(view)?;
@@ -227,7 +238,8 @@ impl State {
         self.batch.n_items()
     }
 
-    /// Returns the number of DAG nodes that are needed but were unavailable. [`Event::Repair`] retries them.
+    /// Returns the number of DAG nodes that are needed but were unavailable. [`Event::Repair`]
+    /// retries them.
     pub fn n_stalled(&self) -> usize {
         self.walk.n_stalled()
     }
@@ -242,7 +254,8 @@ impl State {
         self.walk.has_claims()
     }
 
-    /// Returns whether background work remains, which the caller runs by sending [`Event::Continue`].
+    /// Returns whether background work remains, which the caller runs by sending
+    /// [`Event::Continue`].
     pub fn has_more(&self) -> bool {
         match self.snapshot {
             SnapshotState::Merging => false,
@@ -290,8 +303,8 @@ impl State {
                 )?;
             }
             Event::Delete { key } => self.on_delete(key, view, &mut effects)?,
-            // A delete of a key that does not exist is ignored, as in `Event::Delete`. Deletes that must be stored to
-            // survive a restart (`is_journalled`) are always added to the batch.
+            // A delete of a key that does not exist is ignored, as in `Event::Delete`. Deletes that
+            // must be stored to survive a restart (`is_journalled`) are always added to the batch.
             Event::Queue {
                 key,
                 value: None,
@@ -446,8 +459,9 @@ impl State {
         Ok(())
     }
 
-    /// Creates a DAG node that descends from all heads and becomes the only head. Tombstones that would make it too
-    /// large to fetch go into a chain of extra DAG nodes, which become its ancestors.
+    /// Creates a DAG node that descends from all heads and becomes the only head. Tombstones that
+    /// would make it too large to fetch go into a chain of extra DAG nodes, which become its
+    /// ancestors.
     fn make_node(
         &mut self,
         mut delta: Delta<'_>,
@@ -455,7 +469,8 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Error> {
         let mut parents = self.heads.list();
-        // Wrap around on overflow, as go-ds-crdt does, because other peers can send arbitrary DAG heights.
+        // Wrap around on overflow, as go-ds-crdt does, because other peers can send arbitrary DAG
+        // heights.
         delta.priority = self.heads.max_height().wrapping_add(1);
         let mut top = delta.clone();
         let mut n_bytes = top.encoded_len();
@@ -509,8 +524,8 @@ pub fn is_compacted(view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, COMPACTED_KEY)
 }
 
-/// Deletes the set, the DAG and the pending batch. Also clears the list of changed keys that still have to be applied
-/// to IPFS: with an empty set, the pin tracker would unpin each of those keys.
+/// Deletes the set, the DAG and the pending batch. Also clears the list of changed keys that still
+/// have to be applied to IPFS: with an empty set, the pin tracker would unpin each of those keys.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     let tables = [
         Table::Heads,

@@ -1,13 +1,15 @@
-//! Removes superseded adds: the older versions of a pin that was written again before the history was compacted.
+//! Removes superseded adds: the older versions of a pin that was written again before the history
+//! was compacted.
 //!
-//! A superseded add counts again if a delete removes the newer add without having seen the older one. So it may only be
-//! removed once it is causally stable, which takes three steps:
+//! A superseded add counts again if a delete removes the newer add without having seen the older
+//! one. So it may only be removed once it is causally stable, which takes three steps:
 //!
 //! 1. [`find`] lists superseded adds and the heads above them.
-//! 2. Every member confirms that it has merged those heads, and returns its own heads ([`complete_heads`]). A member's
-//!    later deletes tombstone both adds, and its earlier deletes are ancestors of the heads that it returned.
-//! 3. Once those heads are merged locally, [`Event::Prune`](super::Event::Prune) writes ordinary tombstones for the
-//!    adds that are still superseded.
+//! 2. Every member confirms that it has merged those heads, and returns its own heads
+//!    ([`complete_heads`]). A member's later deletes tombstone both adds, and its earlier deletes
+//!    are ancestors of the heads that it returned.
+//! 3. Once those heads are merged locally, [`Event::Prune`](super::Event::Prune) writes ordinary
+//!    tombstones for the adds that are still superseded.
 
 use std::ops::ControlFlow;
 
@@ -21,21 +23,21 @@ use super::claims::{self, Merged};
 use super::damage::DagDamage;
 use super::{Effects, Error, Heads, State, causal_context, conditional_add, keys};
 
-/// Maximum number of adds examined for one pruning plan. This bounds how long local writes must wait for the
-/// transaction that executes the plan.
+/// Maximum number of adds examined for one pruning plan. This bounds how long local writes must
+/// wait for the transaction that executes the plan.
 const MAX_ADDS: usize = 32 * 1024;
 
 /// A pruning plan: the superseded adds (older versions of rewritten pins) that are to be removed.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// The DAG heads that must be merged before pruning: the local heads at the time of [`find`], and the heads that
-    /// each member reported when it confirmed the plan.
+    /// The DAG heads that must be merged before pruning: the local heads at the time of [`find`],
+    /// and the heads that each member reported when it confirmed the plan.
     pub heads: Vec<Cid>,
     keys: Vec<Superseded>,
 }
 
-/// The versions of one key that pruning keeps and removes, identified by the multihashes of the DAG nodes that wrote
-/// them.
+/// The versions of one key that pruning keeps and removes, identified by the multihashes of the DAG
+/// nodes that wrote them.
 #[derive(Debug)]
 struct Superseded {
     key: String,
@@ -43,8 +45,8 @@ struct Superseded {
     removed: Vec<Vec<u8>>,
 }
 
-/// Returns the current heads if the DAG nodes in `merged` and all ancestors of the heads have been merged, and
-/// otherwise `None`.
+/// Returns the current heads if the DAG nodes in `merged` and all ancestors of the heads have been
+/// merged, and otherwise `None`.
 pub fn complete_heads(merged: &[Cid], view: &dyn KvRead) -> Result<Option<Vec<Cid>>, Error> {
     if view.len(Table::Unfinished)? > 0
         || causal_context::incoming_snapshot(view)?.is_some()
@@ -60,8 +62,8 @@ pub fn complete_heads(merged: &[Cid], view: &dyn KvRead) -> Result<Option<Vec<Ci
     Ok(Some(Heads::load(view)?.list()))
 }
 
-/// Searches the database for older versions of rewritten pins, starting after `cursor`, and advances the cursor. The
-/// cursor is reset at the end of the table.
+/// Searches the database for older versions of rewritten pins, starting after `cursor`, and
+/// advances the cursor. The cursor is reset at the end of the table.
 pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Error> {
     let Some(heads) = complete_heads(&[], view)? else {
         return Ok(None);
@@ -98,9 +100,9 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
     Ok(Some(plan).filter(|plan| !plan.keys.is_empty()))
 }
 
-/// Selects the versions of a key that can be pruned. The newest version (by DAG height) is kept. So is the newest
-/// ordinary write, because repairs and edits refer to it. Versions of equal height are all kept, because peers may
-/// disagree on which one a repair refers to.
+/// Selects the versions of a key that can be pruned. The newest version (by DAG height) is kept. So
+/// is the newest ordinary write, because repairs and edits refer to it. Versions of equal height
+/// are all kept, because peers may disagree on which one a repair refers to.
 fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Error> {
     let live = adds::live(&key, view)?;
     let plain = live.iter().filter(|add| add.stands_for.is_none());
@@ -126,8 +128,9 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
         ..
     } in live
     {
-        // Skip a key with a version that came from an aborted snapshot transfer. That version is not an ancestor of the
-        // local heads, so confirming the heads would not show that other members have it.
+        // Skip a key with a version that came from an aborted snapshot transfer. That version is
+        // not an ancestor of the local heads, so confirming the heads would not show that other
+        // members have it.
         if !causal_context::is_merged(&node, view)? {
             return Ok(None);
         }
@@ -146,8 +149,9 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
 }
 
 impl State {
-    /// Executes a pruning plan that every member has confirmed. Does nothing if the heads that the members reported are
-    /// not merged yet. Skips a key if one of the versions to be kept has been deleted since the plan was made.
+    /// Executes a pruning plan that every member has confirmed. Does nothing if the heads that the
+    /// members reported are not merged yet. Skips a key if one of the versions to be kept has been
+    /// deleted since the plan was made.
     pub(super) fn on_prune(
         &mut self,
         plan: &Plan,

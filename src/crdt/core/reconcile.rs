@@ -1,16 +1,21 @@
-//! Corrections for returning Go peers that hold history which a checkpoint ([`super::checkpoint`]) has replaced.
+//! Corrections for returning Go peers that hold history which a checkpoint ([`super::checkpoint`])
+//! has replaced.
 //!
-//! A Go peer that returns with an old datastore has adds whose tombstones were compacted. It only drops an add for a
-//! tombstone that names the add's node, and this replica no longer knows which nodes added a key. But the Go peer still
-//! serves the blocks:
+//! A Go peer that returns with an old datastore has adds whose tombstones were compacted. It only
+//! drops an add for a tombstone that names the add's node, and this replica no longer knows which
+//! nodes added a key. But the Go peer still serves the blocks:
 //!
-//! 1. The DAG is walked from the local heads and from those that Go peers announce. Missing blocks are fetched.
-//! 2. An add below the checkpoint is stale if this replica has deleted it, or if its key now has another value. The add
-//!    of a chunk is stale if a concurrent delete has removed its key without naming the chunk.
-//! 3. For each key with a stale add, a chunk removes all adds that Go peers may have, and adds the current value.
+//! 1. The DAG is walked from the local heads and from those that Go peers announce. Missing blocks
+//!    are fetched.
+//! 2. An add below the checkpoint is stale if this replica has deleted it, or if its key now has
+//!    another value. The add of a chunk is stale if a concurrent delete has removed its key without
+//!    naming the chunk.
+//! 3. For each key with a stale add, a chunk removes all adds that Go peers may have, and adds the
+//!    current value.
 //!
-//! Rust peers ignore the tombstones of chunks, so corrections cannot change their pinset. The walk is stored in
-//! [`Table::Meta`]. It visits each node once per checkpoint, survives restarts, and is deleted by the next compaction.
+//! Rust peers ignore the tombstones of chunks, so corrections cannot change their pinset. The walk
+//! is stored in [`Table::Meta`]. It visits each node once per checkpoint, survives restarts, and is
+//! deleted by the next compaction.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -24,8 +29,8 @@ use super::checkpoint::{self, Checkpoint};
 use super::checkpoint_builder::{CHUNK_HEIGHTS, ChunkWriter, checkpoint_name};
 use super::{Effects, Error, Fetch, Row, State, adds, causal_context, keys};
 
-/// Prefix of the keys in [`Table::Meta`] that store the progress of the search for outdated pins that Go peers may
-/// hold. The height of the latest checkpoint and a row tag follow.
+/// Prefix of the keys in [`Table::Meta`] that store the progress of the search for outdated pins
+/// that Go peers may hold. The height of the latest checkpoint and a row tag follow.
 pub(super) const ROWS: &[u8] = store::meta::CRDT_RECONCILE_PREFIX;
 
 /// Row tag of a DAG node that is waiting to be visited. The node's multihash follows.
@@ -34,20 +39,20 @@ const QUEUED: u8 = b'q';
 /// Row tag of a DAG node that has been visited. The node's multihash follows.
 const VISITED: u8 = b'v';
 
-/// Row tag of a stale add, which Go peers may still hold although it was deleted or overwritten. The key, a zero byte
-/// and the add's id follow, so that the rows are sorted by key.
+/// Row tag of a stale add, which Go peers may still hold although it was deleted or overwritten.
+/// The key, a zero byte and the add's id follow, so that the rows are sorted by key.
 const STALE: u8 = b's';
 
-/// Maximum number of concurrent fetches of old blocks. It is half of the fetcher's per-peer limit, so that blocks which
-/// never arrive cannot occupy all fetch slots.
+/// Maximum number of concurrent fetches of old blocks. It is half of the fetcher's per-peer limit,
+/// so that blocks which never arrive cannot occupy all fetch slots.
 const MAX_FETCHES: usize = 8;
 
-/// Maximum number of database rows that one step of background work reads or deletes. The rows of one key are always
-/// read together, even if that exceeds the limit.
+/// Maximum number of database rows that one step of background work reads or deletes. The rows of
+/// one key are always read together, even if that exceeds the limit.
 const STEP_ROWS: usize = 2048;
 
-/// The in-memory state of the DAG traversal that finds the outdated pins of Go peers which were offline during a
-/// history compaction.
+/// The in-memory state of the DAG traversal that finds the outdated pins of Go peers which were
+/// offline during a history compaction.
 #[derive(Debug, Default)]
 pub(super) struct Reconciling {
     /// Whether a queued DAG node may be ready to be visited.
@@ -58,8 +63,9 @@ pub(super) struct Reconciling {
     waiting: HashSet<Cid>,
     /// Blocks that no peer served. They are requested again at the next periodic DAG repair.
     unavailable: HashSet<Cid>,
-    /// While corrections for Go peers are being written, the name shared by the DAG nodes that carry them. The search
-    /// for further outdated pins pauses meanwhile, so that the keys are written in sorted order.
+    /// While corrections for Go peers are being written, the name shared by the DAG nodes that
+    /// carry them. The search for further outdated pins pauses meanwhile, so that the keys are
+    /// written in sorted order.
     writing: Option<String>,
 }
 
@@ -69,7 +75,8 @@ impl Reconciling {
     }
 }
 
-/// Returns a placeholder CID for [`Fetch::tip`], which tells the caller to request the block from the Go peers.
+/// Returns a placeholder CID for [`Fetch::tip`], which tells the caller to request the block from
+/// the Go peers.
 pub fn fetch_tip() -> Cid {
     crdt_pb::node_cid(ROWS)
 }
@@ -94,8 +101,8 @@ fn enqueue(
     Ok(())
 }
 
-/// Deletes some of the database rows that an earlier search for outdated pins of Go peers left behind, if its
-/// checkpoint is no longer valid. Returns whether any rows were deleted.
+/// Deletes some of the database rows that an earlier search for outdated pins of Go peers left
+/// behind, if its checkpoint is no longer valid. Returns whether any rows were deleted.
 pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Error> {
     let mut n_rows = 0;
     if Checkpoint::load(view)?.is_none() {
@@ -113,9 +120,10 @@ pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Er
 }
 
 impl State {
-    /// Queues the announced and the local heads for the DAG traversal that finds the outdated pins of Go peers. Some
-    /// blocks never arrive, so the traversal has no definite end. Instead, the corrections found so far are written
-    /// whenever the traversal has made no progress since the previous call.
+    /// Queues the announced and the local heads for the DAG traversal that finds the outdated pins
+    /// of Go peers. Some blocks never arrive, so the traversal has no definite end. Instead, the
+    /// corrections found so far are written whenever the traversal has made no progress since the
+    /// previous call.
     pub(super) fn on_reconcile(
         &mut self,
         announced: &[Cid],
@@ -140,8 +148,8 @@ impl State {
         Ok(())
     }
 
-    /// Stores a block that compaction had deleted and that a returning Go peer has now served. That peer's later writes
-    /// link to the block, so other Go peers need the block too.
+    /// Stores a block that compaction had deleted and that a returning Go peer has now served. That
+    /// peer's later writes link to the block, so other Go peers need the block too.
     pub(super) fn reconcile_block(&mut self, cid: &Cid, data: &[u8], effects: &mut Effects) {
         if let Some(reconciling) = &mut self.reconciling
             && reconciling.waiting.remove(cid)
@@ -166,8 +174,8 @@ impl State {
         }
     }
 
-    /// Writes the next corrections for outdated pins of Go peers, or visits the next DAG node in the search for such
-    /// pins.
+    /// Writes the next corrections for outdated pins of Go peers, or visits the next DAG node in
+    /// the search for such pins.
     pub(super) fn reconcile_step(
         &mut self,
         view: &dyn KvRead,
@@ -189,8 +197,8 @@ impl State {
         Ok(())
     }
 
-    /// Writes corrections for the next few keys of which Go peers may hold outdated versions. Returns whether there
-    /// were any such keys.
+    /// Writes corrections for the next few keys of which Go peers may hold outdated versions.
+    /// Returns whether there were any such keys.
     fn write_corrections(
         &mut self,
         name: &str,
@@ -203,8 +211,8 @@ impl State {
             return Ok(false);
         }
         if self.batch.n_items() > 0 {
-            // Commit the pending batch before writing the corrections. The batch's deletes were prepared earlier, so
-            // they would not remove the pins that the corrections add again.
+            // Commit the pending batch before writing the corrections. The batch's deletes were
+            // prepared earlier, so they would not remove the pins that the corrections add again.
             self.on_commit(view, effects)?;
             return Ok(true);
         }
@@ -216,8 +224,9 @@ impl State {
             for id in &dead {
                 effects.delete(Table::Meta, stale_row(checkpoint, &key, id));
             }
-            // The correction tombstones every version of the key that a Go peer may have, and then adds the current
-            // value. That value therefore wins, and the Go peer pins the content again.
+            // The correction tombstones every version of the key that a Go peer may have, and then
+            // adds the current value. That value therefore wins, and the Go peer pins the content
+            // again.
             let live = adds::live(&key, view)?;
             dead.extend(
                 live.iter()
@@ -235,7 +244,8 @@ impl State {
     }
 }
 
-/// Returns the next few keys of which Go peers may hold outdated versions, each with the ids of those versions.
+/// Returns the next few keys of which Go peers may hold outdated versions, each with the ids of
+/// those versions.
 fn stale_adds(
     checkpoint: Checkpoint,
     view: &dyn KvRead,
@@ -262,8 +272,8 @@ fn stale_adds(
 }
 
 impl Reconciling {
-    /// Visits the first queued DAG node whose block is stored, and requests the missing blocks of the nodes ahead of it
-    /// in the queue.
+    /// Visits the first queued DAG node whose block is stored, and requests the missing blocks of
+    /// the nodes ahead of it in the queue.
     fn walk_step(
         &mut self,
         checkpoint: Checkpoint,
@@ -333,8 +343,9 @@ impl Reconciling {
                 effects.put(Table::Meta, stale_row(checkpoint, &key, &id), Vec::new());
             }
         }
-        // A Go peer unpins at every tombstone, even if another version of the pin remains. So a pin that was tombstoned
-        // but still exists needs a correction, which makes the Go peer pin it again.
+        // A Go peer unpins at every tombstone, even if another version of the pin remains. So a pin
+        // that was tombstoned but still exists needs a correction, which makes the Go peer pin it
+        // again.
         let mut seen: HashSet<&str> = decoded
             .delta
             .elements
@@ -360,8 +371,8 @@ impl Reconciling {
     }
 }
 
-/// Finds the keys that `delta` deleted without tombstoning their entries in a checkpoint. Marks those entries for
-/// correction, because Go peers that read the checkpoint would keep the pins.
+/// Finds the keys that `delta` deleted without tombstoning their entries in a checkpoint. Marks
+/// those entries for correction, because Go peers that read the checkpoint would keep the pins.
 fn mark_missed_chunks(
     delta: &crdt_pb::Delta<'_>,
     checkpoint: Checkpoint,

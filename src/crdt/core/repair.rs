@@ -1,9 +1,9 @@
 //! Repairs an incomplete DAG.
 //!
-//! If a DAG node cannot be fetched, it is recorded as missing and the DAG is marked dirty. A repair retries the missing
-//! DAG nodes, and the dirty flag is cleared when none are left. If an operator has set the flag, it is unknown which
-//! nodes are missing. The repair then traverses the whole DAG from the heads, and fetches every node that is not
-//! merged.
+//! If a DAG node cannot be fetched, it is recorded as missing and the DAG is marked dirty. A repair
+//! retries the missing DAG nodes, and the dirty flag is cleared when none are left. If an operator
+//! has set the flag, it is unknown which nodes are missing. The repair then traverses the whole DAG
+//! from the heads, and fetches every node that is not merged.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -20,14 +20,16 @@ const NODES_PER_STEP: usize = 256;
 /// Progress of a traversal of the whole DAG.
 #[derive(Debug)]
 pub(super) struct Repair {
-    /// DAG nodes to check, each with the head from which it was reached and the height of that head.
+    /// DAG nodes to check, each with the head from which it was reached and the height of that
+    /// head.
     queue: VecDeque<(Cid, Cid, u64)>,
     seen: HashSet<Cid>,
 }
 
 impl State {
-    /// Retries failed block fetches. Unless history compaction is on, also starts fetching the blocks that a snapshot
-    /// transfer skipped. Starts a full traversal if the DAG was marked dirty.
+    /// Retries failed block fetches. Unless history compaction is on, also starts fetching the
+    /// blocks that a snapshot transfer skipped. Starts a full traversal if the DAG was marked
+    /// dirty.
     pub(super) fn on_repair(&mut self) {
         self.walk.resume_all();
         if !self.is_compacted {
@@ -75,8 +77,8 @@ impl State {
                         }
                     }
                 }
-                // The DAG node is merged but has no block, because it came in a snapshot or was compacted. Its
-                // ancestors need no check.
+                // The DAG node is merged but has no block, because it came in a snapshot or was
+                // compacted. Its ancestors need no check.
                 _ if causal_context::is_merged(&blocks::key(&cid), view)? => {}
                 _ if cid == head => return Err(Error::MissingBlock(cid.to_string())),
                 _ => self.walk_below(cid, head, height, effects),

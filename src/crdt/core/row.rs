@@ -4,9 +4,9 @@ use store::{KvRead, Table};
 
 use super::Effects;
 
-/// A row of [`Table::Values`]: the priority (8 bytes, big endian), the length of a multihash (1 byte), the multihash of
-/// a DAG node that wrote the key, and the value. That DAG node's write needs no separate row in [`Table::Adds`], so
-/// most keys occupy only one row.
+/// A row of [`Table::Values`]: the priority (8 bytes, big endian), the length of a multihash (1
+/// byte), the multihash of a DAG node that wrote the key, and the value. That DAG node's write
+/// needs no separate row in [`Table::Adds`], so most keys occupy only one row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Row<'a> {
     /// Height of the DAG node that wrote the current value.
@@ -35,7 +35,8 @@ impl<'a> Row<'a> {
         })
     }
 
-    /// Returns the sort key (DAG height, then value) that decides between values of the same key. The greatest wins.
+    /// Returns the sort key (DAG height, then value) that decides between values of the same key.
+    /// The greatest wins.
     pub(super) fn rank(&self) -> (u64, &'a [u8]) {
         (self.priority, self.value)
     }
@@ -50,7 +51,8 @@ impl<'a> Row<'a> {
     pub(super) fn write(&self, key: &str, effects: &mut Effects) {
         let mut row = Vec::with_capacity(9 + self.add.len() + self.value.len());
         row.extend_from_slice(&self.priority.to_be_bytes());
-        // The length fits into one byte, because callers store longer multihashes in `Table::Adds` instead of this row.
+        // The length fits into one byte, because callers store longer multihashes in `Table::Adds`
+        // instead of this row.
         row.push(u8::try_from(self.add.len()).unwrap_or(0));
         row.extend_from_slice(self.add);
         row.extend_from_slice(self.value);

@@ -1,11 +1,12 @@
 //! Merges deltas into the add-wins observed-remove set.
 //!
-//! A key has one add for each DAG node that wrote it. A delete tombstones the adds that its writer has observed. The
-//! current value of a key is that of the live add with the highest priority; ties are broken by the greatest value.
+//! A key has one add for each DAG node that wrote it. A delete tombstones the adds that its writer
+//! has observed. The current value of a key is that of the live add with the highest priority; ties
+//! are broken by the greatest value.
 //!
-//! One exception is copied from go-ds-crdt, because all replicas must agree. If a delta contains a key several times,
-//! each element is compared with the value from before the delta, so the last element that beats that value wins. A
-//! later recomputation picks the greatest value instead.
+//! One exception is copied from go-ds-crdt, because all replicas must agree. If a delta contains a
+//! key several times, each element is compared with the value from before the delta, so the last
+//! element that beats that value wins. A later recomputation picks the greatest value instead.
 
 use std::collections::{HashMap, HashSet};
 
@@ -16,8 +17,9 @@ use wire::pin_pb::may_have_marks;
 
 use super::{Change, Effects, Error, Row, adds, causal_context, checkpoint, conditional_add, keys};
 
-/// Merges the writes and deletes of the DAG node with multihash `node`. `view` shows the state before the merge. If
-/// history compaction is on, deleting an already merged write removes its row instead of storing a tombstone.
+/// Merges the writes and deletes of the DAG node with multihash `node`. `view` shows the state
+/// before the merge. If history compaction is on, deleting an already merged write removes its row
+/// instead of storing a tombstone.
 pub(super) fn merge(
     delta: &Delta<'_>,
     node: &[u8],
@@ -29,7 +31,8 @@ pub(super) fn merge(
     merge_elements(delta, node, is_compacted, &deleted, view, effects)
 }
 
-/// Maps each key that a DAG node has tombstones for to the key's remaining value row, or to `None` if no value remains.
+/// Maps each key that a DAG node has tombstones for to the key's remaining value row, or to `None`
+/// if no value remains.
 pub(super) type Deleted = HashMap<String, Option<OwnedRow>>;
 
 pub(super) struct OwnedRow {
@@ -92,8 +95,9 @@ pub(super) fn merge_tombstones(
         let before = Row::read(&key, view)?;
         let mut left = best_value(&key, &prefix, &pairs, view)?;
         if left.row.is_some() {
-            // A Go peer that got the key from a checkpoint deletes it by tombstoning the checkpoint's entry. Such a
-            // tombstone must also delete the original writes that the entry stands for.
+            // A Go peer that got the key from a checkpoint deletes it by tombstoning the
+            // checkpoint's entry. Such a tombstone must also delete the original writes that the
+            // entry stands for.
             let aliased_adds = checkpoint::aliased_adds(&key, &prefix, &pairs, view)?;
             if !aliased_adds.is_empty() {
                 pairs.extend(aliased_adds);
@@ -108,8 +112,9 @@ pub(super) fn merge_tombstones(
         if best.is_some() && before.is_some_and(|row| may_have_marks(row.value)) {
             conditional_add::flag_conflict(&key, effects);
         }
-        // One of the key's writes is recorded only in the key's value row, which is about to be replaced. To avoid
-        // losing that record, either carry it over to the new row or move it to `Table::Adds`.
+        // One of the key's writes is recorded only in the key's value row, which is about to be
+        // replaced. To avoid losing that record, either carry it over to the new row or move it to
+        // `Table::Adds`.
         let mut add = Vec::new();
         if let Some(row) = before.filter(|row| !row.add.is_empty()) {
             let pair = keys::pair_of_node(prefix.clone(), row.add);
@@ -144,8 +149,8 @@ pub(super) fn merge_tombstones(
             effects.put(Table::Tombs, pair, Vec::new());
         }
         match &left {
-            // A delete is reported even if this replica never saw the pin being added. DAG nodes are merged newest
-            // first, and IPFS may still hold the pin.
+            // A delete is reported even if this replica never saw the pin being added. DAG nodes
+            // are merged newest first, and IPFS may still hold the pin.
             None if !is_new_delete => {}
             None => effects.changes.push(Change::Deleted { key: key.clone() }),
             Some(left) if before.is_some_and(|before| before.value == left.value) => {}
@@ -171,8 +176,8 @@ struct Winner {
     is_conditional: bool,
 }
 
-/// Finds the write that determines a key's value, ignoring the writes that are already deleted or listed in
-/// `tombstoned`. Reads the values from the DAG nodes that wrote them.
+/// Finds the write that determines a key's value, ignoring the writes that are already deleted or
+/// listed in `tombstoned`. Reads the values from the DAG nodes that wrote them.
 fn best_value(
     key: &str,
     prefix: &[u8],
@@ -204,8 +209,8 @@ fn best_value(
     })
 }
 
-/// Encodes the [`Table::Adds`] row for an add that is moved out of its key's value row. The new row is empty, unless
-/// the add is live and the block that holds its value is not stored.
+/// Encodes the [`Table::Adds`] row for an add that is moved out of its key's value row. The new row
+/// is empty, unless the add is live and the block that holds its value is not stored.
 fn displaced_add_row(row: &Row<'_>, lives: bool, view: &dyn KvRead) -> Result<Vec<u8>, Error> {
     if !lives || view.has(Table::Blocks, row.add)? {
         return Ok(Vec::new());
@@ -225,8 +230,8 @@ fn merge_elements(
     for element in &delta.elements {
         let key = keys::clean(element.key);
         let pair = keys::pair_of_node(keys::pair_prefix(&key), node);
-        // Each write in the DAG node is compared with the key's value after the node's deletes, but before any of the
-        // node's writes.
+        // Each write in the DAG node is compared with the key's value after the node's deletes, but
+        // before any of the node's writes.
         let stored = match deleted.get(key.as_ref()) {
             Some(left) => left.as_ref().map(OwnedRow::as_row),
             None => Row::read(&key, view)?,
@@ -289,9 +294,9 @@ fn merge_elements(
     Ok(())
 }
 
-/// Merges a DAG node that is part of a checkpoint. Its values are not applied; it is only added to the index of
-/// checkpoint chunks. If a tombstone for one of its entries has already arrived, the original writes that the entry
-/// stands for are deleted now.
+/// Merges a DAG node that is part of a checkpoint. Its values are not applied; it is only added to
+/// the index of checkpoint chunks. If a tombstone for one of its entries has already arrived, the
+/// original writes that the entry stands for are deleted now.
 pub(super) fn merge_checkpoint_node(
     node: &Node<'_>,
     multihash: &[u8],

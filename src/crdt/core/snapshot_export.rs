@@ -1,8 +1,9 @@
-//! Reads the data that a replica sends in a snapshot transfer. [`super::snapshot_merge`] is the receiving side.
+//! Reads the data that a replica sends in a snapshot transfer. [`super::snapshot_merge`] is the
+//! receiving side.
 //!
-//! The header, the hashes of all merged nodes and the tombstones for unmerged nodes must come from one read
-//! transaction. The entries of the keys may come from any number of later transactions. Any newer data in them belongs
-//! to DAG nodes that the receiver will merge later anyway.
+//! The header, the hashes of all merged nodes and the tombstones for unmerged nodes must come from
+//! one read transaction. The entries of the keys may come from any number of later transactions.
+//! Any newer data in them belongs to DAG nodes that the receiver will merge later anyway.
 
 use std::ops::ControlFlow;
 
@@ -13,12 +14,12 @@ use super::damage::DagDamage;
 use super::{Error, Heads, Row, causal_context, checkpoint, conditional_add, keys};
 use crate::protocol::set_pb::{Add, Entry, SnapshotHeader};
 
-/// Maximum number of database rows that record missing DAG nodes. A replica with more is too far behind, and refuses to
-/// serve a snapshot.
+/// Maximum number of database rows that record missing DAG nodes. A replica with more is too far
+/// behind, and refuses to serve a snapshot.
 const MAX_UNFINISHED: usize = 64 * 1024;
 
-/// Reads the snapshot header. Returns `None` if this replica cannot serve a snapshot: it is merging one itself, too
-/// many DAG nodes are missing, or the DAG was marked dirty.
+/// Reads the snapshot header. Returns `None` if this replica cannot serve a snapshot: it is merging
+/// one itself, too many DAG nodes are missing, or the DAG was marked dirty.
 pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
     if causal_context::incoming_snapshot(view)?.is_some()
         || DagDamage::load(view)? == DagDamage::Marked
@@ -59,7 +60,8 @@ pub fn nodes(
     causal_context::scan(view, visit)
 }
 
-/// Visits the tombstones that refer to unmerged DAG nodes, each as its database key (set key and add id).
+/// Visits the tombstones that refer to unmerged DAG nodes, each as its database key (set key and
+/// add id).
 pub fn deletes_ahead(
     view: &dyn KvRead,
     visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,
@@ -105,8 +107,8 @@ impl EntryRef<'_> {
         }
     }
 
-    /// Splits the key's adds into parts of at most `max_bytes`; a larger add gets a part of its own. The winning add
-    /// comes first, so that the receiver never shows a superseded value.
+    /// Splits the key's adds into parts of at most `max_bytes`; a larger add gets a part of its
+    /// own. The winning add comes first, so that the receiver never shows a superseded value.
     pub fn into_parts(self, max_bytes: usize) -> impl Iterator<Item = Entry> {
         let Self { key, mut adds } = self;
         adds.sort_by_key(AddRef::rank);
@@ -156,7 +158,8 @@ pub fn page<'a>(
     Ok(large.map_or(Page::Entries(found), Page::Large))
 }
 
-/// Like [`page`], but copies an oversized entry completely. An empty result marks the end of the key range.
+/// Like [`page`], but copies an oversized entry completely. An empty result marks the end of the
+/// key range.
 pub fn rows(
     view: &dyn KvRead,
     range: &str,

@@ -1,17 +1,19 @@
-//! Merges a snapshot of another replica's set, instead of merging that replica's DAG nodes one by one.
+//! Merges a snapshot of another replica's set, instead of merging that replica's DAG nodes one by
+//! one.
 //!
-//! The two sets are joined. If only one replica has an add, the causal context of the other replica decides: if it has
-//! merged the add's node, the add was deleted, and otherwise the add is new. So no write is lost and no delete is
-//! undone.
+//! The two sets are joined. If only one replica has an add, the causal context of the other replica
+//! decides: if it has merged the add's node, the add was deleted, and otherwise the add is new. So
+//! no write is lost and no delete is undone.
 //!
 //! ```text
 //!   Begin ─▶ Nodes (causal context) ─▶ Deletes (for unmerged nodes) ─▶ Rows (key by key) ─▶ End
 //!                                                                                     └──▶ Abort
 //! ```
 //!
-//! The sender's nodes only count as merged after [`Step::End`]. If the transfer is interrupted, they are merged again
-//! later, from blocks or from another snapshot. That is safe because merging is idempotent. Local writes continue
-//! during the transfer, but the DAG nodes of other peers must wait.
+//! The sender's nodes only count as merged after [`Step::End`]. If the transfer is interrupted,
+//! they are merged again later, from blocks or from another snapshot. That is safe because merging
+//! is idempotent. Local writes continue during the transfer, but the DAG nodes of other peers must
+//! wait.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -29,8 +31,8 @@ use crate::protocol::set_pb::{Entry, SnapshotHeader};
 /// Maximum number of local keys that one snapshot step examines.
 const MAX_KEYS: usize = 8192;
 
-/// A snapshot is only merged if at least 1/N of its DAG nodes are new to this replica, where N is this constant. The
-/// rule is waived if fetching node by node has already taken too long.
+/// A snapshot is only merged if at least 1/N of its DAG nodes are new to this replica, where N is
+/// this constant. The rule is waived if fetching node by node has already taken too long.
 const MIN_NEW_DIVISOR: u64 = 4;
 
 /// Maximum number of rows examined in one step of the cleanup after an aborted snapshot.
@@ -41,14 +43,15 @@ const SWEEP_STEP_ROWS: usize = 4096;
 pub enum Step<'a> {
     /// Starts merging a snapshot.
     Begin,
-    /// Multihashes of DAG nodes that the sender has merged. All of these hashes must arrive before the first keys and
-    /// values of the snapshot.
+    /// Multihashes of DAG nodes that the sender has merged. All of these hashes must arrive before
+    /// the first keys and values of the snapshot.
     Nodes(&'a [Vec<u8>]),
-    /// The sender's tombstones for DAG nodes that it has not merged, as database keys (set key and add id).
+    /// The sender's tombstones for DAG nodes that it has not merged, as database keys (set key and
+    /// add id).
     Deletes(&'a [Vec<u8>]),
-    /// All of the sender's entries in an interval of keys. If the step merges only some of them, [`Effects::joined`]
-    /// holds the last merged key, and the caller must repeat the step for the rest. Key ranges that are equal on both
-    /// replicas can be omitted.
+    /// All of the sender's entries in an interval of keys. If the step merges only some of them,
+    /// [`Effects::joined`] holds the last merged key, and the caller must repeat the step for the
+    /// rest. Key ranges that are equal on both replicas can be omitted.
     Rows {
         /// The prefix that all keys in this part of the snapshot share.
         range: &'a str,
@@ -59,11 +62,12 @@ pub enum Step<'a> {
         /// The snapshot entries to merge, sorted by key.
         rows: &'a [Entry],
     },
-    /// Some versions of a key that has too many for one snapshot message. The remaining versions follow in
-    /// [`Step::Rows`]. Only that later step removes the local versions that the sender has deleted.
+    /// Some versions of a key that has too many for one snapshot message. The remaining versions
+    /// follow in [`Step::Rows`]. Only that later step removes the local versions that the sender
+    /// has deleted.
     Adds(&'a Entry),
-    /// Finishes merging the snapshot. Adopts the sender's heads, and its list of DAG nodes that are still missing, from
-    /// the header.
+    /// Finishes merging the snapshot. Adopts the sender's heads, and its list of DAG nodes that are
+    /// still missing, from the header.
     End(&'a SnapshotHeader),
     /// Abandons the snapshot. Entries that were already merged stay.
     Abort,
@@ -75,13 +79,13 @@ pub(super) enum SnapshotState {
     #[default]
     Idle,
     Merging,
-    /// An aborted snapshot is being cleaned up: the DAG node hashes that it delivered are being deleted. The field is
-    /// the last hash examined.
+    /// An aborted snapshot is being cleaned up: the DAG node hashes that it delivered are being
+    /// deleted. The field is the last hash examined.
     Sweeping(Vec<u8>),
 }
 
-/// The versions of one key that [`Step::Adds`] has delivered so far, if the key is split across several snapshot
-/// messages.
+/// The versions of one key that [`Step::Adds`] has delivered so far, if the key is split across
+/// several snapshot messages.
 #[derive(Debug, Default)]
 pub(super) struct SplitEntry {
     key: String,
@@ -89,7 +93,8 @@ pub(super) struct SplitEntry {
 }
 
 impl SnapshotState {
-    /// Loads the snapshot phase. A snapshot that was interrupted by a restart is cleaned up rather than resumed.
+    /// Loads the snapshot phase. A snapshot that was interrupted by a restart is cleaned up rather
+    /// than resumed.
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
         Ok(if causal_context::incoming_snapshot(view)?.is_some() {
             Self::Sweeping(Vec::new())
@@ -105,9 +110,10 @@ impl State {
         self.snapshot == SnapshotState::Merging
     }
 
-    /// Returns whether the incoming snapshot is worth merging; call this after all [`Step::Nodes`]. The snapshot must
-    /// cover a DAG node that this replica is waiting for. Unless `is_overdue` is set, enough of its DAG nodes must also
-    /// be new, because fetching a few DAG nodes individually is faster.
+    /// Returns whether the incoming snapshot is worth merging; call this after all [`Step::Nodes`].
+    /// The snapshot must cover a DAG node that this replica is waiting for. Unless `is_overdue` is
+    /// set, enough of its DAG nodes must also be new, because fetching a few DAG nodes individually
+    /// is faster.
     pub fn is_snapshot_useful(&self, is_overdue: bool, view: &dyn KvRead) -> Result<bool, Error> {
         let mut is_snapshot_useful = false;
         for (claim, _) in self.walk.sorted_claims() {
@@ -193,8 +199,8 @@ impl State {
         }
     }
 
-    /// Deletes some of the DAG node hashes that an aborted snapshot left behind. Returns whether a cleanup was in
-    /// progress.
+    /// Deletes some of the DAG node hashes that an aborted snapshot left behind. Returns whether a
+    /// cleanup was in progress.
     pub(super) fn sweep_step(
         &mut self,
         view: &dyn KvRead,
@@ -210,8 +216,8 @@ impl State {
         view.scan(Table::Merged, b"", from, &mut |node, row| {
             match causal_context::MergedNode::parse(row) {
                 Some(name) if name.merged_in <= last_snapshot => {
-                    // The next snapshot reuses the sequence number of the aborted one, so clear the mark that says the
-                    // aborted snapshot listed this DAG node.
+                    // The next snapshot reuses the sequence number of the aborted one, so clear the
+                    // mark that says the aborted snapshot listed this DAG node.
                     if name.listed_in > last_snapshot {
                         effects.put(
                             Table::Merged,
@@ -242,8 +248,8 @@ impl State {
         Ok(true)
     }
 
-    /// Finishes merging a received snapshot: marks the sender's DAG nodes as merged, and updates the local heads and
-    /// incomplete DAG traversals.
+    /// Finishes merging a received snapshot: marks the sender's DAG nodes as merged, and updates
+    /// the local heads and incomplete DAG traversals.
     fn on_end(
         &mut self,
         header: &SnapshotHeader,
@@ -256,8 +262,9 @@ impl State {
         };
         let remote = super::walk::Walk::of_rows(&header.unfinished)?;
         let remote_heads: HashSet<Cid> = header.heads.iter().map(|(head, _)| *head).collect();
-        // A DAG node cannot be a head if the snapshot's sender has merged a descendant of it. That applies to every DAG
-        // node that the sender has merged, except the sender's current heads and the ones about to become its heads.
+        // A DAG node cannot be a head if the snapshot's sender has merged a descendant of it. That
+        // applies to every DAG node that the sender has merged, except the sender's current heads
+        // and the ones about to become its heads.
         let is_below = |cid: &Cid| -> Result<bool, Error> {
             Ok(!remote_heads.contains(cid) && !remote.has_open_tip(cid) && is_in_snapshot(cid)?)
         };
@@ -275,9 +282,9 @@ impl State {
                 self.heads.add(*head, *height, effects);
             }
         }
-        // This replica takes over fetching the DAG nodes that the snapshot's sender was still missing. If one of the
-        // sender's traversals started at a DAG node that a local traversal has already reached, the two become one
-        // traversal.
+        // This replica takes over fetching the DAG nodes that the snapshot's sender was still
+        // missing. If one of the sender's traversals started at a DAG node that a local traversal
+        // has already reached, the two become one traversal.
         let mut owners = HashMap::new();
         for (tip, height, is_promoted) in remote.tips() {
             let owner = match self.walk.is_below_tip(&tip) {
@@ -389,8 +396,9 @@ fn on_rows(
 }
 
 impl SplitEntry {
-    /// Stores the new versions of a key that is split across several snapshot messages, one message at a time. The
-    /// key's other versions are not read, so the cost is linear in the size of the message.
+    /// Stores the new versions of a key that is split across several snapshot messages, one message
+    /// at a time. The key's other versions are not read, so the cost is linear in the size of the
+    /// message.
     fn add(
         &mut self,
         entry: &Entry,
@@ -437,15 +445,15 @@ impl SplitEntry {
     }
 }
 
-/// For a version of a key that the snapshot has and this replica lacks, returns `true` if this replica has never seen
-/// it, and `false` if this replica has deleted it.
+/// For a version of a key that the snapshot has and this replica lacks, returns `true` if this
+/// replica has never seen it, and `false` if this replica has deleted it.
 fn is_new(key: &str, add: &Add, view: &dyn KvRead) -> Result<bool, Error> {
     let pair = keys::pair_of_node(keys::pair_prefix(key), &add.node);
     Ok(!view.has(Table::Tombs, &pair)? && !causal_context::is_merged(&add.node, view)?)
 }
 
-/// Merges the snapshot's versions of a key with the local ones. `listed` identifies the versions of that key that
-/// arrived in earlier messages of the snapshot.
+/// Merges the snapshot's versions of a key with the local ones. `listed` identifies the versions of
+/// that key that arrived in earlier messages of the snapshot.
 fn join(
     key: &str,
     remote: &[Add],
@@ -485,8 +493,9 @@ fn join(
     }
     live.extend(new.iter().cloned());
     let is_plain = live.iter().all(|add| add.stands_for.is_none());
-    // A key that was written by a repair or an edit is checked for conflicts even if its versions did not change. The
-    // snapshot may reveal that the version which the repair or edit replaced has been deleted.
+    // A key that was written by a repair or an edit is checked for conflicts even if its versions
+    // did not change. The snapshot may reveal that the version which the repair or edit replaced
+    // has been deleted.
     if !is_changed && new.is_empty() && is_plain {
         return Ok(());
     }
@@ -520,8 +529,9 @@ fn join(
     Ok(())
 }
 
-/// Writes the key's value row if there is a winning add. Also writes a separate row for each add that may not have one
-/// yet: the new adds, and the add that was stored inline in the old value row.
+/// Writes the key's value row if there is a winning add. Also writes a separate row for each add
+/// that may not have one yet: the new adds, and the add that was stored inline in the old value
+/// row.
 fn write<'a, 'b: 'a>(
     key: &str,
     before: Option<Row<'_>>,

@@ -1,4 +1,5 @@
-//! Translates the rows of a Go peer's datastore into those of an empty replica. [`crate::takeover`] reads them.
+//! Translates the rows of a Go peer's datastore into those of an empty replica. [`crate::takeover`]
+//! reads them.
 
 use cluster_compat::types::Cid;
 use gostore::crdt::Entry;
@@ -10,7 +11,8 @@ use super::adds::{self, AddRef};
 use super::causal_context::{self, MergedNode};
 use super::{Effects, Error, Row, State, checkpoint, conditional_add, keys, set};
 
-/// Returns whether a DAG node belongs to a checkpoint. Go peers merge those differently, so their rows are of no use.
+/// Returns whether a DAG node belongs to a checkpoint. Go peers merge those differently, so their
+/// rows are of no use.
 pub fn is_checkpoint(node: &Node<'_>) -> bool {
     checkpoint::is_checkpoint_node(node)
 }
@@ -23,7 +25,8 @@ pub fn has_conditional_adds(node: &Node<'_>) -> bool {
         .any(|element| !element.id.is_empty())
 }
 
-/// Writes a DAG node. If the Go peer has merged a node but lost its block, only the hash is recorded.
+/// Writes a DAG node. If the Go peer has merged a node but lost its block, only the hash is
+/// recorded.
 pub fn put_node(
     t: &mut dyn KvWrite,
     hash: &[u8],
@@ -118,7 +121,8 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
         .write(key, &mut effects);
     }
     effects.apply(t)?;
-    // Merging a tombstone again finds the best live add, as the schema migration of go-ds-crdt does.
+    // Merging a tombstone again finds the best live add, as the schema migration of go-ds-crdt
+    // does.
     if let Some(id) = entry.tombstones.first()
         && has_live_add
         && (has_stale_values || entry.value.is_none())
@@ -139,7 +143,8 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
     Ok(())
 }
 
-/// Records the conflicts of the conditional adds in a DAG node, which Go peers ignore. Call this after all entries.
+/// Records the conflicts of the conditional adds in a DAG node, which Go peers ignore. Call this
+/// after all entries.
 pub fn note_conditional_adds(t: &mut dyn KvWrite, hash: &[u8]) -> Result<(), Error> {
     let view = t.as_read();
     let mut effects = Effects::default();

@@ -96,8 +96,8 @@ impl Replica {
         rows
     }
 
-    /// Returns the adds or tombstones of a table as (key, id) in the text form of go-ds-crdt. Includes the adds that
-    /// are stored inline in value rows.
+    /// Returns the adds or tombstones of a table as (key, id) in the text form of go-ds-crdt.
+    /// Includes the adds that are stored inline in value rows.
     pub(super) fn pairs(&self, table: Table) -> Vec<String> {
         let text = |packed: &[u8]| keys::id_of_pair(packed).unwrap();
         let mut pairs: Vec<_> = self
@@ -233,8 +233,8 @@ fn recorded_histories_produce_same_state_as_go() {
     for line in include_str!("../../../fixtures/crdt/histories.jsonl").lines() {
         let mut history: Value = serde_json::from_str(line).unwrap();
         let replica = replay(&history);
-        // A recorded test history has an `ours` entry with a different expected result if ipfs-cluster-rs deliberately
-        // differs from go-ds-crdt.
+        // A recorded test history has an `ours` entry with a different expected result if
+        // ipfs-cluster-rs deliberately differs from go-ds-crdt.
         let variant = if history["ours"].is_null() {
             "expected"
         } else {
@@ -288,7 +288,8 @@ fn go_nodes_round_trip_byte_for_byte() {
     }
 }
 
-/// Repeats the writes of the recorded DAG nodes, and checks that each new node gets the recorded CID.
+/// Repeats the writes of the recorded DAG nodes, and checks that each new node gets the recorded
+/// CID.
 #[test]
 fn same_writes_produce_same_cids_as_go() {
     let recorded: Value =
@@ -486,8 +487,8 @@ fn cleaning_leaves_nothing() {
     }
 }
 
-/// Makes a chain of three DAG nodes from another writer available for `replica` to fetch. Returns their CIDs, newest
-/// first.
+/// Makes a chain of three DAG nodes from another writer available for `replica` to fetch. Returns
+/// their CIDs, newest first.
 fn chain(replica: &mut Replica) -> Vec<Cid> {
     let mut writer = Replica::new();
     for key in ["/A", "/B", "/C"] {

@@ -1,6 +1,8 @@
-//! Describes what this replica has seen of a key, so that another replica can wait until it has seen the same.
+//! Describes what this replica has seen of a key, so that another replica can wait until it has
+//! seen the same.
 //!
-//! A DAG height cannot do that, because concurrent writes can have any heights and a delete leaves none.
+//! A DAG height cannot do that, because concurrent writes can have any heights and a delete leaves
+//! none.
 
 use std::cmp::Reverse;
 
@@ -10,10 +12,12 @@ use wire::edit::PinVersion;
 
 use super::{Error, Heads, adds};
 
-/// Maximum number of adds in a version. The lowest ones are left out, because later writes have replaced them.
+/// Maximum number of adds in a version. The lowest ones are left out, because later writes have
+/// replaced them.
 const MAX_ADDS: usize = 16;
 
-/// Returns the DAG nodes of a key's live adds. For an absent key it returns the heads, because any delete is below them.
+/// Returns the DAG nodes of a key's live adds. For an absent key it returns the heads, because any
+/// delete is below them.
 pub fn version(key: &str, view: &dyn KvRead) -> Result<PinVersion, Error> {
     let mut adds = adds::live(key, view)?;
     adds.sort_by_key(|add| Reverse(add.rank()));

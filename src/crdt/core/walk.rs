@@ -1,9 +1,10 @@
 //! The DAG walk: fetches and merges the ancestors of announced heads.
 //!
-//! A walk starts at a *tip*, an announced head that is not merged yet. It *claims* each parent that is neither merged
-//! nor claimed by another walk. If the walk reaches a local head, the tip replaces that head. If it reaches a merged or
-//! claimed node, or a node without parents, the tip becomes an additional head. Nodes are merged newest first, so a
-//! tip's delta is visible before its ancestors have arrived.
+//! A walk starts at a *tip*, an announced head that is not merged yet. It *claims* each parent that
+//! is neither merged nor claimed by another walk. If the walk reaches a local head, the tip
+//! replaces that head. If it reaches a merged or claimed node, or a node without parents, the tip
+//! becomes an additional head. Nodes are merged newest first, so a tip's delta is visible before
+//! its ancestors have arrived.
 //!
 //! ```text
 //!   announced ─▶ ready ─▶ merged ─▶ its parents are claimed ─▶ ready …
@@ -12,8 +13,9 @@
 //!              waiting ──unavailable──▶ stalled ──announced again, repair──▶ ready
 //! ```
 //!
-//! Claims are stored in [`Table::Unfinished`] in the transaction that merges the child, so a walk resumes after a
-//! restart. A tip that was never fetched is not stored, because its peer will announce it again.
+//! Claims are stored in [`Table::Unfinished`] in the transaction that merges the child, so a walk
+//! resumes after a restart. A tip that was never fetched is not stored, because its peer will
+//! announce it again.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::ops::ControlFlow;
@@ -25,22 +27,23 @@ use wire::crdt_pb;
 use super::damage::DagDamage;
 use super::{Effects, Error, Fetch, State, causal_context, checkpoint, set};
 
-/// Maximum number of announced heads that are being fetched at once. Further heads are ignored until they are announced
-/// again.
+/// Maximum number of announced heads that are being fetched at once. Further heads are ignored
+/// until they are announced again.
 const MAX_UNFETCHED_TIPS: usize = 1024;
 
-/// Tag of the [`Table::Unfinished`] row for a tip (the announced head at which a walk started); the tip's CID follows.
-/// The value is its height (8 bytes, big endian) and one byte that says whether it has become a local head.
+/// Tag of the [`Table::Unfinished`] row for a tip (the announced head at which a walk started); the
+/// tip's CID follows. The value is its height (8 bytes, big endian) and one byte that says whether
+/// it has become a local head.
 const TIP: u8 = b't';
 
-/// Tag of the [`Table::Unfinished`] row for a DAG node that still has to be merged; the node's CID follows. The value
-/// is the CID of the announced head that led to the node.
+/// Tag of the [`Table::Unfinished`] row for a DAG node that still has to be merged; the node's CID
+/// follows. The value is the CID of the announced head that led to the node.
 const CLAIM: u8 = b'c';
 
 #[derive(Debug, Default)]
 pub(super) struct Walk {
-    /// Maps each DAG node that is waiting to be merged to its tip, the announced head that led to it. An unmerged tip
-    /// maps to itself.
+    /// Maps each DAG node that is waiting to be merged to its tip, the announced head that led to
+    /// it. An unmerged tip maps to itself.
     claims: HashMap<Cid, Cid>,
     /// Announced heads that have been merged but still have unmerged ancestors.
     tips: HashMap<Cid, Tip>,
@@ -52,8 +55,8 @@ pub(super) struct Walk {
     waiting: HashSet<Cid>,
     /// Unmerged DAG nodes whose block no peer served.
     stalled: HashSet<Cid>,
-    /// Heads that other peers announced while this replica had none. They become local heads as soon as they are
-    /// merged, without waiting for their ancestors.
+    /// Heads that other peers announced while this replica had none. They become local heads as
+    /// soon as they are merged, without waiting for their ancestors.
     adopted: HashSet<Cid>,
     n_unfetched_tips: usize,
     pub(super) damage: DagDamage,
@@ -61,13 +64,15 @@ pub(super) struct Walk {
 
 #[derive(Debug, Clone, Copy)]
 struct Tip {
-    /// The DAG height that the announced head states for itself. If it is 0, the height of the ancestor being merged is
-    /// used instead.
+    /// The DAG height that the announced head states for itself. If it is 0, the height of the
+    /// ancestor being merged is used instead.
     height: u64,
-    /// Whether the announced head has become a local head at some point. A descendant may have replaced it since.
+    /// Whether the announced head has become a local head at some point. A descendant may have
+    /// replaced it since.
     is_promoted: bool,
     n_claims: usize,
-    /// The value of `is_promoted` as last written to the database, or `None` if this announced head has no row yet.
+    /// The value of `is_promoted` as last written to the database, or `None` if this announced head
+    /// has no row yet.
     stored: Option<bool>,
 }
 
@@ -94,7 +99,8 @@ fn row_key(kind: u8, cid: &Cid) -> Vec<u8> {
 }
 
 impl Walk {
-    /// Loads the interrupted DAG traversals from the database, and queues all nodes that they still have to merge.
+    /// Loads the interrupted DAG traversals from the database, and queues all nodes that they still
+    /// have to merge.
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let mut walk = Self {
             damage: DagDamage::load(view)?,
@@ -166,8 +172,8 @@ impl Walk {
         self.stalled.len()
     }
 
-    /// Returns the number of DAG nodes that are waiting to be merged, excluding announced heads that have not been
-    /// fetched yet.
+    /// Returns the number of DAG nodes that are waiting to be merged, excluding announced heads
+    /// that have not been fetched yet.
     pub(super) fn n_unfinished(&self) -> usize {
         self.claims.len() - self.n_unfetched_tips
     }
@@ -209,8 +215,8 @@ impl Walk {
         self.claims.insert(cid, *tip);
     }
 
-    /// Moves the unmerged ancestors of the announced head `old` to the DAG traversal that started at `new`, a
-    /// descendant of `old`.
+    /// Moves the unmerged ancestors of the announced head `old` to the DAG traversal that started
+    /// at `new`, a descendant of `old`.
     fn transfer_claims(&mut self, old: &Cid, new: &Cid, effects: &mut Effects) {
         let Some(tip) = self.tips.remove(old) else {
             return;
@@ -227,7 +233,8 @@ impl Walk {
         }
     }
 
-    /// Stops tracking a DAG node as pending, because it has been merged from its block or through a snapshot.
+    /// Stops tracking a DAG node as pending, because it has been merged from its block or through a
+    /// snapshot.
     fn release(&mut self, cid: &Cid, effects: &mut Effects) {
         let Some(tip) = self.claims.remove(cid) else {
             return;
@@ -242,7 +249,8 @@ impl Walk {
         }
     }
 
-    /// Stores an announced head that still has unmerged ancestors, or deletes its row if all of them are merged.
+    /// Stores an announced head that still has unmerged ancestors, or deletes its row if all of
+    /// them are merged.
     fn persist_tip(&mut self, tip: &Cid, effects: &mut Effects) {
         let Some(state) = self.tips.get_mut(tip) else {
             return;
@@ -282,8 +290,8 @@ impl Walk {
         Ok(walk)
     }
 
-    /// Returns the announced heads that are merged but have unmerged ancestors, sorted by CID. Each comes with its
-    /// height and whether it has become a local head.
+    /// Returns the announced heads that are merged but have unmerged ancestors, sorted by CID. Each
+    /// comes with its height and whether it has become a local head.
     pub(super) fn tips(&self) -> Vec<(Cid, u64, bool)> {
         let mut tips: Vec<_> = self
             .tips
@@ -294,19 +302,22 @@ impl Walk {
         tips
     }
 
-    /// Returns the DAG nodes that are waiting to be merged, sorted by CID, each with the announced head that led to it.
+    /// Returns the DAG nodes that are waiting to be merged, sorted by CID, each with the announced
+    /// head that led to it.
     pub(super) fn sorted_claims(&self) -> Vec<(Cid, Cid)> {
         let mut claims: Vec<_> = self.claims.iter().map(|(cid, tip)| (*cid, *tip)).collect();
         claims.sort_unstable();
         claims
     }
 
-    /// Returns whether `cid` is an announced head that has been merged but still has unmerged ancestors.
+    /// Returns whether `cid` is an announced head that has been merged but still has unmerged
+    /// ancestors.
     pub(super) fn has_tip(&self, cid: &Cid) -> bool {
         self.tips.contains_key(cid)
     }
 
-    /// Returns whether `cid` is an announced head that has been merged but has not become a local head yet.
+    /// Returns whether `cid` is an announced head that has been merged but has not become a local
+    /// head yet.
     pub(super) fn has_open_tip(&self, cid: &Cid) -> bool {
         self.tips.get(cid).is_some_and(|tip| !tip.is_promoted)
     }
@@ -316,7 +327,8 @@ impl Walk {
         self.claims.get(cid).copied().filter(|tip| tip != cid)
     }
 
-    /// Prevents an announced head from becoming a local head if `is_below` reports that the head has a descendant.
+    /// Prevents an announced head from becoming a local head if `is_below` reports that the head
+    /// has a descendant.
     pub(super) fn close_tips(
         &mut self,
         is_below: impl Fn(&Cid) -> Result<bool, Error>,
@@ -337,8 +349,8 @@ impl Walk {
         });
     }
 
-    /// Stores the state of every DAG traversal ([`Walk::persist_tip`]), and clears the DAG's dirty flag if all of them
-    /// are finished.
+    /// Stores the state of every DAG traversal ([`Walk::persist_tip`]), and clears the DAG's dirty
+    /// flag if all of them are finished.
     pub(super) fn persist_tips(&mut self, effects: &mut Effects) {
         for (tip, ..) in self.tips() {
             self.persist_tip(&tip, effects);
@@ -358,9 +370,10 @@ impl Walk {
 }
 
 impl State {
-    /// Starts a DAG traversal from each announced head that is not merged, and retries the failed fetches for heads
-    /// that were announced before. If this replica has no heads, an announced head becomes a local head as soon as it
-    /// is merged, so that local writes build on the cluster's DAG.
+    /// Starts a DAG traversal from each announced head that is not merged, and retries the failed
+    /// fetches for heads that were announced before. If this replica has no heads, an announced
+    /// head becomes a local head as soon as it is merged, so that local writes build on the
+    /// cluster's DAG.
     pub(super) fn on_announced(&mut self, tips: &[Cid], view: &dyn KvRead) -> Result<(), Error> {
         for tip in tips {
             let walk = &mut self.walk;
@@ -382,8 +395,9 @@ impl State {
         Ok(())
     }
 
-    /// Handles a block that no peer served. If the block is an announced head, it is forgotten until it is announced
-    /// again. If it is an ancestor of one, it is kept for a later retry, and the DAG is marked as incomplete.
+    /// Handles a block that no peer served. If the block is an announced head, it is forgotten
+    /// until it is announced again. If it is an ancestor of one, it is kept for a later retry, and
+    /// the DAG is marked as incomplete.
     pub(super) fn on_unavailable(&mut self, cid: Cid, effects: &mut Effects) {
         if self.walk.waiting.remove(&cid) {
             self.abandon(cid, effects);
@@ -406,8 +420,8 @@ impl State {
         }
     }
 
-    /// Merges the next pending DAG node whose block is available. Requests the missing blocks of the DAG nodes ahead of
-    /// it in the queue.
+    /// Merges the next pending DAG node whose block is available. Requests the missing blocks of
+    /// the DAG nodes ahead of it in the queue.
     pub(super) fn walk_step(
         &mut self,
         view: &dyn KvRead,
@@ -437,7 +451,8 @@ impl State {
         Ok(())
     }
 
-    /// Merges a DAG node and returns `true`, or skips it and returns `false` if its block cannot be decoded.
+    /// Merges a DAG node and returns `true`, or skips it and returns `false` if its block cannot be
+    /// decoded.
     fn try_process(
         &mut self,
         cid: Cid,
@@ -515,7 +530,8 @@ impl State {
         Ok(())
     }
 
-    /// Marks the DAG nodes that were waiting to be merged as processed if a received snapshot includes them.
+    /// Marks the DAG nodes that were waiting to be merged as processed if a received snapshot
+    /// includes them.
     pub(super) fn mark_processed(
         &mut self,
         is_covered: impl Fn(&Cid) -> Result<bool, Error>,
@@ -535,8 +551,8 @@ impl State {
         Ok(())
     }
 
-    /// Continues the DAG traversal that started at the announced head `tip` with `parent`, a parent of the DAG node
-    /// that was just merged.
+    /// Continues the DAG traversal that started at the announced head `tip` with `parent`, a parent
+    /// of the DAG node that was just merged.
     pub(super) fn visit_parent(
         &mut self,
         parent: Cid,
@@ -556,8 +572,8 @@ impl State {
         }
         match self.walk.claims.get(&parent) {
             Some(claimed_by) if *claimed_by == parent => {
-                // This parent DAG node was itself announced as a head and is not fetched yet. It turns out to have a
-                // child, so it becomes part of the child's traversal.
+                // This parent DAG node was itself announced as a head and is not fetched yet. It
+                // turns out to have a child, so it becomes part of the child's traversal.
                 self.walk.n_unfetched_tips -= 1;
                 self.walk.adopted.remove(&parent);
                 self.walk.claim(parent, tip, effects);
@@ -571,7 +587,8 @@ impl State {
         Ok(())
     }
 
-    /// Makes an announced head a local head, unless it has already been one and a descendant has replaced it.
+    /// Makes an announced head a local head, unless it has already been one and a descendant has
+    /// replaced it.
     fn promote_to_head(&mut self, tip: &Cid, height: u64, effects: &mut Effects) {
         let Some(state) = self.walk.tips.get_mut(tip) else {
             return;
@@ -582,8 +599,8 @@ impl State {
         }
     }
 
-    /// Queues `missing` for fetching. It is an ancestor of `head` that a check of the whole DAG has found to be
-    /// unmerged.
+    /// Queues `missing` for fetching. It is an ancestor of `head` that a check of the whole DAG has
+    /// found to be unmerged.
     pub(super) fn walk_below(
         &mut self,
         missing: Cid,

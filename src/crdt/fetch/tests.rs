@@ -8,8 +8,8 @@ use super::*;
 #[derive(Default)]
 struct FakeExchange {
     blocks: HashMap<Cid, Vec<u8>>,
-    /// The peer that streams DAG nodes, the blocks that it sends (newest first), and the number of blocks after which
-    /// it hangs.
+    /// The peer that streams DAG nodes, the blocks that it sends (newest first), and the number of
+    /// blocks after which it hangs.
     chain: Option<(PeerId, Vec<Vec<u8>>, usize)>,
     requested: Mutex<Vec<Cid>>,
     streams: Mutex<Vec<Request>>,
@@ -314,8 +314,8 @@ async fn stream_size_grows_only_while_streams_deliver_new_nodes() {
             );
         }
     }
-    // The last download of DAG nodes used less than half of its byte limit, so the next download starts with the
-    // minimum limit again.
+    // The last download of DAG nodes used less than half of its byte limit, so the next download
+    // starts with the minimum limit again.
     let requested = |fixture: &Fixture| {
         fixture
             .fake

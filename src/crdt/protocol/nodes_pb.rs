@@ -1,9 +1,10 @@
-//! The node stream protocol, which fetches many DAG nodes with one request. Go peers do not support it.
+//! The node stream protocol, which fetches many DAG nodes with one request. Go peers do not support
+//! it.
 //!
-//! The client sends the node that it wants, the nodes that it has, and a byte limit. The server responds with the node
-//! and its ancestors in breadth-first order, stopping at nodes that the client has. Each block is prefixed with its
-//! length as an unsigned varint. The client identifies blocks by hashing them. Schema:
-//! `docs/protocols/crdt_nodes.proto`.
+//! The client sends the node that it wants, the nodes that it has, and a byte limit. The server
+//! responds with the node and its ancestors in breadth-first order, stopping at nodes that the
+//! client has. Each block is prefixed with its length as an unsigned varint. The client identifies
+//! blocks by hashing them. Schema: `docs/protocols/crdt_nodes.proto`.
 
 use cluster_compat::types::Cid;
 use wire::Error;

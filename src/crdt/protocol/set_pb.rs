@@ -1,12 +1,16 @@
-//! The snapshot protocol, with which a Rust peer sends its pinset to another Rust peer. Go peers do not support it.
+//! The snapshot protocol, with which a Rust peer sends its pinset to another Rust peer. Go peers do
+//! not support it.
 //!
-//! A request asks for the snapshot header, for range digests or for entries. The response is a sequence of frames, each
-//! prefixed with its length as an unsigned varint. Schema: `docs/protocols/crdt_set.proto`.
+//! A request asks for the snapshot header, for range digests or for entries. The response is a
+//! sequence of frames, each prefixed with its length as an unsigned varint. Schema:
+//! `docs/protocols/crdt_set.proto`.
 //!
-//! A client sets a flag in its request ([`set_flag`]) if it can read split responses. Older servers ignore the flag,
-//! and older clients get unsplit frames. In a split response:
-//! - A flagged frame of rows holds some adds of one key. The key's last adds follow in a frame without the flag.
-//! - A frame that is still too long, for example because of one large value, is sent as fragments ([`fragments`]).
+//! A client sets a flag in its request ([`set_flag`]) if it can read split responses. Older servers
+//! ignore the flag, and older clients get unsplit frames. In a split response:
+//! - A flagged frame of rows holds some adds of one key. The key's last adds follow in a frame
+//!   without the flag.
+//! - A frame that is still too long, for example because of one large value, is sent as fragments
+//!   ([`fragments`]).
 
 use cluster_compat::types::Cid;
 use wire::Error;
@@ -16,42 +20,46 @@ use wire::pin_pb::parse_cid;
 /// The libp2p protocol id of snapshot transfers.
 pub const PROTOCOL: &str = wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
-/// Maximum size of a snapshot request. It fits thousands of key ranges, plus the longest key that a DAG node can hold.
+/// Maximum size of a snapshot request. It fits thousands of key ranges, plus the longest key that a
+/// DAG node can hold.
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 
-/// The libp2p protocol id with which a peer asks whether another peer has merged some heads. The request and the
-/// response are encoded like head announcements. The response holds the responder's heads, or none if it cannot
-/// confirm.
+/// The libp2p protocol id with which a peer asks whether another peer has merged some heads. The
+/// request and the response are encoded like head announcements. The response holds the responder's
+/// heads, or none if it cannot confirm.
 pub const CONFIRM_PROTOCOL: &str = "/ipfs-cluster-rs/confirm/1.0.0";
 
-/// Maximum size of a frame, one message of a snapshot response. Older releases, which cannot split a large frame into
-/// fragments, have the same limit.
+/// Maximum size of a frame, one message of a snapshot response. Older releases, which cannot split
+/// a large frame into fragments, have the same limit.
 pub const MAX_FRAME_BYTES: usize = 8 << 20;
 
 /// Maximum size of a frame from an untrusted peer, after its fragments have been reassembled.
 pub const MAX_UNTRUSTED_FRAME_BYTES: usize = MAX_FRAME_BYTES;
 
-/// Maximum size of one DAG node, or one reassembled snapshot message, that is accepted from a trusted peer. It exceeds
-/// the 4 MiB limit on values because earlier releases could write larger ones.
+/// Maximum size of one DAG node, or one reassembled snapshot message, that is accepted from a
+/// trusted peer. It exceeds the 4 MiB limit on values because earlier releases could write larger
+/// ones.
 pub const MAX_ITEM_BYTES: usize = 64 << 20;
 
 /// Maximum payload of one fragment, when a snapshot message is too large and is sent in fragments.
 pub const FRAGMENT_BYTES: usize = 1 << 20;
 
-/// The encoded flag that requests or marks a split snapshot response: protobuf field 15 with the value 1. It must be at
-/// the start of a message.
+/// The encoded flag that requests or marks a split snapshot response: protobuf field 15 with the
+/// value 1. It must be at the start of a message.
 const FLAG: [u8; 2] = [15 << 3, 1];
 
 /// Number of the protobuf field that holds a fragment of an oversized frame.
 const FRAGMENT: u8 = 14;
 
-/// Maximum length of a DAG node's multihash: a 64-byte digest, with a margin for the multihash prefix.
+/// Maximum length of a DAG node's multihash: a 64-byte digest, with a margin for the multihash
+/// prefix.
 const MAX_NODE_BYTES: usize = 96;
 
 /// A request of the snapshot protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// Requests [`Frame::Extent`], [`Frame::Nodes`] and [`Frame::Deletes`], all from one read transaction.
+    /// Requests [`Frame::Extent`], [`Frame::Nodes`] and [`Frame::Deletes`], all from one read
+    /// transaction.
     Extent,
     /// Requests [`Frame::Digests`] for all key ranges.
     Digests,
@@ -115,7 +123,8 @@ pub enum Frame {
     Extent(SnapshotHeader),
     /// Multihashes of DAG nodes that the sender has merged.
     Nodes(Vec<Vec<u8>>),
-    /// Tombstones for DAG nodes that the sender has not merged, as database keys (set key and add id).
+    /// Tombstones for DAG nodes that the sender has not merged, as database keys (set key and add
+    /// id).
     Deletes(Vec<Vec<u8>>),
     /// Digests of key ranges, sorted by range.
     Digests(Vec<Digest>),
@@ -127,18 +136,20 @@ pub enum Frame {
     Refused(String),
 }
 
-/// Returns a copy of an encoded request or frame with the split flag set. In a request, the flag says that the client
-/// accepts split responses. In a frame, it says that further parts follow.
+/// Returns a copy of an encoded request or frame with the split flag set. In a request, the flag
+/// says that the client accepts split responses. In a frame, it says that further parts follow.
 pub fn set_flag(message: &[u8]) -> Vec<u8> {
     [&FLAG, message].concat()
 }
 
-/// Returns whether an encoded request or frame has the flag that requests or marks a split response.
+/// Returns whether an encoded request or frame has the flag that requests or marks a split
+/// response.
 pub fn has_flag(message: &[u8]) -> bool {
     message.starts_with(&FLAG)
 }
 
-/// Cuts an oversized encoded frame into fragments. All but the last one carry the flag that says more parts follow.
+/// Cuts an oversized encoded frame into fragments. All but the last one carry the flag that says
+/// more parts follow.
 pub fn fragments(message: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let n_fragments = message.len().div_ceil(FRAGMENT_BYTES);
     message
@@ -333,7 +344,8 @@ impl SnapshotHeader {
     }
 }
 
-/// Decodes a message with two fields. Returns field 1 as bytes, field 2 as bytes, and field 2 as a number.
+/// Decodes a message with two fields. Returns field 1 as bytes, field 2 as bytes, and field 2 as a
+/// number.
 fn decode_pair(message: &[u8]) -> Result<(&[u8], &[u8], u64), Error> {
     let mut first: &[u8] = b"";
     let mut second: &[u8] = b"";
@@ -487,8 +499,9 @@ mod tests {
 
     #[test]
     fn bad_frames_are_errors() {
-        // Each of these frames must be rejected: an invalid node hash, an entry without adds, an add without a node, an
-        // invalid head, fields of different frame types, and a digest that is too short.
+        // Each of these frames must be rejected: an invalid node hash, an entry without adds, an
+        // add without a node, an invalid head, fields of different frame types, and a digest that
+        // is too short.
         for bad in [
             "120161",
             "22030a014b",

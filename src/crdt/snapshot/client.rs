@@ -6,9 +6,9 @@
 //!      └───── install steps ──────┘ (one at a time; the worker responds whether to continue)
 //! ```
 //!
-//! A transfer only starts while ancestors are missing of a head that a trusted peer has announced in a signed message.
-//! The server must be trusted too. If the connection breaks while entries are sent, the transfer resumes after the last
-//! key.
+//! A transfer only starts while ancestors are missing of a head that a trusted peer has announced
+//! in a signed message. The server must be trusted too. If the connection breaks while entries are
+//! sent, the transfer resumes after the last key.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,23 +32,25 @@ use crate::snapshot::digests::{Digests, differing_ranges};
 use crate::snapshot::install::{InstallRequest, InstallStep};
 use crate::trust::Trust;
 
-/// How long this peer fetches missing DAG nodes individually before it requests a snapshot instead. Fetching usually
-/// finishes sooner.
+/// How long this peer fetches missing DAG nodes individually before it requests a snapshot instead.
+/// Fetching usually finishes sooner.
 pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Upper limit of the exponential backoff between snapshot attempts while DAG nodes remain missing.
 const MAX_BACKOFF: Duration = Duration::from_secs(3600);
 
-/// If DAG nodes have been missing for this long, a snapshot is installed even if most of its nodes are already merged.
+/// If DAG nodes have been missing for this long, a snapshot is installed even if most of its nodes
+/// are already merged.
 const OVERDUE_AFTER: Duration = Duration::from_secs(60);
 
-/// If the local set has fewer keys than this, the client downloads the whole snapshot instead of first finding out
-/// which key ranges differ.
+/// If the local set has fewer keys than this, the client downloads the whole snapshot instead of
+/// first finding out which key ranges differ.
 const MIN_KEYS: u64 = 1000;
 
-/// Defines a threshold of 1/N of the server's key count. If the local set is smaller than the server's by that many
-/// keys, a snapshot is installed even if it covers few new DAG nodes. If the local set has fewer keys than the
-/// threshold, the whole snapshot is downloaded without comparing key ranges.
+/// Defines a threshold of 1/N of the server's key count. If the local set is smaller than the
+/// server's by that many keys, a snapshot is installed even if it covers few new DAG nodes. If the
+/// local set has fewer keys than the threshold, the whole snapshot is downloaded without comparing
+/// key ranges.
 const MISSING_DIVISOR: u64 = 4;
 
 /// Maximum number of key ranges in one request.
@@ -66,7 +68,8 @@ pub(crate) struct SnapshotClient {
     pub(crate) parts: mpsc::Sender<InstallRequest>,
     pub(crate) db: Db,
     pub(crate) digests: Arc<Digests>,
-    /// The time since which ancestors of announced heads have been missing, or `None` if none are missing.
+    /// The time since which ancestors of announced heads have been missing, or `None` if none are
+    /// missing.
     pub(crate) walking: watch::Receiver<Option<Instant>>,
 }
 
@@ -85,8 +88,8 @@ impl From<String> for Failure {
 }
 
 impl SnapshotClient {
-    /// Attempts snapshot transfers, with backoff, whenever fetching missing DAG nodes takes too long. Returns when the
-    /// CRDT's worker thread has stopped.
+    /// Attempts snapshot transfers, with backoff, whenever fetching missing DAG nodes takes too
+    /// long. Returns when the CRDT's worker thread has stopped.
     pub(crate) async fn run(mut self) {
         loop {
             let Ok(Some(since)) = self
@@ -133,7 +136,8 @@ impl SnapshotClient {
         peers
     }
 
-    /// Sends one step of installing the snapshot to the CRDT's worker thread, and waits until it has been performed.
+    /// Sends one step of installing the snapshot to the CRDT's worker thread, and waits until it
+    /// has been performed.
     async fn submit(&self, step: InstallStep) -> Result<(), Failure> {
         let (respond_to, response) = oneshot::channel();
         self.parts
@@ -170,8 +174,8 @@ impl SnapshotClient {
                     }
                 }
             }
-            // A few missing DAG nodes may hold most of the pins, for example after an import. So a snapshot is also
-            // worthwhile if the server has many more keys than this peer.
+            // A few missing DAG nodes may hold most of the pins, for example after an import. So a
+            // snapshot is also worthwhile if the server has many more keys than this peer.
             let n_missing = header.n_keys.saturating_sub(self.n_keys()?);
             let is_overdue =
                 is_overdue || n_missing >= MIN_KEYS.max(header.n_keys / MISSING_DIVISOR);
@@ -193,8 +197,8 @@ impl SnapshotClient {
             .map_err(|cause| cause.to_string())
     }
 
-    /// Returns the key ranges that differ from those of `peer`. If few keys are stored locally, returns one range that
-    /// covers all keys.
+    /// Returns the key ranges that differ from those of `peer`. If few keys are stored locally,
+    /// returns one range that covers all keys.
     async fn differing_ranges(
         &self,
         peer: PeerId,
@@ -228,7 +232,8 @@ impl SnapshotClient {
                     if n_failures < MAX_FAILURES && self.trust.is_trusted(&peer) =>
                 {
                     n_failures = if rest == before { n_failures + 1 } else { 1 };
-                    warn!(target: "crdt", "the snapshot transfer from {peer} was interrupted and will resume: {cause}");
+                    warn!(target: "crdt", "the snapshot transfer from {peer} was interrupted and \
+                        will resume: {cause}");
                     sleep(INITIAL_BACKOFF * n_failures).await;
                 }
                 Err(failure) => return Err(failure),
@@ -253,7 +258,8 @@ impl SnapshotClient {
                         return Err(Failure::Peer(format!("sent {other:?} in place of rows")));
                     }
                 };
-                // The next snapshot message is downloaded while the current one is written to the database.
+                // The next snapshot message is downloaded while the current one is written to the
+                // database.
                 let next = async { Ok(response.next_flagged().await) };
                 ((), frame) = tokio::try_join!(self.submit_page(rows, is_partial, rest), next)?;
             }
@@ -261,8 +267,9 @@ impl SnapshotClient {
         Ok(())
     }
 
-    /// Validates one snapshot message with entries and has it written to the database. An empty message ends the
-    /// current key range. If `is_partial` is set, the message holds only some versions of a key, and the others follow.
+    /// Validates one snapshot message with entries and has it written to the database. An empty
+    /// message ends the current key range. If `is_partial` is set, the message holds only some
+    /// versions of a key, and the others follow.
     async fn submit_page(
         &self,
         rows: Vec<Entry>,
@@ -312,7 +319,8 @@ impl SnapshotClient {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct RemainingRanges {
     ranges: VecDeque<String>,
-    /// The last installed key in the first remaining range. An interrupted transfer resumes after this key.
+    /// The last installed key in the first remaining range. An interrupted transfer resumes after
+    /// this key.
     after: String,
 }
 
@@ -369,8 +377,8 @@ impl Response {
         Ok(self.next_flagged().await?.0)
     }
 
-    /// Reads the next snapshot message and reassembles its fragments. Also returns whether further versions of the same
-    /// key follow in the next message.
+    /// Reads the next snapshot message and reassembles its fragments. Also returns whether further
+    /// versions of the same key follow in the next message.
     pub(crate) async fn next_flagged(&mut self) -> Result<(Frame, bool), String> {
         let mut joined = Vec::new();
         let message = loop {

@@ -1,5 +1,5 @@
-//! Finds the keys on which another peer's set differs from the local set. Range digests are compared first, and then
-//! the entries of the ranges that differ.
+//! Finds the keys on which another peer's set differs from the local set. Range digests are
+//! compared first, and then the entries of the ranges that differ.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -14,8 +14,8 @@ use crate::protocol::set_pb::{Frame, Request};
 use crate::snapshot::client::{MAX_RANGES, Response, fetch_digests};
 use crate::snapshot::digests::{Digests, differing_ranges, digest_of_entry};
 
-/// Maximum number of differing keys to report. With more differences, it is just as cheap for the caller to list all
-/// pins of both peers.
+/// Maximum number of differing keys to report. With more differences, it is just as cheap for the
+/// caller to list all pins of both peers.
 const MAX_KEYS: usize = 100_000;
 
 /// Maximum number of adds of one key that are compared.
@@ -24,7 +24,8 @@ const MAX_ADDS: usize = 100_000;
 /// A key and the digest of its adds.
 type Row = (String, u128);
 
-/// Returns the keys whose live adds differ between this peer and `peer`, or `None` if there are too many.
+/// Returns the keys whose live adds differ between this peer and `peer`, or `None` if there are too
+/// many.
 pub(crate) async fn keys(
     network: &Network,
     db: &Db,
@@ -68,7 +69,8 @@ pub(crate) async fn keys(
     Ok(Some(found))
 }
 
-/// Reads the next keys of a response and computes their digests. Returns `None` if a key has too many adds.
+/// Reads the next keys of a response and computes their digests. Returns `None` if a key has too
+/// many adds.
 async fn next_rows(response: &mut Response) -> Result<Option<Vec<Row>>, String> {
     let mut nodes = Vec::new();
     while nodes.len() <= MAX_ADDS {
@@ -96,8 +98,8 @@ async fn next_rows(response: &mut Response) -> Result<Option<Vec<Row>>, String> 
     Ok(None)
 }
 
-/// Returns the local keys of `range` with their digests, from `after` (exclusive) to `last` (inclusive) or the end of
-/// the range.
+/// Returns the local keys of `range` with their digests, from `after` (exclusive) to `last`
+/// (inclusive) or the end of the range.
 async fn local_rows(
     db: Db,
     range: String,

@@ -1,7 +1,9 @@
-//! Digests of key ranges, with which two peers find their differences without exchanging the ranges that are equal.
+//! Digests of key ranges, with which two peers find their differences without exchanging the ranges
+//! that are equal.
 //!
-//! A range is the set of keys with a common prefix, which includes the first bits of the pinned hash. Its digest covers
-//! the live adds of its keys, so equal digests imply equal pins. A digest is cached in memory until its range changes.
+//! A range is the set of keys with a common prefix, which includes the first bits of the pinned
+//! hash. Its digest covers the live adds of its keys, so equal digests imply equal pins. A digest
+//! is cached in memory until its range changes.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -17,12 +19,12 @@ use crate::protocol::set_pb::Digest;
 /// Common prefix of the keys of all version 0 CIDs.
 const V0_PREFIX: &str = "/CIQ";
 
-/// Length of the key prefix that defines a digest range for version 0 CIDs. It includes three base32 digits of the
-/// hash, which gives up to 2^15 ranges.
+/// Length of the key prefix that defines a digest range for version 0 CIDs. It includes three
+/// base32 digits of the hash, which gives up to 2^15 ranges.
 const V0_RANGE_BYTES: usize = 7;
 
-/// Length of the key prefix that defines a digest range for CIDs other than version 0, in which the version, codec and
-/// hash type come before the hash.
+/// Length of the key prefix that defines a digest range for CIDs other than version 0, in which the
+/// version, codec and hash type come before the hash.
 const RANGE_BYTES: usize = 10;
 
 /// Maximum number of cached range digests. Typical pinsets have fewer ranges.
@@ -34,13 +36,15 @@ const MAX_READ_DURATION: Duration = Duration::from_millis(100);
 /// A cache of range digests that is invalidated by commits.
 #[derive(Default)]
 pub(crate) struct Digests {
-    /// Locked briefly to read digests and to invalidate them after a commit; never held across an await.
+    /// Locked briefly to read digests and to invalidate them after a commit; never held across an
+    /// await.
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Number of commits that have changed the set. Serves as a logical clock for cache invalidation.
+    /// Number of commits that have changed the set. Serves as a logical clock for cache
+    /// invalidation.
     n_commits: u64,
     by_range: HashMap<String, CachedDigest>,
     /// The value of `n_commits` when the cache was last cleared.
@@ -67,7 +71,8 @@ pub(crate) fn range_of(key: &str) -> &str {
 }
 
 impl Digests {
-    /// Invalidates the cached digests for `keys`. Call this after the changes to their adds have been committed.
+    /// Invalidates the cached digests for `keys`. Call this after the changes to their adds have
+    /// been committed.
     pub(crate) fn on_changed(&self, keys: impl Iterator<Item = String>) {
         let mut state = self.lock();
         state.n_commits += 1;
@@ -98,8 +103,8 @@ impl Digests {
         }
     }
 
-    /// Returns the digests of all non-empty ranges, in key order. Performs blocking I/O; the first call reads the whole
-    /// set.
+    /// Returns the digests of all non-empty ranges, in key order. Performs blocking I/O; the first
+    /// call reads the whole set.
     pub(crate) fn list(&self, db: &Db) -> Result<Vec<Digest>, core::Error> {
         let mut found = Vec::new();
         let mut after = String::new();
@@ -132,7 +137,8 @@ impl Digests {
         }
     }
 
-    /// Caches a digest that was computed after commit number `n_commits`, unless its range may have changed since.
+    /// Caches a digest that was computed after commit number `n_commits`, unless its range may have
+    /// changed since.
     fn cache(&self, range: &str, digest: [u8; 16], n_commits: u64) {
         let mut state = self.lock();
         if state.cleared_at > n_commits || state.by_range.len() >= MAX_RANGES {
@@ -180,7 +186,8 @@ fn digest_of(view: &dyn KvRead, range: &str) -> Result<[u8; 16], core::Error> {
     Ok(sum.to_be_bytes())
 }
 
-/// Computes the digest of a key from the key and the hashes of the DAG nodes that wrote its undeleted versions.
+/// Computes the digest of a key from the key and the hashes of the DAG nodes that wrote its
+/// undeleted versions.
 pub(crate) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8]>) -> u128 {
     let mut hash = Sha256::new();
     hash.update(key.as_bytes());

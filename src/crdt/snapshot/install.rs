@@ -1,5 +1,5 @@
-//! The steps in which a downloaded snapshot is passed to the CRDT's worker thread, and the progress of its
-//! installation.
+//! The steps in which a downloaded snapshot is passed to the CRDT's worker thread, and the progress
+//! of its installation.
 
 use std::time::Instant;
 
@@ -17,15 +17,16 @@ pub(crate) struct InstallRequest {
     pub(crate) respond_to: oneshot::Sender<bool>,
 }
 
-/// One step of installing a snapshot. Most variants are owned versions of the state machine's [`Step`].
+/// One step of installing a snapshot. Most variants are owned versions of the state machine's
+/// [`Step`].
 #[derive(Debug)]
 pub(crate) enum InstallStep {
     Begin,
     Nodes(Vec<Vec<u8>>),
     Deletes(Vec<Vec<u8>>),
-    /// Asks whether the snapshot is worth installing, once the hashes of all DAG nodes that it covers have arrived. If
-    /// fetching DAG nodes individually has taken too long (`is_overdue`), any snapshot that covers a missing DAG node
-    /// is accepted.
+    /// Asks whether the snapshot is worth installing, once the hashes of all DAG nodes that it
+    /// covers have arrived. If fetching DAG nodes individually has taken too long (`is_overdue`),
+    /// any snapshot that covers a missing DAG node is accepted.
     CheckUseful {
         is_overdue: bool,
     },
@@ -46,15 +47,15 @@ pub(crate) enum InstallStep {
 /// Progress of the snapshot that is being installed.
 pub(crate) struct InstallProgress {
     pub(crate) since: Instant,
-    /// Whether fetching DAG nodes had stalled when the snapshot transfer began, which suggests that no peer serves the
-    /// missing blocks.
+    /// Whether fetching DAG nodes had stalled when the snapshot transfer began, which suggests that
+    /// no peer serves the missing blocks.
     pub(crate) was_stuck: bool,
     pub(crate) bulk: Bulk,
 }
 
 impl InstallStep {
-    /// Converts this step into an input for the CRDT state machine. If an earlier call merged only some of the step's
-    /// entries, `joined` is the last key that it merged.
+    /// Converts this step into an input for the CRDT state machine. If an earlier call merged only
+    /// some of the step's entries, `joined` is the last key that it merged.
     pub(crate) fn step<'a>(&'a self, joined: Option<&'a str>) -> Option<Step<'a>> {
         Some(match self {
             Self::Begin => Step::Begin,

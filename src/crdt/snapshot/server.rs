@@ -24,7 +24,8 @@ use crate::snapshot::digests::Digests;
 /// Maximum number of snapshot requests that wait to be served.
 const MAX_QUEUED_REQUESTS: usize = 16;
 
-/// Limits on concurrently served snapshot requests. Each one reads as fast as the disk and the client allow.
+/// Limits on concurrently served snapshot requests. Each one reads as fast as the disk and the
+/// client allow.
 const TRUSTED_REQUESTS: Quota = Quota {
     per_peer: 2,
     total: 8,
@@ -34,9 +35,9 @@ const UNTRUSTED_REQUESTS: Quota = Quota {
     total: 4,
 };
 
-/// How long an untrusted peer may take to read one snapshot response. A slow reader keeps a database transaction open,
-/// which prevents the reuse of freed pages, and may keep other untrusted peers waiting. A client that is cut off while
-/// it receives entries resumes after its last key.
+/// How long an untrusted peer may take to read one snapshot response. A slow reader keeps a
+/// database transaction open, which prevents the reuse of freed pages, and may keep other untrusted
+/// peers waiting. A client that is cut off while it receives entries resumes after its last key.
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Target payload size of one snapshot frame.
@@ -45,7 +46,8 @@ const PAGE_BYTES: usize = 512 * 1024;
 /// Maximum number of range digests in one frame.
 const DIGESTS_PER_FRAME: usize = 8192;
 
-/// Maximum number of encoded frames that wait to be sent. A slow client exerts backpressure on the database reader.
+/// Maximum number of encoded frames that wait to be sent. A slow client exerts backpressure on the
+/// database reader.
 const MAX_BUFFERED_FRAMES: usize = 4;
 
 /// Starts serving snapshot requests.
@@ -103,10 +105,12 @@ async fn respond(
     timeout(IO_TIMEOUT, stream.close()).await?
 }
 
-/// Passes encoded frames from the database reader to the network task. Sending returns `Break` once the client is gone.
+/// Passes encoded frames from the database reader to the network task. Sending returns `Break` once
+/// the client is gone.
 struct FrameSink {
     frames: mpsc::Sender<Vec<u8>>,
-    /// Whether the client accepts entries that are split across frames, and frames that are split into fragments.
+    /// Whether the client accepts entries that are split across frames, and frames that are split
+    /// into fragments.
     can_split: bool,
 }
 
@@ -186,12 +190,14 @@ impl FrameSink {
                 })?;
             }
         } else if n_bytes <= 2 * MAX_FRAME_BYTES {
-            // The entry may be too large for this client, which cannot read split messages. Send it anyway, because the
-            // computed size is only an upper bound. The client rejects the message if it really is too large.
+            // The entry may be too large for this client, which cannot read split messages. Send it
+            // anyway, because the computed size is only an upper bound. The client rejects the
+            // message if it really is too large.
             self.send(&Frame::Rows(vec![entry.to_entry()]))?;
         } else {
             self.send(&Frame::Refused(format!(
-                "the versions of {key} take {n_bytes} bytes, and this peer reads at most {MAX_FRAME_BYTES}: upgrade it"
+                "the versions of {key} take {n_bytes} bytes, and this peer reads at most \
+                 {MAX_FRAME_BYTES}: upgrade it"
             )))?;
             return ControlFlow::Break(());
         }
@@ -229,8 +235,9 @@ fn send_rows(
 ) -> Result<(), core::Error> {
     for range in ranges {
         loop {
-            // The parts of an entry that is split across frames are sent within one read transaction, so that they are
-            // consistent. Ordinary entries are sent after the transaction has ended.
+            // The parts of an entry that is split across frames are sent within one read
+            // transaction, so that they are consistent. Ordinary entries are sent after the
+            // transaction has ended.
             let sent = kv::read(db, |view| {
                 Ok::<_, core::Error>(
                     match snapshot_export::page(view, range, &after, PAGE_BYTES)? {

@@ -174,8 +174,8 @@ async fn group_commit_preserves_write_order() {
         assert!(pin.is_ok() && unpin.is_ok());
         assert!(peer.crdt.pinset().get(&cid(round)).unwrap().is_none());
     }
-    // Deletes of absent keys create no DAG node. So each of the 20 iterations creates at most five DAG nodes: one for
-    // each of its four pins, and one for the unpin that removes a pin.
+    // Deletes of absent keys create no DAG node. So each of the 20 iterations creates at most five
+    // DAG nodes: one for each of its four pins, and one for the unpin that removes a pin.
     assert!(peer.db.len(Table::Blocks).unwrap() <= 20 * 5);
     peer.stop().await;
 }
@@ -303,12 +303,12 @@ async fn trust_follows_configuration_and_runtime_changes() {
     peer.stop().await;
 }
 
-/// Environment variable that makes a kill test act as the child process that gets killed. The value is the data
-/// directory.
+/// Environment variable that makes a kill test act as the child process that gets killed. The value
+/// is the data directory.
 const CHILD_DIR_VAR: &str = "CRDT_CHILD_DIR";
 
-/// Runs in the child process of a kill test: writes pins until the process is killed, and prints the number of each
-/// acknowledged pin.
+/// Runs in the child process of a kill test: writes pins until the process is killed, and prints
+/// the number of each acknowledged pin.
 async fn write_until_killed(dir: &Path, batch_size: i64) {
     let peer = Peer::start(dir, batching(batch_size, GoDuration::from_secs(3600)));
     let writers = (0..8u64).map(|writer| {
@@ -323,7 +323,8 @@ async fn write_until_killed(dir: &Path, batch_size: i64) {
     futures::future::join_all(writers).await;
 }
 
-/// Runs the test `test_name` again in a child process that writes pins, kills the child, and checks its database.
+/// Runs the test `test_name` again in a child process that writes pins, kills the child, and checks
+/// its database.
 async fn check_kill_loses_no_acknowledged_pin(test_name: &str, batch_size: i64) {
     use std::io::{BufRead, BufReader};
 

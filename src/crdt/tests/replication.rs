@@ -105,8 +105,8 @@ impl Member {
     }
 }
 
-/// Waits until all members have the same heads, and then until they have the same set. Equal heads are not enough,
-/// because a new peer adopts its first heads before it has merged their ancestors.
+/// Waits until all members have the same heads, and then until they have the same set. Equal heads
+/// are not enough, because a new peer adopts its first heads before it has merged their ancestors.
 pub(super) async fn wait_for_convergence(members: &[&Member]) {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     let [first, others @ ..] = members else {
@@ -202,7 +202,8 @@ async fn new_peer_fetches_long_history_in_streams() {
     let started = StdInstant::now();
     let mut second = Member::start(config::Crdt::default(), &[&first]).await;
     second.wait_for_heads(&first.peer.crdt.heads()).await;
-    // The new peer adopts the announced head immediately, so the test must wait for the ancestors separately.
+    // The new peer adopts the announced head immediately, so the test must wait for the ancestors
+    // separately.
     let mut n_events = 0;
     while n_events < 599 {
         let event = tokio::time::timeout(TIMEOUT, second.peer.events.recv()).await;
@@ -245,7 +246,8 @@ async fn writes_of_untrusted_peer_are_ignored() {
     wait_for_convergence(&[&first, &untrusted, &selective]).await;
     let heads = first.peer.crdt.heads();
     untrusted.pin(2).await;
-    // The peer that trusts everyone gets the pin. The peer that does not trust the writer ignores it.
+    // The peer that trusts everyone gets the pin. The peer that does not trust the writer ignores
+    // it.
     wait_for_convergence(&[&first, &untrusted]).await;
     assert_eq!(selective.peer.crdt.heads(), heads);
     first.pin(3).await;

@@ -14,8 +14,8 @@ use crate::transaction::apply_effects;
 use crate::*;
 
 impl Member {
-    /// Waits until this member has merged all ancestors of its heads. Tests need this before an unpin, which only
-    /// removes the versions of a pin that have arrived.
+    /// Waits until this member has merged all ancestors of its heads. Tests need this before an
+    /// unpin, which only removes the versions of a pin that have arrived.
     async fn wait_until_caught_up(&self) {
         let mut walking = self.peer.crdt.walking.clone();
         tokio::time::timeout(TIMEOUT, walking.wait_for(Option::is_none))
@@ -123,7 +123,8 @@ async fn untrusted_peer_is_not_a_snapshot_source() {
         digests,
         walking,
     };
-    // The pin can arrive before both connections are open and the protocols of their peers are known.
+    // The pin can arrive before both connections are open and the protocols of their peers are
+    // known.
     let connected = async {
         while !selective
             .network
@@ -178,7 +179,8 @@ fn rewrite(db: &Db, n_pins: u64, round: u64) {
 }
 
 /// To run this test as a benchmark:
-/// `CRDT_PINS=10000000 CRDT_REWRITES=10 cargo test -p cluster_crdt --release large_snapshot -- --nocapture`
+/// `CRDT_PINS=10000000 CRDT_REWRITES=10 cargo test -p cluster_crdt --release large_snapshot --
+/// --nocapture`
 #[tokio::test(flavor = "multi_thread")]
 async fn new_peer_installs_large_snapshot() {
     let number = |name| {
@@ -236,8 +238,8 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
     for _ in 0..5 {
         let stranger = Member::start(config::Crdt::default(), &[&server]).await;
         let mut streams = Vec::new();
-        // Open libp2p streams that never send a request. If the server served streams in arrival order, these would
-        // block its four request slots for much longer than the test's timeout.
+        // Open libp2p streams that never send a request. If the server served streams in arrival
+        // order, these would block its four request slots for much longer than the test's timeout.
         for _ in 0..16 {
             let (mut stream, _) = stranger
                 .network

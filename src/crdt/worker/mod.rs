@@ -1,5 +1,5 @@
-//! The worker thread, which performs all CRDT writes. It uses group commit: all queued commands share one transaction
-//! and fsync.
+//! The worker thread, which performs all CRDT writes. It uses group commit: all queued commands
+//! share one transaction and fsync.
 
 mod replicate;
 mod snapshot;
@@ -78,9 +78,11 @@ pub(super) struct Worker {
     install_progress: Option<InstallProgress>,
     /// When a DAG node of another peer was last merged.
     merged_at: Option<std::time::Instant>,
-    /// The time since which ancestors of announced heads have been missing, or `None` if none are missing.
+    /// The time since which ancestors of announced heads have been missing, or `None` if none are
+    /// missing.
     walking: watch::Sender<Option<Instant>>,
-    /// The time since which missing DAG nodes or a snapshot have been downloading, or `None` if nothing is.
+    /// The time since which missing DAG nodes or a snapshot have been downloading, or `None` if
+    /// nothing is.
     fetching: watch::Sender<Option<Instant>>,
     repair: Arc<Notify>,
     replication: Replication,
@@ -92,15 +94,16 @@ pub(super) struct Worker {
     paused_until: Option<Instant>,
     events: mpsc::Sender<PinsetEvent>,
     heads: watch::Sender<Vec<Cid>>,
-    /// Number of DAG nodes created since startup. Each increase triggers an announcement of the heads.
+    /// Number of DAG nodes created since startup. Each increase triggers an announcement of the
+    /// heads.
     n_created: watch::Sender<usize>,
     batching: Option<Batching>,
     /// Number of items batched since the last logged batch commit.
     n_batched: usize,
     /// When the pending batch reaches its maximum age.
     due: watch::Sender<Option<Instant>>,
-    /// The result of committing, at startup, the batch of writes that a crash left uncommitted. It is kept until the
-    /// worker thread starts and publishes the resulting heads and pinset events.
+    /// The result of committing, at startup, the batch of writes that a crash left uncommitted. It
+    /// is kept until the worker thread starts and publishes the resulting heads and pinset events.
     replayed: Committed,
 }
 
@@ -179,8 +182,8 @@ impl Worker {
         &self.state
     }
 
-    /// Runs until [`Cmd::Stop`] arrives or all command senders are dropped. Blocks the calling thread, and uses
-    /// `runtime` to wait for input.
+    /// Runs until [`Cmd::Stop`] arrives or all command senders are dropped. Blocks the calling
+    /// thread, and uses `runtime` to wait for input.
     pub(super) fn run(mut self, runtime: &Handle) {
         let replayed = std::mem::take(&mut self.replayed);
         self.publish(replayed);
@@ -222,7 +225,8 @@ impl Worker {
         (has_backlog || self.state.has_more()) && self.paused_until.is_none()
     }
 
-    /// Waits for work and returns the queued commands and replication input. Commands have priority.
+    /// Waits for work and returns the queued commands and replication input. Commands have
+    /// priority.
     async fn wait(&mut self) -> (Vec<Cmd>, RemoteInput) {
         let mut group = Vec::new();
         let mut input = RemoteInput::default();
@@ -269,8 +273,8 @@ impl Worker {
         }
     }
 
-    /// Executes a group of commands in one transaction. If that fails, retries them individually so that one bad
-    /// command does not fail the others.
+    /// Executes a group of commands in one transaction. If that fails, retries them individually so
+    /// that one bad command does not fail the others.
     fn on_group(&mut self, group: Vec<Cmd>) {
         match self.write(&group) {
             Ok(mut done) => {
@@ -286,7 +290,8 @@ impl Worker {
             Err(cause) => {
                 error!(target: "crdt", "error writing to the pinset: {cause}");
                 match (group.into_iter().next(), self.batching) {
-                    // If committing a batch at its maximum age failed, try again after another `max_age`.
+                    // If committing a batch at its maximum age failed, try again after another
+                    // `max_age`.
                     (Some(Cmd::BatchAge(_)), Some(batching)) => {
                         self.due
                             .send_replace(Some(Instant::now() + batching.max_age));
@@ -325,7 +330,8 @@ impl Worker {
                     handle(Event::Commit, &mut done)?;
                 }
                 match (command, batching) {
-                    // A write that shares its transaction with no other command gets its own DAG node, as in Go.
+                    // A write that shares its transaction with no other command gets its own DAG
+                    // node, as in Go.
                     (
                         Cmd::Write {
                             key,
@@ -345,8 +351,8 @@ impl Worker {
                         handle(Event::Delete { key }, &mut done)?;
                     }
                     (Cmd::Write { key, value, .. }, None) => {
-                        // Replicas only agree on the order of two writes to the same key if the writes are in different
-                        // DAG nodes.
+                        // Replicas only agree on the order of two writes to the same key if the
+                        // writes are in different DAG nodes.
                         if !common.insert(key.as_str()) {
                             handle(Event::Commit, &mut done)?;
                             common = HashSet::from([key.as_str()]);
@@ -434,8 +440,8 @@ impl Worker {
         }
     }
 
-    /// Reloads the in-memory CRDT state from the database, because that state still includes the changes of a failed
-    /// transaction.
+    /// Reloads the in-memory CRDT state from the database, because that state still includes the
+    /// changes of a failed transaction.
     fn reload(&mut self) {
         match kv::read(&*self.kv, State::load) {
             Ok(state) => self.state = state,
@@ -450,7 +456,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Publishes the results of a durable transaction: first the heads, then the pinset events in order.
+    /// Publishes the results of a durable transaction: first the heads, then the pinset events in
+    /// order.
     fn publish(&mut self, mut done: Committed) {
         if !done.touched.is_empty() {
             self.digests
@@ -486,7 +493,8 @@ impl Worker {
         }
     }
 
-    /// Updates the metrics, the time of the last merge, and the time since which DAG nodes have been missing.
+    /// Updates the metrics, the time of the last merge, and the time since which DAG nodes have
+    /// been missing.
     fn update_metrics(&mut self, done: &Committed) {
         let of = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
         if done.stored.len() > done.made.len() {
@@ -525,8 +533,8 @@ impl Worker {
     }
 }
 
-/// Commits the batch of writes that a crash left uncommitted in the database. This must happen before the pinset can be
-/// read, because those writes were acknowledged. Performs blocking I/O.
+/// Commits the batch of writes that a crash left uncommitted in the database. This must happen
+/// before the pinset can be read, because those writes were acknowledged. Performs blocking I/O.
 pub(super) fn replay(kv: &dyn Kv, state: &mut State) -> Result<Committed, Error> {
     match state.n_pending() {
         0 => Ok(Committed::default()),

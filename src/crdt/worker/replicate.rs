@@ -1,8 +1,8 @@
 //! Merges the DAG nodes of other peers on the worker thread.
 //!
-//! One transaction handles the announced heads and the fetched DAG nodes, and continues with their ancestors as far as
-//! the blocks are available. A prefetched DAG node is merged in the same transaction as its child, unless the
-//! transaction has reached its time or size limit.
+//! One transaction handles the announced heads and the fetched DAG nodes, and continues with their
+//! ancestors as far as the blocks are available. A prefetched DAG node is merged in the same
+//! transaction as its child, unless the transaction has reached its time or size limit.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -19,21 +19,23 @@ use crate::inbox::Announced;
 use crate::replication::RemoteInput;
 use crate::transaction::Committed;
 
-/// Time limit for one transaction that merges remote DAG nodes, which bounds how long local writes must wait.
+/// Time limit for one transaction that merges remote DAG nodes, which bounds how long local writes
+/// must wait.
 const MAX_ROUND: Duration = Duration::from_millis(100);
 
 /// Maximum number of DAG nodes merged in one transaction.
 const MAX_ROUND_NODES: usize = 2048;
 
-/// A transaction merges no further DAG nodes after this many pinset changes, because changes stay in memory until the
-/// commit.
+/// A transaction merges no further DAG nodes after this many pinset changes, because changes stay
+/// in memory until the commit.
 const MAX_ROUND_CHANGES: usize = 4096;
 
 /// Catching up with other peers is logged if it takes at least this long.
 const LONG_SYNC: Duration = Duration::from_secs(1);
 
 impl Worker {
-    /// Merges announced heads and fetched DAG nodes in one transaction. Returns `false` if the transaction failed.
+    /// Merges announced heads and fetched DAG nodes in one transaction. Returns `false` if the
+    /// transaction failed.
     pub(super) fn replicate(&mut self, input: RemoteInput) -> bool {
         let tips: Vec<Cid> = input
             .announced
@@ -110,8 +112,8 @@ impl Worker {
         })
     }
 
-    /// Counts the DAG nodes merged while catching up with other peers, and logs a summary at the end if catching up
-    /// took long.
+    /// Counts the DAG nodes merged while catching up with other peers, and logs a summary at the
+    /// end if catching up took long.
     fn log_sync(&mut self, done: &Committed) {
         let (n_merged, since) = self.replication.sync.unwrap_or_else(|| (0, Instant::now()));
         let n_merged = n_merged + done.stored.len();
@@ -129,12 +131,14 @@ impl Worker {
         let took = since.elapsed();
         if took >= LONG_SYNC {
             let height = self.state.heads().max_height();
-            info!(target: "crdt", "merged {n_merged} nodes of other peers in {took:.1?}. Current max-height: {height}");
+            info!(target: "crdt", "merged {n_merged} nodes of other peers in {took:.1?}. Current \
+                max-height: {height}");
         }
     }
 }
 
-/// Normalizes the CID of a DAG node. Other peers may announce the same multihash with another CID version or codec.
+/// Normalizes the CID of a DAG node. Other peers may announce the same multihash with another CID
+/// version or codec.
 fn node_id(cid: &Cid) -> Cid {
     crdt_pb::cid_of_multihash(&cid.hash().to_bytes()).unwrap_or(*cid)
 }

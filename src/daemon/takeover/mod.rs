@@ -1,8 +1,8 @@
-//! Takes over the datastore of a Go peer in CRDT mode. `docs/design/takeover.md` has the design, and `raft::Startup`
-//! handles Raft mode.
+//! Takes over the datastore of a Go peer in CRDT mode. `docs/design/takeover.md` has the design,
+//! and `raft::Startup` handles Raft mode.
 //!
-//! The datastore is never modified. Every function performs blocking I/O, and those that write expect the caller to hold
-//! the lock of the configuration directory.
+//! The datastore is never modified. Every function performs blocking I/O, and those that write
+//! expect the caller to hold the lock of the configuration directory.
 
 mod plan;
 mod record;
@@ -45,9 +45,9 @@ pub(crate) fn advice(cause: &gostore::Error) -> &'static str {
         gostore::Fault::Locked => "Stop that peer first",
         gostore::Fault::Sort(_) => "Free some disk space, and try again",
         _ => {
-            "No pins were taken from the Go peer's files, and they are unchanged. Restore them from a backup, or export \
-             the pins with the Go program and run `state import`. If other peers have the pinset, start once with \
-             --start-empty"
+            "No pins were taken from the Go peer's files, and they are unchanged. Restore them \
+             from a backup, or export the pins with the Go program and run `state import`. If \
+             other peers have the pinset, start once with --start-empty"
         }
     }
 }
@@ -80,7 +80,8 @@ pub(crate) struct GoDatastore<'a> {
 }
 
 impl<'a> GoDatastore<'a> {
-    /// Finds the datastore of the configured engine. If that has no files, finds the only datastore of another engine.
+    /// Finds the datastore of the configured engine. If that has no files, finds the only datastore
+    /// of another engine.
     pub(crate) fn find(config: &'a Config) -> Result<Option<Self>, Error> {
         let mut found = config.datastore.reference_folders(&config.folder);
         found.retain(|(_, path)| {
@@ -93,8 +94,8 @@ impl<'a> GoDatastore<'a> {
             (Some((_, path)), _) | (None, [(_, path)]) => path.clone(),
             (None, [(_, one), (_, other), ..]) if !offline::has_database(config) => {
                 return Err(Error::Other(format!(
-                    "{} and {} both hold the pins of a Go peer, and the datastore section of service.json names \
-                     neither. Move all but one of them away",
+                    "{} and {} both hold the pins of a Go peer, and the datastore section of \
+                     service.json names neither. Move all but one of them away",
                     one.display(),
                     other.display()
                 )));
@@ -120,7 +121,8 @@ impl<'a> GoDatastore<'a> {
         self.source.path.display()
     }
 
-    /// If the files have not changed since they were recorded, returns whether their history was taken over.
+    /// If the files have not changed since they were recorded, returns whether their history was
+    /// taken over.
     pub(crate) fn recorded_outcome(&self) -> Option<bool> {
         let record = self
             .record
@@ -150,8 +152,9 @@ impl<'a> GoDatastore<'a> {
         }
     }
 
-    /// Brings the database up to date with the datastore. `knows_peers` says whether the pinset could come from another
-    /// peer. `progress` is called often, with the fraction of the current pass that is done.
+    /// Brings the database up to date with the datastore. `knows_peers` says whether the pinset
+    /// could come from another peer. `progress` is called often, with the fraction of the current
+    /// pass that is done.
     pub(crate) fn take_over(&self, knows_peers: bool, progress: &dyn Fn(f64)) -> Result<(), Error> {
         if !offline::has_database(self.config) {
             self.create_database(knows_peers, progress)
@@ -172,17 +175,18 @@ impl<'a> GoDatastore<'a> {
         match earlier {
             Some(false) if knows_peers => Ok(()),
             Some(false) => Err(Error::Other(format!(
-                "{} has no database, and the pins of the Go peer in {path} were replaced earlier by `state import`, \
-                 `state cleanup` or --start-empty. Restore a backup with `state import`, or pass --start-empty. To use \
-                 the Go peer's pins after all, delete {}",
+                "{} has no database, and the pins of the Go peer in {path} were replaced earlier \
+                 by `state import`, `state cleanup` or --start-empty. Restore a backup with \
+                 `state import`, or pass --start-empty. To use the Go peer's pins after all, \
+                 delete {}",
                 database.display(),
                 Record::path(&self.config.folder).display()
             ))),
             Some(true) => {
                 warn!(
                     target: "service",
-                    "the database in {} is gone, so {path} is taken over again. It lacks the changes since the Go peer \
-                     stopped; other peers or a backup may have them",
+                    "the database in {} is gone, so {path} is taken over again. It lacks the \
+                     changes since the Go peer stopped; other peers or a backup may have them",
                     database.display()
                 );
                 self.replace_database(knows_peers, true, progress)
@@ -236,8 +240,8 @@ impl<'a> GoDatastore<'a> {
             Plan::Ignore => {
                 warn!(
                     target: "service",
-                    "{path} has changes of a Go peer that this peer lacks. They are older than its database, and are \
-                     ignored. {}",
+                    "{path} has changes of a Go peer that this peer lacks. They are older than \
+                     its database, and are ignored. {}",
                     self.how_to_prefer_it()
                 );
                 self.record(Some(heads), *is_related)
@@ -251,8 +255,9 @@ impl<'a> GoDatastore<'a> {
             Plan::Replace => {
                 warn!(
                     target: "service",
-                    "a Go peer has run since this peer did, and the history in {path} has nothing in common with this \
-                     peer's. The Go peer's pinset replaces the {} pins of this peer, which are kept as a backup",
+                    "a Go peer has run since this peer did, and the history in {path} has \
+                     nothing in common with this peer's. The Go peer's pinset replaces the {} \
+                     pins of this peer, which are kept as a backup",
                     db.len(Table::Values)?
                 );
                 drop(db);
@@ -270,8 +275,8 @@ impl<'a> GoDatastore<'a> {
         )
     }
 
-    /// Builds a new database from the datastore, and installs it atomically. A stale datastore does not make the peer
-    /// synchronised.
+    /// Builds a new database from the datastore, and installs it atomically. A stale datastore does
+    /// not make the peer synchronised.
     fn replace_database(
         &self,
         knows_peers: bool,
@@ -299,20 +304,21 @@ impl<'a> GoDatastore<'a> {
         let (heads, n_pins) = match build(takeover::copy, is_stale) {
             Err(Error::Compacted) => {
                 let problem = format!(
-                    "{path} has a history that ipfs-cluster-rs has compacted, so only a Rust peer that took part in \
-                     that can complete the pinset"
+                    "{path} has a history that ipfs-cluster-rs has compacted, so only a Rust \
+                     peer that took part in that can complete the pinset"
                 );
                 if !knows_peers {
                     return Err(Error::Other(format!(
-                        "{problem}, and this peer knows no other. Move {} away if it exists, run `state export -f \
-                         pins.json`, and then `state import pins.json`",
+                        "{problem}, and this peer knows no other. Move {} away if it exists, run \
+                         `state export -f pins.json`, and then `state import pins.json`",
                         data::path(self.config).display()
                     )));
                 }
                 warn!(
                     target: "service",
-                    "{problem}. If there is none, stop all peers. On one, move {} away and run `state export -f \
-                     pins.json` and `state import pins.json`. On the others, run `state cleanup`",
+                    "{problem}. If there is none, stop all peers. On one, move {} away and run \
+                     `state export -f pins.json` and `state import pins.json`. On the others, \
+                     run `state cleanup`",
                     data::path(self.config).display()
                 );
                 build(takeover::merge, true)?
@@ -335,7 +341,8 @@ impl<'a> GoDatastore<'a> {
 /// The pins of a Go peer, read from its files.
 pub(crate) type GoPins = Box<dyn Iterator<Item = Result<Pin, gostore::Error>>>;
 
-/// Returns the pins of a Go peer in either mode, if this peer has none of its own yet. Creates no database.
+/// Returns the pins of a Go peer in either mode, if this peer has none of its own yet. Creates no
+/// database.
 pub(crate) fn pending_pins(config: &Config) -> Result<Option<GoPins>, Error> {
     let path = data::path(config);
     if config.consensus() == Some(Consensus::Raft) && backups::is_go_state(&path) {
@@ -349,7 +356,8 @@ pub(crate) fn pending_pins(config: &Config) -> Result<Option<GoPins>, Error> {
     }
 }
 
-/// Returns the directory for temporary files. The system's own may be in memory, so it is the second choice.
+/// Returns the directory for temporary files. The system's own may be in memory, so it is the
+/// second choice.
 pub(crate) fn scratch(config: &Config) -> PathBuf {
     match rustix::fs::access(&config.folder, rustix::fs::Access::WRITE_OK) {
         Ok(()) => config.folder.clone(),

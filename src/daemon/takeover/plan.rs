@@ -1,4 +1,5 @@
-//! Decides what to do with a Go datastore whose files have changed, or have not been seen, beside an existing database.
+//! Decides what to do with a Go datastore whose files have changed, or have not been seen, beside
+//! an existing database.
 
 use std::time::SystemTime;
 
@@ -7,7 +8,8 @@ use crdt::takeover::Comparison;
 /// What is known about the two histories.
 pub(super) struct Facts<'a> {
     pub(super) comparison: &'a Comparison,
-    /// Whether the Go peer has the heads that were recorded. `None` if none were, as after an earlier release.
+    /// Whether the Go peer has the heads that were recorded. `None` if none were, as after an
+    /// earlier release.
     pub(super) has_recorded_heads: Option<bool>,
     pub(super) datastore_modified_at: SystemTime,
     pub(super) database_modified_at: SystemTime,
@@ -21,8 +23,9 @@ pub(super) enum Plan {
     Ignore,
     /// A Go peer has continued the history that the database has.
     Merge,
-    /// A Go peer has since run with another history, as it does after its `state import`. Merging would bring back the
-    /// pins that it removed, because its tombstones do not name the database's adds.
+    /// A Go peer has since run with another history, as it does after its `state import`. Merging
+    /// would bring back the pins that it removed, because its tombstones do not name the database's
+    /// adds.
     Replace,
 }
 
@@ -43,7 +46,8 @@ pub(super) fn plan(facts: &Facts<'_>) -> Plan {
         .last_pinned_at
         .is_some_and(|at| at > since_epoch.as_secs().cast_signed());
     let has_run_since = has_recorded_heads == Some(false) || has_later_pin;
-    // Copying a directory also changes the times of its files. They suffice for a merge, which respects all unpins.
+    // Copying a directory also changes the times of its files. They suffice for a merge, which
+    // respects all unpins.
     match comparison.is_related {
         true if has_run_since || datastore_modified_at > database_modified_at => Plan::Merge,
         false if has_run_since => Plan::Replace,

@@ -1,7 +1,8 @@
 //! `go-datastore.json`: what a peer last saw of the Go datastore beside its database.
 //!
-//! The file outlives the database, so that a peer which has lost its database knows that the Go datastore is stale. It is
-//! written after the database has changed. After a crash in between, the next start compares the two again.
+//! The file outlives the database, so that a peer which has lost its database knows that the Go
+//! datastore is stale. It is written after the database has changed. After a crash in between, the
+//! next start compares the two again.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -17,11 +18,13 @@ const NAME: &str = "go-datastore.json";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
-    /// The digest of the datastore's file list in hexadecimal. While it stays the same, the datastore is not opened.
+    /// The digest of the datastore's file list in hexadecimal. While it stays the same, the
+    /// datastore is not opened.
     fingerprint: String,
     /// The Go peer's heads, or `None` if the datastore could not be read.
     heads: Option<Vec<String>>,
-    /// Whether the database has the Go peer's history. If not, the operator has chosen another pinset.
+    /// Whether the database has the Go peer's history. If not, the operator has chosen another
+    /// pinset.
     pub(super) is_taken_over: bool,
 }
 

@@ -25,7 +25,8 @@ pub(in crate::daemon) async fn run(args: &RunArgs) -> Result<(), Error> {
     let percent = Arc::new(AtomicU8::new(0));
     let reported = Arc::clone(&percent);
     let progress = move |done: f64| reported.store((done * 100.0) as u8, Ordering::Relaxed);
-    // The runtime would wait for a blocking task at exit. The takeover is atomic, so a signal need not wait for it.
+    // The runtime would wait for a blocking task at exit. The takeover is atomic, so a signal need
+    // not wait for it.
     let (done_tx, mut done) = tokio::sync::oneshot::channel();
     let job = move || drop(done_tx.send(prepare(&config, start_empty, knows_peers, &progress)));
     let spawned = std::thread::Builder::new()

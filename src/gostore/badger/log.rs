@@ -72,7 +72,8 @@ pub(crate) struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// Decodes the entry at the start of `data`. Returns `None` if it is incomplete or its checksum is wrong.
+    /// Decodes the entry at the start of `data`. Returns `None` if it is incomplete or its checksum
+    /// is wrong.
     pub(crate) fn decode(data: &'a [u8], version: Version) -> Option<Self> {
         let mut reader = Reader::new(data);
         let mut header = Header::decode(&mut reader, version).ok()?;
@@ -107,7 +108,8 @@ struct Window {
 }
 
 impl Window {
-    /// Returns the file's content from `offset` on: at least `n_bytes`, unless the file ends earlier.
+    /// Returns the file's content from `offset` on: at least `n_bytes`, unless the file ends
+    /// earlier.
     fn at(&mut self, offset: u64, n_bytes: u64) -> Decoded<&[u8]> {
         let end = (offset + n_bytes).min(self.input.len);
         if offset < self.offset || end > self.offset + self.data.len() as u64 {
@@ -147,7 +149,8 @@ impl Window {
     }
 }
 
-/// Visits the committed entries of a log from `start` on. Only the last log may end within an entry.
+/// Visits the committed entries of a log from `start` on. Only the last log may end within an
+/// entry.
 pub(crate) fn replay(
     path: &Path,
     version: Version,
@@ -184,7 +187,8 @@ pub(crate) fn replay(
         .iter()
         .take(MAX_HEADER_BYTES as usize)
         .all(|byte| *byte == 0);
-    // Badger 1 appends to its file, so its unfinished write is cut off. Badger 3 writes into a file full of zeros.
+    // Badger 1 appends to its file, so its unfinished write is cut off. Badger 3 writes into a file
+    // full of zeros.
     let n_bytes = window.entry_size(offset, version)?;
     let is_torn = is_last
         && match version {

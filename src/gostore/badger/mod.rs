@@ -1,7 +1,7 @@
 //! Badger 1.6 and 3: a manifest lists the tables, and large values are in a separate value log.
 //!
-//! In Badger 1, the value log is also the write-ahead log, and is replayed from a position that the tables hold. Badger 3
-//! has a write-ahead log for each memtable.
+//! In Badger 1, the value log is also the write-ahead log, and is replayed from a position that the
+//! tables hold. Badger 3 has a write-ahead log for each memtable.
 
 pub(crate) mod log;
 pub(crate) mod table;
@@ -26,7 +26,8 @@ pub(crate) const INTERNAL_PREFIX: &[u8] = b"!badger!";
 /// Badger 1: the key whose value points to the last log entry that is in a table.
 const HEAD_KEY: &[u8] = b"!badger!head";
 
-/// Badger 1: the prefix under which garbage collection writes a live value again before it deletes a log file.
+/// Badger 1: the prefix under which garbage collection writes a live value again before it deletes
+/// a log file.
 const MOVE_PREFIX: &[u8] = b"!badger!move";
 
 // The flags of an entry. Badger 3.2103.5, `value.go`.
@@ -40,7 +41,8 @@ pub(crate) enum Version {
     Three,
 }
 
-/// Builds a row from the parts of an entry. The last eight bytes of the key are its inverted version.
+/// Builds a row from the parts of an entry. The last eight bytes of the key are its inverted
+/// version.
 fn row<'a>(key: &'a [u8], flags: u8, expires_at: u64, value: &'a [u8]) -> Decoded<Row<'a>> {
     if expires_at != 0 || flags & IS_MERGE_OPERAND != 0 {
         return Err(unsupported("keys that expire or are merged"));
@@ -60,7 +62,8 @@ fn row<'a>(key: &'a [u8], flags: u8, expires_at: u64, value: &'a [u8]) -> Decode
     })
 }
 
-/// Merges the tables and the logs of a store. The pointers among the rows refer to the returned value log.
+/// Merges the tables and the logs of a store. The pointers among the rows refer to the returned
+/// value log.
 pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, ValueLog), Error> {
     let manifest_path = directory.path.join(MANIFEST);
     let manifest = fs::read(&manifest_path).in_file(&manifest_path)?;
@@ -142,7 +145,8 @@ pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, Valu
     ))
 }
 
-/// Returns the files of Badger 1's value log that have entries which are not in a table, each with the first such offset.
+/// Returns the files of Badger 1's value log that have entries which are not in a table, each with
+/// the first such offset.
 fn unflushed_logs(
     directory: &Directory,
     tables: &[TableFile<Format>],
@@ -194,7 +198,8 @@ pub(crate) fn decode_manifest(data: &[u8]) -> Decoded<(Version, ListedTables)> {
     Ok((version, tables))
 }
 
-/// Applies a `ManifestChangeSet`. Badger 1.6.2, `pb/pb.proto`, and Badger 3.2103.5, `pb/badgerpb3.proto`.
+/// Applies a `ManifestChangeSet`. Badger 1.6.2, `pb/pb.proto`, and Badger 3.2103.5,
+/// `pb/badgerpb3.proto`.
 pub(crate) fn apply_changes(
     changes: &[u8],
     version: Version,
@@ -272,7 +277,8 @@ pub(crate) struct ValueLog {
     /// The numbers of the existing files, in ascending order.
     numbers: Vec<u64>,
     files: HashMap<u64, Input>,
-    /// Badger 1: a second pass over the store, which finds the values that garbage collection has moved.
+    /// Badger 1: a second pass over the store, which finds the values that garbage collection has
+    /// moved.
     moves: Option<Merge>,
     value: Vec<u8>,
 }

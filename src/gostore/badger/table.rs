@@ -1,4 +1,5 @@
-//! The tables of Badger 1.6 and 3. In both, a key is stored as its difference from the first key of its block.
+//! The tables of Badger 1.6 and 3. In both, a key is stored as its difference from the first key of
+//! its block.
 
 use std::ops::Range;
 use std::path::Path;
@@ -127,12 +128,13 @@ fn verify(data: &[u8], checksum: &[u8]) -> Decoded<()> {
     require(crc32c(data) == expected, "a block has a wrong checksum")
 }
 
-/// Decodes the index of Badger 3, a FlatBuffers table whose first field lists the blocks. Badger 3.2103.5,
-/// `fb/flatbuffer.fbs`.
+/// Decodes the index of Badger 3, a FlatBuffers table whose first field lists the blocks. Badger
+/// 3.2103.5, `fb/flatbuffer.fbs`.
 pub(crate) fn decode_index(index: &[u8]) -> Decoded<Vec<Range<u64>>> {
     let number = |at: u64, n_bytes: u64| Reader::at(index, at)?.le(n_bytes);
     let follow = |at: u64| number(at, 4).map(|distance| at + distance);
-    // A table starts with the distance back to the list of its fields' offsets. An absent field has the value zero.
+    // A table starts with the distance back to the list of its fields' offsets. An absent field has
+    // the value zero.
     let field = |table: u64, field: u64| -> Decoded<Option<u64>> {
         let list = table
             .checked_add_signed(-i64::from(number(table, 4)? as i32))
@@ -199,7 +201,8 @@ pub(crate) fn decode_block_1(block: &[u8], rows: &mut Rows) -> Decoded<()> {
     }
 }
 
-/// Decodes a block of Badger 3 without its checksum. The entries are followed by their offsets and their number.
+/// Decodes a block of Badger 3 without its checksum. The entries are followed by their offsets and
+/// their number.
 pub(crate) fn decode_block_3(block: &[u8], rows: &mut Rows) -> Decoded<()> {
     let mut entries = Reader::new(block);
     let mut keys = Keys::default();

@@ -9,7 +9,8 @@ const NUMBERS: u8 = 2;
 const SLICES: u8 = 3;
 const PREFIXED_SLICES: u8 = 4;
 
-/// The bit in the encoding byte of a number column that announces a base, which is added to each number.
+/// The bit in the encoding byte of a number column that announces a base, which is added to each
+/// number.
 const HAS_BASE: u8 = 0x80;
 
 /// A block whose header has been decoded.
@@ -151,7 +152,8 @@ impl<'a> Slices<'a> {
     }
 }
 
-/// Keys that are stored as a prefix of the whole block, a prefix of each bundle of rows, and the rest of each row.
+/// Keys that are stored as a prefix of the whole block, a prefix of each bundle of rows, and the
+/// rest of each row.
 pub(crate) struct PrefixedSlices<'a> {
     slices: Slices<'a>,
     bundle_rows: u64,

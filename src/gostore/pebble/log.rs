@@ -1,7 +1,8 @@
 //! The record format of manifests and write-ahead logs: checksummed chunks in blocks of 32 KiB.
 //!
-//! Pebble reuses log files, so a log can end in zeros or in the chunks of an earlier log. Its chunks therefore carry the
-//! log's number. A chunk that is not valid counts as an unfinished write only if no valid chunk follows it.
+//! Pebble reuses log files, so a log can end in zeros or in the chunks of an earlier log. Its
+//! chunks therefore carry the log's number. A chunk that is not valid counts as an unfinished write
+//! only if no valid chunk follows it.
 
 use std::path::Path;
 
@@ -37,8 +38,8 @@ pub(crate) enum Chunk<'a> {
     Invalid,
 }
 
-/// Decodes the chunk at the start of `data`, which extends to the end of its block. `number` is the log's number if
-/// its chunks carry one.
+/// Decodes the chunk at the start of `data`, which extends to the end of its block. `number` is the
+/// log's number if its chunks carry one.
 pub(crate) fn decode_chunk(data: &[u8], number: Option<u64>) -> Chunk<'_> {
     let decode = || -> Decoded<Chunk<'_>> {
         let mut reader = Reader::new(data);
@@ -133,7 +134,8 @@ impl Log {
                 Chunk::Trailer if !is_within_record => self.end = Some(End::Complete),
                 _ if rest.is_empty() && !is_within_record => self.end = Some(End::Complete),
                 chunk => {
-                    // In a file that is not reused, an unfinished write is cut off, or ends in zeros after a power loss.
+                    // In a file that is not reused, an unfinished write is cut off, or ends in
+                    // zeros after a power loss.
                     let is_altered = self.number.is_none()
                         && matches!(chunk, Chunk::Altered(data) if !data.ends_with(&[0; 8]));
                     if is_altered || self.has_later_chunk()? {

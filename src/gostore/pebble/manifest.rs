@@ -23,7 +23,8 @@ const NEW_FILE_WITH_ATTRIBUTES: u64 = 103;
 /// The tag that ends the attributes of a table.
 const END_OF_ATTRIBUTES: u64 = 1;
 
-/// The bit in an attribute's tag that forbids ignoring it. It marks virtual tables and references to blob files.
+/// The bit in an attribute's tag that forbids ignoring it. It marks virtual tables and references
+/// to blob files.
 const REQUIRED_ATTRIBUTE: u64 = 64;
 
 #[derive(Default)]

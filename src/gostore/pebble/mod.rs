@@ -1,4 +1,5 @@
-//! Pebble and LevelDB, which share their file formats: a manifest lists the tables, and logs hold the later writes.
+//! Pebble and LevelDB, which share their file formats: a manifest lists the tables, and logs hold
+//! the later writes.
 
 pub(crate) mod columns;
 pub(crate) mod log;
@@ -38,7 +39,8 @@ fn kind_of(code: u8) -> Decoded<Kind> {
     }
 }
 
-/// Returns the value of one of Pebble's markers. A marker is an empty file called `marker.NAME.ITERATION.VALUE`.
+/// Returns the value of one of Pebble's markers. A marker is an empty file called
+/// `marker.NAME.ITERATION.VALUE`.
 fn marker<'a>(directory: &'a Directory, name: &str) -> Option<&'a str> {
     let prefix = format!("marker.{name}.");
     directory
@@ -147,8 +149,9 @@ fn read_logs(
             unfinished = Some(path);
         }
     }
-    // A log is deleted only after the manifest has moved on. If one is missing, it is lost, or the end of the manifest is.
-    // Pebble 2.1 can name a number that no log ever had, so the next log only has to continue where the tables end.
+    // A log is deleted only after the manifest has moved on. If one is missing, it is lost, or the
+    // end of the manifest is. Pebble 2.1 can name a number that no log ever had, so the next log
+    // only has to continue where the tables end.
     let is_unlisted =
         |table: &u64| *table > manifest.first_log && !manifest.tables.contains_key(table);
     let is_complete = match (numbers.first(), first_sequence) {
@@ -174,8 +177,8 @@ fn read_logs(
     Ok(sorter)
 }
 
-/// Returns whether Pebble was stopped while it opened the store. It flushes the old logs and writes a new manifest. Only
-/// then does it create a log, write its options and delete the old logs.
+/// Returns whether Pebble was stopped while it opened the store. It flushes the old logs and writes
+/// a new manifest. Only then does it create a log, write its options and delete the old logs.
 fn is_opening(directory: &Directory, manifest_path: &Path) -> bool {
     let number = |name: &str, prefix: &str| name.strip_prefix(prefix)?.parse::<u64>().ok();
     let options = directory

@@ -1,4 +1,5 @@
-//! The tables of Pebble and LevelDB: data blocks, an index with one or two levels, metadata blocks and a footer.
+//! The tables of Pebble and LevelDB: data blocks, an index with one or two levels, metadata blocks
+//! and a footer.
 
 use std::path::Path;
 
@@ -68,7 +69,8 @@ impl Handle {
 pub(crate) struct SsTable {
     input: Input,
     version: Version,
-    /// The unread index blocks and the unread data blocks of the current one, each with the next one last.
+    /// The unread index blocks and the unread data blocks of the current one, each with the next
+    /// one last.
     indexes: Vec<Handle>,
     blocks: Vec<Handle>,
 }
@@ -132,7 +134,8 @@ impl SsTable {
         }
     }
 
-    /// Reads the type of the index from the metadata blocks, and refuses a table whose data is not all in data blocks.
+    /// Reads the type of the index from the metadata blocks, and refuses a table whose data is not
+    /// all in data blocks.
     fn has_two_level_index(&self, metaindex: Handle) -> Decoded<bool> {
         let mut properties = None;
         let mut has_two_levels = false;
@@ -280,7 +283,8 @@ pub(crate) fn decode_data(block: &[u8], version: Version, rows: &mut Rows) -> De
             push(key.rest, trailer, value)
         });
     }
-    // The other columns are bitmaps that say whether the key differs from the previous one, and whether it is obsolete.
+    // The other columns are bitmaps that say whether the key differs from the previous one, and
+    // whether it is obsolete.
     let columns = Columns::decode(block, 4, 7)?;
     let keys = columns.prefixed_slices(0)?;
     let suffixes = columns.slices(1)?;

@@ -1,4 +1,5 @@
-//! BoltDB, a B+ tree of pages. Only its two meta pages have checksums, so the structure is checked as it is read.
+//! BoltDB, a B+ tree of pages. Only its two meta pages have checksums, so the structure is checked
+//! as it is read.
 
 use crate::bytes::{Reader, le};
 use crate::directory::Input;
@@ -13,7 +14,8 @@ const PAGE_HEADER_BYTES: u64 = 16;
 const ELEMENT_BYTES: u64 = 16;
 const META_BYTES: u64 = 64;
 
-/// The size of a bucket's header. If the header names no root page, the bucket's only page follows it.
+/// The size of a bucket's header. If the header names no root page, the bucket's only page follows
+/// it.
 const BUCKET_HEADER_BYTES: u64 = 16;
 
 /// Maximum height of a tree. Every branch has at least two children.
@@ -46,7 +48,8 @@ impl Bolt {
         })
     }
 
-    /// Visits the keys and values of a top-level bucket in key order. Returns whether the bucket exists.
+    /// Visits the keys and values of a top-level bucket in key order. Returns whether the bucket
+    /// exists.
     pub(crate) fn scan(&self, name: &[u8], visit: &mut Visit<'_>) -> Decoded<bool> {
         let mut bucket = None;
         self.scan_tree(&self.page(self.root)?, &mut |key, value| {

@@ -1,6 +1,8 @@
-//! The Raft directory of a Go peer: the newest snapshot, and the entries of the BoltDB log that follow it.
+//! The Raft directory of a Go peer: the newest snapshot, and the entries of the BoltDB log that
+//! follow it.
 //!
-//! The last entries of a log may be uncommitted. They are applied too, as they would be if the peer became the leader.
+//! The last entries of a log may be uncommitted. They are applied too, as they would be if the peer
+//! became the leader.
 
 pub(crate) mod bolt;
 mod snapshot;
@@ -46,7 +48,8 @@ pub struct Pins {
     directory: PathBuf,
 }
 
-/// Reads and verifies a Raft directory. `scratch` is a directory for temporary files. Performs blocking I/O.
+/// Reads and verifies a Raft directory. `scratch` is a directory for temporary files. Performs
+/// blocking I/O.
 pub fn read(directory: &Path, scratch: &Path) -> Result<(Position, Pins), Error> {
     let log_path = directory.join("raft.db");
     let log = directory::lock(&log_path)?;
@@ -88,7 +91,8 @@ fn replay(input: Input, position: &mut Position, sorter: &mut Sorter) -> Decoded
     require(has_log, "it has no log")
 }
 
-/// Advances `position` by one log entry. If the entry changes a pin, returns the pin's key and its new value.
+/// Advances `position` by one log entry. If the entry changes a pin, returns the pin's key and its
+/// new value.
 pub(crate) fn apply(entry: &[u8], position: &mut Position) -> Decoded<Option<(String, Vec<u8>)>> {
     let mut numbers = [None; 3];
     let mut data = None;

@@ -1,5 +1,5 @@
-//! A pool of chunk buffers. Without reuse, each new large buffer causes a page fault per page, which is about a tenth
-//! of the cost of importing a large file.
+//! A pool of chunk buffers. Without reuse, each new large buffer causes a page fault per page,
+//! which is about a tenth of the cost of importing a large file.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 /// Minimum capacity of a pooled buffer. The allocator handles smaller buffers cheaply.
 const MIN_POOLED_BYTES: usize = 64 * 1024;
 
-/// Maximum total capacity of the idle buffers that one import keeps for reuse. At the default chunk size, this is
-/// enough for all blocks in flight.
+/// Maximum total capacity of the idle buffers that one import keeps for reuse. At the default chunk
+/// size, this is enough for all blocks in flight.
 const MAX_IDLE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The idle buffers of one import. Clones share the buffers.
@@ -71,7 +71,8 @@ impl Pool {
 }
 
 impl From<Buffer> for Bytes {
-    /// Converts the buffer without copying. The allocation returns to its pool when the last slice of it is dropped.
+    /// Converts the buffer without copying. The allocation returns to its pool when the last slice
+    /// of it is dropped.
     fn from(mut buffer: Buffer) -> Self {
         match buffer.pool {
             Some(_) => Self::from_owner(buffer),

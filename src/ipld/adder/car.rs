@@ -1,7 +1,7 @@
 //! Imports CAR files. Their blocks are already encoded and only need to be verified.
 //!
-//! The section being read is held in memory and has at most 32 MiB. The sections that are being verified on other
-//! threads add at most 16 MiB.
+//! The section being read is held in memory and has at most 32 MiB. The sections that are being
+//! verified on other threads add at most 16 MiB.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -16,8 +16,8 @@ use super::{Error, decode, paths};
 use crate::car;
 use crate::car::{Sections, check};
 
-/// Size range of the CAR sections that are verified on a blocking thread. Smaller sections are not worth the thread
-/// switch, and larger ones would use too much memory while queued.
+/// Size range of the CAR sections that are verified on a blocking thread. Smaller sections are not
+/// worth the thread switch, and larger ones would use too much memory while queued.
 const OFFLOADED_SIZES: std::ops::Range<usize> = 128 * 1024..4 * 1024 * 1024;
 
 /// Maximum number of roots in a CAR file. The limit exists because each root becomes a pin.
@@ -26,7 +26,8 @@ const MAX_ROOTS: usize = 16384;
 /// Maximum number of sections that are being verified while the next section is read.
 const MAX_CHECKING: usize = 4;
 
-/// Imports the first part of an upload as a CAR file and returns its roots. Further parts are ignored.
+/// Imports the first part of an upload as a CAR file and returns its roots. Further parts are
+/// ignored.
 pub(super) async fn read(
     upload: &mut dyn Upload,
     sink: &mut Sink,
@@ -64,7 +65,8 @@ pub(super) async fn read(
     };
     let mut checking = VecDeque::with_capacity(MAX_CHECKING);
     while let Some(section) = sections.next().await? {
-        // An identity CID that is too long for `Cid` contains its block, so the links to it need no section.
+        // An identity CID that is too long for `Cid` contains its block, so the links to it need no
+        // section.
         if crate::take_cid(&mut &section[..]) == Ok(None) {
             continue;
         }
@@ -95,7 +97,8 @@ pub(super) async fn read(
             size: sizes.get(root).copied().unwrap_or_default(),
             allocations: sink.allocations(),
         };
-        // A send error is ignored. It means that the client dropped the event stream, which also cancels the import.
+        // A send error is ignored. It means that the client dropped the event stream, which also
+        // cancels the import.
         let _ = outputs
             .send(ImportEvent::new(output, Imported::Other, true))
             .await;
@@ -106,7 +109,8 @@ pub(super) async fn read(
 /// Forwards the verified blocks of a CAR file to the import's block sink, and counts them.
 struct BlockWriter<'a> {
     sink: &'a mut Sink,
-    /// The UnixFS file size of each root. It is 0 if the root is not a file or its block has not arrived.
+    /// The UnixFS file size of each root. It is 0 if the root is not a file or its block has not
+    /// arrived.
     sizes: HashMap<Cid, u64>,
     n_bytes: u64,
     n: u64,
@@ -150,7 +154,8 @@ impl PendingCheck {
     }
 }
 
-/// Returns the name of the CAR part, which must be a top-level file. A symlink is treated like an empty file.
+/// Returns the name of the CAR part, which must be a top-level file. A symlink is treated like an
+/// empty file.
 fn name(entry: &Entry) -> Result<String, Error> {
     let path = paths::clean(&entry.path)?;
     match (&path[..], &entry.kind) {

@@ -31,7 +31,8 @@ pub(super) enum Chunker {
 }
 
 impl Chunker {
-    /// Parses the `chunker` parameter, with the same error messages as Go. Go: boxo `chunker/parse.go`.
+    /// Parses the `chunker` parameter, with the same error messages as Go. Go: boxo
+    /// `chunker/parse.go`.
     pub(super) fn parse(text: &str) -> Result<Self, Error> {
         if text.is_empty() || text == "default" {
             return Ok(Self::Size(DEFAULT_SIZE));
@@ -57,8 +58,8 @@ impl Chunker {
         }
     }
 
-    /// Returns the length of the first chunk in `data`, which holds either a maximum-length chunk or the rest of the
-    /// file.
+    /// Returns the length of the first chunk in `data`, which holds either a maximum-length chunk
+    /// or the rest of the file.
     fn cut(self, data: &[u8]) -> usize {
         match self {
             Self::Size(_) | Self::Unsplit => data.len(),
@@ -95,7 +96,8 @@ fn parse_rabin(parts: &[&str]) -> Result<Chunker, Error> {
         [_] => rabin_sizes(DEFAULT_SIZE as i64),
         [_, average] => {
             let average = atoi(average)?;
-            // The Go implementation multiplies in 32-bit floating point, so this check rounds the same way.
+            // The Go implementation multiplies in 32-bit floating point, so this check rounds the
+            // same way.
             if (average as f32 * 1.5) as i64 > MAX_SIZE {
                 return too_large();
             }
@@ -127,7 +129,8 @@ fn parse_rabin(parts: &[&str]) -> Result<Chunker, Error> {
     Ok(Rabin::new(size(min), size(average), size(max)).map_or(Chunker::Unsplit, Chunker::Rabin))
 }
 
-/// Returns the minimum, average and maximum chunk sizes that the Go implementation derives from an average size.
+/// Returns the minimum, average and maximum chunk sizes that the Go implementation derives from an
+/// average size.
 fn rabin_sizes(average: i64) -> (i64, i64, i64) {
     (average / 3, average, average + average / 2)
 }
@@ -169,11 +172,13 @@ pub(super) struct Chunks<'a> {
     progress: Option<u64>,
 }
 
-/// The outcome of reading more of a file: a complete chunk, a progress report or the end of the file.
+/// The outcome of reading more of a file: a complete chunk, a progress report or the end of the
+/// file.
 pub(super) enum Next {
     /// A buffer with [`LEAF_HEAD`] reserved bytes followed by a non-empty chunk.
     Chunk(Buffer),
-    /// The caller should report progress with this total number of bytes read, and then continue reading.
+    /// The caller should report progress with this total number of bytes read, and then continue
+    /// reading.
     Progress(u64),
     /// The end of the file was reached.
     End,
@@ -224,7 +229,8 @@ impl<'a> Chunks<'a> {
         Ok(chunk)
     }
 
-    /// Whether the file ended exactly on a fixed-size chunk boundary, so that detecting its end took an extra read.
+    /// Whether the file ended exactly on a fixed-size chunk boundary, so that detecting its end
+    /// took an extra read.
     pub(super) fn ended_on_chunk_boundary(&self) -> bool {
         match self.chunker {
             Chunker::Size(size) => self.n_bytes > 0 && self.n_bytes.is_multiple_of(size as u64),
@@ -232,8 +238,8 @@ impl<'a> Chunks<'a> {
         }
     }
 
-    /// Reads until a chunk is complete or a progress event is due. `buffer` must be empty or unchanged since the
-    /// previous call.
+    /// Reads until a chunk is complete or a progress event is due. `buffer` must be empty or
+    /// unchanged since the previous call.
     pub(super) async fn next(&mut self, buffer: &mut Buffer) -> Result<Next, Error> {
         let full = LEAF_HEAD + self.chunker.max();
         loop {
@@ -266,7 +272,8 @@ impl<'a> Chunks<'a> {
                 return self.chunk(buffer).await.map(Next::Chunk);
             }
             if buffer.is_empty() {
-                // A small file arrives in a single read, so a buffer for a full chunk is not allocated yet.
+                // A small file arrives in a single read, so a buffer for a full chunk is not
+                // allocated yet.
                 *buffer = self
                     .pool
                     .take(LEAF_HEAD + self.rest.len().min(self.chunker.max()) + LEAF_TAIL);

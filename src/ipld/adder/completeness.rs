@@ -8,7 +8,8 @@ use cluster_compat::types::Cid;
 use super::Error;
 use crate::names::IDENTITY;
 
-/// The blocks that have arrived, and those that they link to. Both are kept as 128-bit hashes with random keys.
+/// The blocks that have arrived, and those that they link to. Both are kept as 128-bit hashes with
+/// random keys.
 #[derive(Default)]
 pub struct Completeness {
     keys: [RandomState; 2],
@@ -17,7 +18,8 @@ pub struct Completeness {
 }
 
 impl Completeness {
-    /// The codec is a part of the fingerprint, because the same bytes have other links under another codec.
+    /// The codec is a part of the fingerprint, because the same bytes have other links under
+    /// another codec.
     fn fingerprint(&self, cid: &Cid) -> [u64; 2] {
         self.keys
             .each_ref()

@@ -15,8 +15,9 @@ use crate::builder::{Link, Node, directory, with_metadata};
 use crate::cids::CidBuilder;
 use crate::hamt;
 
-/// Whether a directory must be a HAMT. Each entry is given as its name length, CID length and cumulative size, and
-/// `empty_len` is the length of the directory's block without entries. Go: `boxo/ipld/unixfs/io`.
+/// Whether a directory must be a HAMT. Each entry is given as its name length, CID length and
+/// cumulative size, and `empty_len` is the length of the directory's block without entries. Go:
+/// `boxo/ipld/unixfs/io`.
 fn needs_hamt(
     limits: DirectoryLimits,
     empty_len: usize,
@@ -72,11 +73,13 @@ pub struct DirectoryEntry {
     pub tsize: u64,
 }
 
-/// Builds the blocks of one directory and returns each with its cumulative size. Children precede their parents, so the
-/// root is last. The directory becomes a HAMT at the same size as in Kubo. `version` and `hash` select the CID format.
+/// Builds the blocks of one directory and returns each with its cumulative size. Children precede
+/// their parents, so the root is last. The directory becomes a HAMT at the same size as in Kubo.
+/// `version` and `hash` select the CID format.
 ///
 /// # Errors
-/// Fails if the CID version or hash function is unknown, or if two names in a HAMT have the same hash.
+/// Fails if the CID version or hash function is unknown, or if two names in a HAMT have the same
+/// hash.
 pub fn directory_of(
     mut entries: Vec<DirectoryEntry>,
     version: i64,
@@ -100,8 +103,9 @@ pub fn directory_of(
         .collect())
 }
 
-/// Yields the DAG nodes of a directory tree in post-order, one at a time so that the caller can apply backpressure. Its
-/// memory use is the unfinished nodes, 4 bytes per entry, and 16 more bytes per entry of an unfinished HAMT.
+/// Yields the DAG nodes of a directory tree in post-order, one at a time so that the caller can
+/// apply backpressure. Its memory use is the unfinished nodes, 4 bytes per entry, and 16 more bytes
+/// per entry of an unfinished HAMT.
 pub(super) struct DirectoryNodes<'a> {
     tree: &'a Tree,
     /// IDs of all entries, grouped by parent directory.
@@ -111,7 +115,8 @@ pub(super) struct DirectoryNodes<'a> {
     /// The node of an empty directory without metadata.
     empty: Node,
     open: Vec<OpenDirectory>,
-    /// Path of the innermost open directory. The paths of the other open directories are prefixes of it.
+    /// Path of the innermost open directory. The paths of the other open directories are prefixes
+    /// of it.
     path: Vec<u8>,
     /// Finished nodes that have not been returned yet.
     complete: VecDeque<Step>,
@@ -135,7 +140,8 @@ enum Remaining {
         rest: Range<usize>,
         links: Vec<Link>,
     },
-    /// A HAMT directory. `rest` is sorted by descending name hash, so that entries are popped in ascending order.
+    /// A HAMT directory. `rest` is sorted by descending name hash, so that entries are popped in
+    /// ascending order.
     Sharded {
         rest: Vec<(u64, u32)>,
         trie: hamt::Trie,
@@ -248,8 +254,8 @@ impl<'a> DirectoryNodes<'a> {
         with_directory_metadata(self.cids, self.empty.clone(), self.tree.metadata(dir))
     }
 
-    /// Returns the name length, CID length and cumulative size of an entry. A subdirectory is not built yet and counts
-    /// as empty, so its parent is measured again when it is finished.
+    /// Returns the name length, CID length and cumulative size of an entry. A subdirectory is not
+    /// built yet and counts as empty, so its parent is measured again when it is finished.
     fn initial_sizes(&self, id: u32) -> (usize, usize, u64) {
         let entry = self.tree.entry(id);
         let (cid, tsize) = match entry.kind {

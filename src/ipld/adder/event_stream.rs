@@ -18,7 +18,8 @@ pub(super) struct Import {
 }
 
 impl Import {
-    /// Creates the stream of the events that `work` sends to `outputs`, followed by its error if it fails.
+    /// Creates the stream of the events that `work` sends to `outputs`, followed by its error if it
+    /// fails.
     pub(super) fn new(
         work: BoxFuture<'static, Result<(), Error>>,
         outputs: mpsc::Receiver<ImportEvent>,
@@ -50,8 +51,8 @@ impl Stream for Import {
                         self.work = None;
                         self.failure = result.err();
                     }
-                    // If polling the import sent an event, the event channel has already woken this task, so no event
-                    // is missed.
+                    // If polling the import sent an event, the event channel has already woken this
+                    // task, so no event is missed.
                     Poll::Pending => return Poll::Pending,
                 },
                 None => return Poll::Pending,

@@ -1,4 +1,5 @@
-//! A fake `Host` for tests. It records blocks and pins in memory and can simulate failing destinations.
+//! A fake `Host` for tests. It records blocks and pins in memory and can simulate failing
+//! destinations.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -34,7 +35,8 @@ pub(super) struct Recorded {
     pub(super) blocks: HashMap<Cid, Bytes>,
     /// CIDs of all blocks in arrival order.
     pub(super) puts: Vec<Cid>,
-    /// CIDs of the blocks that were flagged as redundant, which need no protection from garbage collection.
+    /// CIDs of the blocks that were flagged as redundant, which need no protection from garbage
+    /// collection.
     pub(super) spare: HashSet<Cid>,
     /// Destinations of the most recent transfer.
     pub(super) destinations: Vec<PeerId>,

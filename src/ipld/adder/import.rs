@@ -1,4 +1,5 @@
-//! Drives an import: turns entries into DAG nodes, writes the nodes to the sink and reports events to the client.
+//! Drives an import: turns entries into DAG nodes, writes the nodes to the sink and reports events
+//! to the client.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -28,14 +29,17 @@ use super::{BATCH_BYTES, Error, Host, MAX_QUEUED_BATCHES, MAX_QUEUED_OUTPUTS, ca
 use crate::builder::{LEAF_HEAD, LeafKind, Node, leaf, symlink, with_metadata};
 use crate::cids::CidBuilder;
 
-/// Minimum size of a chunk that is hashed on a blocking thread. Smaller chunks are not worth the thread switch.
+/// Minimum size of a chunk that is hashed on a blocking thread. Smaller chunks are not worth the
+/// thread switch.
 const MIN_OFFLOADED_BYTES: usize = 128 * 1024;
 
-/// Upper bound on the number of chunks that are hashed concurrently, which is otherwise one per CPU core.
+/// Upper bound on the number of chunks that are hashed concurrently, which is otherwise one per CPU
+/// core.
 const MAX_HASHING: usize = 16;
 
 fn max_hashing() -> usize {
-    // Counting the cores reads several cgroup files, which takes longer than importing a small file.
+    // Counting the cores reads several cgroup files, which takes longer than importing a small
+    // file.
     static N_CORES: LazyLock<usize> =
         LazyLock::new(|| std::thread::available_parallelism().map_or(2, usize::from));
     (*N_CORES).clamp(2, MAX_HASHING)
@@ -49,18 +53,20 @@ const FIXED_BYTES: usize = 4 << 20;
 
 /// Estimates the memory that an import needs in bytes, excluding the names of its entries.
 pub fn memory_of(params: &AddParams) -> u64 {
-    // With an invalid chunker, the import fails at its first file, so no memory is counted for chunks.
+    // With an invalid chunker, the import fails at its first file, so no memory is counted for
+    // chunks.
     let chunk = Chunker::parse(&params.chunker).map_or(0, Chunker::max);
-    // Block batches are counted twice, because they queue both in the importer's channel and in the connection to the
-    // slowest destination.
+    // Block batches are counted twice, because they queue both in the importer's channel and in the
+    // connection to the slowest destination.
     let n_chunks = max_hashing() + 2 * MAX_QUEUED_BATCHES;
     (FIXED_BYTES + n_chunks * chunk.max(BATCH_BYTES)) as u64
 }
 
 /// Imports an upload: sends its blocks to the peers that `host` allocates, then pins its roots.
 ///
-/// The stream yields an event for each file, symlink and directory, plus progress events if requested. An error is
-/// always the last item. Dropping the stream cancels the import and rolls back the shard pins that it made.
+/// The stream yields an event for each file, symlink and directory, plus progress events if
+/// requested. An error is always the last item. Dropping the stream cancels the import and rolls
+/// back the shard pins that it made.
 pub fn import(
     params: AddParams,
     upload: Box<dyn Upload>,
@@ -117,7 +123,8 @@ pub fn import_with(
     .boxed()
 }
 
-/// Runs the import and its block transfers concurrently. On failure, rolls back the pins made so far.
+/// Runs the import and its block transfers concurrently. On failure, rolls back the pins made so
+/// far.
 async fn run(
     params: AddParams,
     options: ImportOptions,
@@ -146,7 +153,8 @@ async fn run(
     result
 }
 
-/// Reads the upload into the sink and pins the roots. The caller must poll the block transfers concurrently.
+/// Reads the upload into the sink and pins the roots. The caller must poll the block transfers
+/// concurrently.
 async fn import_and_pin(
     params: AddParams,
     options: ImportOptions,
@@ -173,11 +181,13 @@ struct Importer {
     describer: Describer,
     outputs: mpsc::Sender<ImportEvent>,
     cids: CidBuilder,
-    /// The parsed chunker, or its parse error. As in Go, the error is reported only when the first file arrives.
+    /// The parsed chunker, or its parse error. As in Go, the error is reported only when the first
+    /// file arrives.
     chunker: Result<Chunker, Error>,
     layout: LayoutParam,
     options: ImportOptions,
-    /// The metadata that was uploaded with the current top-level entry. It stays empty if the upload is wrapped.
+    /// The metadata that was uploaded with the current top-level entry. It stays empty if the
+    /// upload is wrapped.
     root_metadata: FileMetadata,
     /// The innermost open directory, if it is new and no part of the upload has been inside it.
     childless: Option<Dir>,
@@ -189,7 +199,8 @@ struct Importer {
     /// The open directories of the upload, outermost first, as IDs in the in-memory directory tree.
     dirs: Vec<Dir>,
     tree: Tree,
-    /// The most recently written block. After a file or symlink is finished, this is that entry's root block.
+    /// The most recently written block. After a file or symlink is finished, this is that entry's
+    /// root block.
     last: Option<Block>,
     extras: Extras,
     roots: Vec<Cid>,
@@ -314,8 +325,8 @@ impl Importer {
         Ok(())
     }
 
-    /// Closes the innermost open directory. A top-level directory is then written as a root, unless the whole upload is
-    /// wrapped in a directory.
+    /// Closes the innermost open directory. A top-level directory is then written as a root, unless
+    /// the whole upload is wrapped in a directory.
     async fn leave(&mut self) -> Result<(), Error> {
         let is_root = self.walk.depth() == 1 && !self.wrap;
         let path = if is_root {
@@ -341,7 +352,8 @@ impl Importer {
         self.dirs.last().copied().unwrap_or(Dir::ROOT)
     }
 
-    /// Imports one file, symlink or directory called `name` into the current directory of the upload.
+    /// Imports one file, symlink or directory called `name` into the current directory of the
+    /// upload.
     async fn import_entry(
         &mut self,
         name: Vec<u8>,
@@ -354,7 +366,8 @@ impl Importer {
             EntryKind::File | EntryKind::Symlink(_) => (self.dir(), true),
         };
         let is_root = self.walk.depth() == 0 && !self.wrap;
-        // Reading the metadata takes time, so it is skipped for entries that neither store nor report it.
+        // Reading the metadata takes time, so it is skipped for entries that neither store nor
+        // report it.
         let is_needed = is_root || self.options.preserve_mode || self.options.preserve_mtime;
         let sent = if is_needed {
             upload.metadata()
@@ -419,8 +432,8 @@ impl Importer {
         Ok(())
     }
 
-    /// Tells a sharded import that the blocks of a new root follow. Called before the first block of each top-level
-    /// entry.
+    /// Tells a sharded import that the blocks of a new root follow. Called before the first block
+    /// of each top-level entry.
     async fn begin_root(&mut self, path: &[Vec<u8>], is_new: bool) -> Result<(), Error> {
         if self.wrap || !self.sink.needs_contiguous_roots() {
             return Ok(());
@@ -486,7 +499,8 @@ impl Importer {
                 Next::End => break,
             }
         }
-        // The only leaf of a balanced file is its root, so it is held back until it has its metadata.
+        // The only leaf of a balanced file is its root, so it is held back until it has its
+        // metadata.
         let mut only_leaf = None;
         if self.layout == LayoutParam::Balanced
             && hashing.len() == 1
@@ -533,8 +547,8 @@ impl Importer {
         Ok(root)
     }
 
-    /// Waits until the oldest pending leaf is hashed, and adds it to the file's DAG. Sends any inner nodes that are now
-    /// complete, and then the leaf.
+    /// Waits until the oldest pending leaf is hashed, and adds it to the file's DAG. Sends any
+    /// inner nodes that are now complete, and then the leaf.
     async fn push_oldest(
         &mut self,
         layout: &mut Layout,
@@ -562,11 +576,12 @@ impl Importer {
         self.sink.put(block).await
     }
 
-    /// Writes the directory `dir` at `path` and all its subdirectories, children first, and records `dir` as a root.
+    /// Writes the directory `dir` at `path` and all its subdirectories, children first, and records
+    /// `dir` as a root.
     async fn finish_directory(&mut self, dir: Dir, path: Vec<u8>) -> Result<(), Error> {
         self.extras.entry(&mut self.sink).await?;
-        // The tree is moved out of `self` only temporarily, because a later part of the upload may add to the same
-        // directory.
+        // The tree is moved out of `self` only temporarily, because a later part of the upload may
+        // add to the same directory.
         let tree = std::mem::take(&mut self.tree);
         let root_path_len = path.len();
         let mut nodes = DirectoryNodes::new(&tree, dir, path, self.cids, &self.options)?;
@@ -641,7 +656,8 @@ impl Importer {
             .await;
     }
 
-    /// Sends an event. A send error is ignored, because dropping the event stream also cancels the import.
+    /// Sends an event. A send error is ignored, because dropping the event stream also cancels the
+    /// import.
     async fn send(&self, mut event: ImportEvent) {
         event.root_metadata = self.root_metadata;
         let _ = self.outputs.send(event).await;

@@ -1,7 +1,9 @@
-//! The balanced and trickle layouts of a file's DAG. Both consume leaves and emit inner nodes incrementally.
+//! The balanced and trickle layouts of a file's DAG. Both consume leaves and emit inner nodes
+//! incrementally.
 //!
-//! The layouts are state machines rather than recursive functions, so the importer can await between leaves. They
-//! produce the same DAGs as Kubo's recursive builders, which `fixtures/add` and the tests below check.
+//! The layouts are state machines rather than recursive functions, so the importer can await
+//! between leaves. They produce the same DAGs as Kubo's recursive builders, which `fixtures/add`
+//! and the tests below check.
 
 use cluster_compat::types::Cid;
 
@@ -24,10 +26,11 @@ pub(super) enum Layout {
     Trickle(Trickle),
 }
 
-/// The result of finishing a file's DAG. The root is the last node that was emitted, or the only leaf of a balanced file.
+/// The result of finishing a file's DAG. The root is the last node that was emitted, or the only
+/// leaf of a balanced file.
 pub(super) struct Finished {
-    /// Number of times that the Go builder asks for another chunk after the last one. If the file ended on a chunk
-    /// boundary, each of these reads produces a progress event.
+    /// Number of times that the Go builder asks for another chunk after the last one. If the file
+    /// ended on a chunk boundary, each of these reads produces a progress event.
     pub(super) reads_at_end: usize,
 }
 
@@ -40,8 +43,8 @@ impl Layout {
         }
     }
 
-    /// Adds the file's next leaf. Inner nodes that are full are finished and appended to `out`, to be written before
-    /// the leaf.
+    /// Adds the file's next leaf. Inner nodes that are full are finished and appended to `out`, to
+    /// be written before the leaf.
     pub(super) fn push(&mut self, leaf: &Node, out: &mut Vec<Node>) {
         match self {
             Self::Balanced(layout) => layout.push(leaf, out),
@@ -49,8 +52,8 @@ impl Layout {
         }
     }
 
-    /// Finishes all remaining inner nodes of the file's DAG. Returns `None` for an empty file in the balanced layout,
-    /// whose root is an empty leaf.
+    /// Finishes all remaining inner nodes of the file's DAG. Returns `None` for an empty file in
+    /// the balanced layout, whose root is an empty leaf.
     pub(super) fn finish(self, out: &mut Vec<Node>) -> Option<Finished> {
         match self {
             Self::Balanced(layout) => layout.finish(out),
@@ -59,7 +62,8 @@ impl Layout {
     }
 }
 
-/// Builds a balanced DAG. It holds one open node per level, starting with the parents of the leaves.
+/// Builds a balanced DAG. It holds one open node per level, starting with the parents of the
+/// leaves.
 pub(super) struct Balanced {
     cids: CidBuilder,
     max_links: usize,
@@ -73,7 +77,8 @@ impl Balanced {
         Self::with_width(cids, MAX_LINKS)
     }
 
-    /// Creates an empty layout with at most `max_links` children per node, which must be at least 2.
+    /// Creates an empty layout with at most `max_links` children per node, which must be at
+    /// least 2.
     pub(super) fn with_width(cids: CidBuilder, max_links: usize) -> Self {
         Self {
             cids,
@@ -84,8 +89,8 @@ impl Balanced {
 
     fn push(&mut self, leaf: &Node, out: &mut Vec<Node>) {
         let mut level = 0;
-        // A full node is finished only when another leaf arrives, because it may turn out to be the root if the file
-        // ends.
+        // A full node is finished only when another leaf arrives, because it may turn out to be the
+        // root if the file ends.
         while let Some(full) = self
             .levels
             .get_mut(level)
@@ -119,8 +124,8 @@ impl Balanced {
             let is_top = level + 1 == self.levels.len();
             let children = std::mem::take(self.levels.get_mut(level)?);
             if is_top && children.len() == 1 {
-                // A top level with one child means a single-leaf file, whose leaf is the root. Larger files have at
-                // least two.
+                // A top level with one child means a single-leaf file, whose leaf is the root.
+                // Larger files have at least two.
                 return Some(Finished { reads_at_end });
             }
             reads_at_end += usize::from(children.len() < self.max_links);
@@ -136,7 +141,8 @@ impl Balanced {
     }
 }
 
-/// Builds a trickle DAG. It holds the open nodes from the root down to the node that receives leaves.
+/// Builds a trickle DAG. It holds the open nodes from the root down to the node that receives
+/// leaves.
 pub(super) struct Trickle {
     cids: CidBuilder,
     max_links: usize,
@@ -147,7 +153,8 @@ pub(super) struct Trickle {
 struct Subtree {
     children: Vec<Child>,
     n_leaves: usize,
-    /// Exclusive limit on the depth of this node's subtrees. It is `None` for the root, which has no limit.
+    /// Exclusive limit on the depth of this node's subtrees. It is `None` for the root, which has
+    /// no limit.
     max_depth: Option<usize>,
     /// Depth of the next subtree, starting at 1.
     depth: usize,
@@ -214,7 +221,8 @@ impl Trickle {
         }
     }
 
-    /// Closes the innermost open node. The root has no depth limit, so only `finish` closes the root.
+    /// Closes the innermost open node. The root has no depth limit, so only `finish` closes the
+    /// root.
     fn close(&mut self, out: &mut Vec<Node>) -> Option<Child> {
         let subtree = self.open.pop()?;
         let node = file_node(self.cids, &subtree.children);
@@ -233,8 +241,8 @@ impl Trickle {
         });
         while self.close(out).is_some() {
             if let Some(parent) = self.open.last() {
-                // Count the reads that Go attempts at the end of the file: after finishing a child, one for another
-                // subtree of the same depth and one for the next depth.
+                // Count the reads that Go attempts at the end of the file: after finishing a child,
+                // one for another subtree of the same depth and one for the next depth.
                 reads_at_end += usize::from(parent.repeats > 0);
                 let next = parent.depth + usize::from(parent.repeats > 0);
                 reads_at_end += usize::from(parent.max_depth.is_none_or(|max| next < max));
@@ -259,7 +267,8 @@ mod tests {
         CidBuilder::new(0, "sha2-256").unwrap()
     }
 
-    /// Builds a balanced DAG with the recursive algorithm, as an oracle for the incremental builder.
+    /// Builds a balanced DAG with the recursive algorithm, as an oracle for the incremental
+    /// builder.
     fn balanced_by_recursion(width: usize, leaves: &[Child]) -> Child {
         fn fill(width: usize, node: &mut Vec<Child>, depth: usize, leaves: &mut &[Child]) {
             while node.len() < width && !leaves.is_empty() {

@@ -1,5 +1,5 @@
-//! The importer behind `POST /add` and the proxy's `/api/v0/add`. It turns an upload into blocks and pins. The design
-//! is described in `docs/design/add.md`.
+//! The importer behind `POST /add` and the proxy's `/api/v0/add`. It turns an upload into blocks
+//! and pins. The design is described in `docs/design/add.md`.
 //!
 //! ```text
 //! Upload ─┬─► paths ───────────► chunker ──► leaves ──► layout ──┐
@@ -9,15 +9,18 @@
 //!
 //! Invariants:
 //! - CIDs equal Kubo's for the same parameters (`fixtures/add`).
-//! - Blocks are sent in the same order as in the Go implementation, including its extra blocks (see `extras`).
-//! - Memory use of an unsharded import does not grow with file size. It consists of at most 16 chunks being hashed, 174
-//!   links per level of a file's DAG, and a channel of `MAX_QUEUED_BATCHES` batches: about 10 MiB at the default chunk
-//!   size. Each entry adds about 90 bytes plus its name, and up to 20 more while its directory is written.
-//! - A pin is submitted only after its blocks are stored. A sharded import that fails or is cancelled rolls back the
-//!   pins that it created.
-//! - The importer spawns no tasks except for hashing. It runs while its stream is polled and stops when the stream is
-//!   dropped.
-//! - Without wrapping, each top-level entry is an independent root and is pinned. Go pins only the last one.
+//! - Blocks are sent in the same order as in the Go implementation, including its extra blocks (see
+//!   `extras`).
+//! - Memory use of an unsharded import does not grow with file size. It consists of at most 16
+//!   chunks being hashed, 174 links per level of a file's DAG, and a channel of
+//!   `MAX_QUEUED_BATCHES` batches: about 10 MiB at the default chunk size. Each entry adds about 90
+//!   bytes plus its name, and up to 20 more while its directory is written.
+//! - A pin is submitted only after its blocks are stored. A sharded import that fails or is
+//!   cancelled rolls back the pins that it created.
+//! - The importer spawns no tasks except for hashing. It runs while its stream is polled and stops
+//!   when the stream is dropped.
+//! - Without wrapping, each top-level entry is an independent root and is pinned. Go pins only the
+//!   last one.
 
 mod buffer;
 mod car;
@@ -59,8 +62,8 @@ pub use self::temp_pin::TempPinBuilder;
 pub use crate::hash::digest;
 use crate::{cids, hamt};
 
-/// Maximum number of batches queued between the importer and its destinations. That is 2 MiB at the default chunk size
-/// and 16 MiB at the largest.
+/// Maximum number of batches queued between the importer and its destinations. That is 2 MiB at the
+/// default chunk size and 16 MiB at the largest.
 const MAX_QUEUED_BATCHES: usize = 8;
 
 /// A batch of blocks is sent as soon as it holds this many bytes.
@@ -84,7 +87,8 @@ pub enum Error {
     /// No destination stored all blocks. The string lists the reasons.
     #[error("{}", api::with_reason(NO_DESTINATION, .0))]
     AllDestinationsFailed(String),
-    /// The `chunker` parameter is invalid or produced an oversized chunk. The message is the same as in Go.
+    /// The `chunker` parameter is invalid or produced an oversized chunk. The message is the same
+    /// as in Go.
     #[error("{0}")]
     Chunker(String),
     /// The `cid-version` or `hash` parameter is invalid.
@@ -93,7 +97,8 @@ pub enum Error {
     /// The request is valid but uses a feature that is not implemented.
     #[error("{0} is not supported yet")]
     NotSupported(String),
-    /// `nocopy` was requested for a part without an absolute path. Go: `boxo/ipld/unixfs/importer/helpers`.
+    /// `nocopy` was requested for a part without an absolute path. Go:
+    /// `boxo/ipld/unixfs/importer/helpers`.
     #[error("missing file path or URL, can't create filestore reference")]
     MissingPath,
     /// The request body contained no file, symlink or directory.
@@ -137,7 +142,8 @@ pub enum Error {
     /// In a sharded upload, the multipart parts of one top-level directory were not consecutive.
     #[error("the parts of {0} must follow each other in an upload with shard=true")]
     PartedDirectory(String),
-    /// A hashing task or block transfer was aborted, for example because the process is shutting down.
+    /// A hashing task or block transfer was aborted, for example because the process is shutting
+    /// down.
     #[error("hashing was interrupted")]
     Interrupted,
 }

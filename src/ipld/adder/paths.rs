@@ -1,8 +1,8 @@
 //! Reconstructs a directory tree from the flat sequence of parts in an upload.
 //!
-//! Each part has a path from the root. A directory is either declared by its own part or implied by the paths below it,
-//! and it ends when a part outside it arrives. The rules are those of the multipart reader that Kubo uses. Go: boxo
-//! `files/multipartfile.go`.
+//! Each part has a path from the root. A directory is either declared by its own part or implied by
+//! the paths below it, and it ends when a part outside it arrives. The rules are those of the
+//! multipart reader that Kubo uses. Go: boxo `files/multipartfile.go`.
 
 use super::{Error, MAX_DEPTH};
 
@@ -10,7 +10,8 @@ use super::{Error, MAX_DEPTH};
 #[derive(Debug, Default)]
 pub(super) struct Walk {
     open: Vec<Frame>,
-    /// Path of the innermost open directory. The paths of the other open directories are prefixes of it.
+    /// Path of the innermost open directory. The paths of the other open directories are prefixes
+    /// of it.
     path: Vec<Vec<u8>>,
     /// Name of the most recent top-level entry.
     last_at_root: Option<Vec<u8>>,
@@ -21,20 +22,21 @@ pub(super) struct Walk {
 struct Frame {
     /// The directory's name in its parent. It is empty if the part's path was the root path.
     name: Vec<u8>,
-    /// Number of components in the directory's path. A directory without a name does not count as a component.
+    /// Number of components in the directory's path. A directory without a name does not count as a
+    /// component.
     depth: usize,
     /// Name of the directory's most recent entry.
     last: Option<Vec<u8>>,
 }
 
-/// The next action for a part of a multipart upload. After [`Step::Leave`] and [`Step::Enter`], the caller requests
-/// another step for the same part.
+/// The next action for a part of a multipart upload. After [`Step::Leave`] and [`Step::Enter`], the
+/// caller requests another step for the same part.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// The innermost open directory is complete.
     Leave,
-    /// A directory that has no part of its own, but appears in this part's path, was opened. Its name is the last of
-    /// [`Walk::names`].
+    /// A directory that has no part of its own, but appears in this part's path, was opened. Its
+    /// name is the last of [`Walk::names`].
     Enter,
     /// The part is an entry with this name in the innermost open directory.
     Entry(Vec<u8>),
@@ -58,8 +60,8 @@ impl Walk {
         self.open.len()
     }
 
-    /// Decides what to do next for the uploaded part at `path`: open or close a directory, add the entry, or ignore it.
-    /// `path` must have been normalized by [`clean`].
+    /// Decides what to do next for the uploaded part at `path`: open or close a directory, add the
+    /// entry, or ignore it. `path` must have been normalized by [`clean`].
     pub(super) fn step(&mut self, path: &[Vec<u8>]) -> Step {
         let (depth, last) = match self.open.last_mut() {
             Some(frame) => {
@@ -114,13 +116,14 @@ impl Walk {
     }
 }
 
-/// Whether `path` is below `directory`. Every path, including the root path, counts as below the root.
+/// Whether `path` is below `directory`. Every path, including the root path, counts as below the
+/// root.
 fn is_below(path: &[Vec<u8>], directory: &[Vec<u8>]) -> bool {
     directory.is_empty() || (path.len() > directory.len() && path.starts_with(directory))
 }
 
-/// Splits a path into components and resolves `.` and `..` without leaving the root, like Go's `path.Clean("/" +
-/// path)`.
+/// Splits a path into components and resolves `.` and `..` without leaving the root, like Go's
+/// `path.Clean("/" + path)`.
 pub(super) fn clean(path: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let mut components: Vec<Vec<u8>> = Vec::new();
     for component in path.split(|&byte| byte == b'/') {
@@ -153,7 +156,8 @@ pub(super) fn join<'a>(names: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     path
 }
 
-/// Converts bytes to a string like Go's JSON encoder, with one replacement character per invalid UTF-8 byte.
+/// Converts bytes to a string like Go's JSON encoder, with one replacement character per invalid
+/// UTF-8 byte.
 pub(super) fn text(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

@@ -1,4 +1,5 @@
-//! Code shared by sharded and unsharded imports: their arguments, peer allocation and the rollback of pins.
+//! Code shared by sharded and unsharded imports: their arguments, peer allocation and the rollback
+//! of pins.
 
 use std::sync::Arc;
 
@@ -28,13 +29,15 @@ pub(super) struct SinkArgs {
 }
 
 impl SinkArgs {
-    /// Whether a block is not sent. An inlined block needs no storage, and its hash function would restart the block
-    /// stream. The Go implementation cannot inline, so its spare blocks are left out too.
+    /// Whether a block is not sent. An inlined block needs no storage, and its hash function would
+    /// restart the block stream. The Go implementation cannot inline, so its spare blocks are left
+    /// out too.
     pub(super) fn omits(&self, block: &Block) -> bool {
         self.inlines && (block.is_spare || block.cid.hash().code() == IDENTITY)
     }
 
-    /// Creates a transfer to `destinations`. Blocks that will be pinned are protected from garbage collection.
+    /// Creates a transfer to `destinations`. Blocks that will be pinned are protected from garbage
+    /// collection.
     pub(super) fn transfer(&self, destinations: Vec<PeerId>) -> Transfer {
         let hold = if self.no_pin {
             None
@@ -52,9 +55,10 @@ pub(super) struct Allocated {
 }
 
 impl Allocated {
-    /// Chooses the peers that a pin is allocated to and the peers that receive its blocks. With `local=true`, only this
-    /// peer receives blocks. It then also replaces the last allocated peer, unless it is already allocated or the user
-    /// chose the peers. Go: `adder/single/dag_service.go`.
+    /// Chooses the peers that a pin is allocated to and the peers that receive its blocks. With
+    /// `local=true`, only this peer receives blocks. It then also replaces the last allocated peer,
+    /// unless it is already allocated or the user chose the peers. Go:
+    /// `adder/single/dag_service.go`.
     pub(super) async fn new(
         host: &dyn Host,
         options: &PinOptions,
@@ -83,7 +87,8 @@ impl Allocated {
     }
 }
 
-/// The pins that an unfinished import has created. Dropping this value without committing rolls them back.
+/// The pins that an unfinished import has created. Dropping this value without committing rolls
+/// them back.
 pub(super) struct PinRollback {
     pub(super) host: Arc<dyn Host>,
     /// CIDs of the pins to roll back. The lock is never held across an await.
@@ -102,7 +107,8 @@ impl PinRollback {
         self.cids.lock().push(cid);
     }
 
-    /// Returns the number of recorded pins, for use as a savepoint in [`PinRollback::roll_back_from`].
+    /// Returns the number of recorded pins, for use as a savepoint in
+    /// [`PinRollback::roll_back_from`].
     pub(super) fn len(&self) -> usize {
         self.cids.lock().len()
     }
@@ -116,7 +122,8 @@ impl PinRollback {
     pub(super) async fn roll_back_from(&self, n: usize) {
         let cids = self.cids.lock().split_off(n);
         if !cids.is_empty() {
-            // The error is ignored. It means that the peer cannot confirm the rollback, for example during shutdown.
+            // The error is ignored. It means that the peer cannot confirm the rollback, for example
+            // during shutdown.
             let _ = self.host.take_back(cids).await;
         }
     }

@@ -1,7 +1,7 @@
 //! Content-defined chunking with Rabin fingerprints and buzhash. Go: boxo `chunker`.
 //!
-//! Both algorithms find one chunk boundary at a time. Their input starts at the previous boundary and holds either a
-//! maximum-length chunk or the rest of the file.
+//! Both algorithms find one chunk boundary at a time. Their input starts at the previous boundary
+//! and holds either a maximum-length chunk or the rest of the file.
 
 /// Size of the Rabin fingerprint's sliding window in bytes.
 const WINDOW: usize = 16;
@@ -26,7 +26,8 @@ const OUT: [u64; 256] = {
     table
 };
 
-/// Lookup table that reduces a fingerprint modulo the polynomial, indexed by the 8 bits above the polynomial's degree.
+/// Lookup table that reduces a fingerprint modulo the polynomial, indexed by the 8 bits above the
+/// polynomial's degree.
 const MOD: [u64; 256] = {
     let mut table = [0; 256];
     let mut byte = 0;
@@ -38,7 +39,8 @@ const MOD: [u64; 256] = {
     table
 };
 
-/// Minimum and maximum length of a buzhash chunk, and the hash bits that must be zero at a chunk boundary.
+/// Minimum and maximum length of a buzhash chunk, and the hash bits that must be zero at a chunk
+/// boundary.
 const BUZ_MIN: usize = 128 * 1024;
 pub(super) const BUZ_MAX: usize = 512 * 1024;
 const BUZ_MASK: u32 = (1 << 17) - 1;
@@ -54,8 +56,8 @@ pub(super) struct Rabin {
 }
 
 impl Rabin {
-    /// Creates a chunker for the given sizes. Returns `None` if `min` is smaller than the window, because the Go
-    /// chunker then never splits.
+    /// Creates a chunker for the given sizes. Returns `None` if `min` is smaller than the window,
+    /// because the Go chunker then never splits.
     pub(super) fn new(min: usize, average: usize, max: usize) -> Option<Self> {
         let bits = average.checked_ilog2()?;
         (min >= WINDOW).then_some(Self {
@@ -75,8 +77,8 @@ impl Rabin {
         if data.len() <= self.min {
             return data.len();
         }
-        // The window is seeded with a 1 so that leading zeros affect the hash. Hashing starts one window before the
-        // minimum chunk length.
+        // The window is seeded with a 1 so that leading zeros affect the hash. Hashing starts one
+        // window before the minimum chunk length.
         let mut window = [0u8; WINDOW];
         let mut digest = 0;
         slide(&mut digest, 0, 1);
@@ -134,14 +136,15 @@ pub(super) fn buzhash_cut(data: &[u8]) -> usize {
         if state & BUZ_MASK == 0 {
             return BUZ_MIN + at;
         }
-        // The hash of the byte that leaves the window has been rotated by a full 32 bits, so XORing its table entry
-        // removes it.
+        // The hash of the byte that leaves the window has been rotated by a full 32 bits, so XORing
+        // its table entry removes it.
         state = roll(state, leaves) ^ BUZ_TABLE[usize::from(enters)];
     }
     data.len()
 }
 
-/// The buzhash value of each byte. Each bit is set in half of the entries. Go: `boxo/chunker/buzhash.go`.
+/// The buzhash value of each byte. Each bit is set in half of the entries. Go:
+/// `boxo/chunker/buzhash.go`.
 #[rustfmt::skip]
 const BUZ_TABLE: [u32; 256] = [
     0x6236_e7d5, 0x1027_9b0b, 0x7281_8182, 0xdc52_6514, 0x2fd4_1e3d, 0x777e_f8c8, 0x83ee_5285, 0x2c8f_3637,
@@ -195,7 +198,8 @@ mod tests {
         }
     }
 
-    /// Both chunkers split a run of zeros at the minimum chunk length. Covers test vectors F19 and F20.
+    /// Both chunkers split a run of zeros at the minimum chunk length. Covers test vectors F19 and
+    /// F20.
     #[test]
     fn zeros_are_cut_at_the_minimum() {
         let zeros = vec![0; BUZ_MAX];

@@ -7,7 +7,8 @@ use cluster_compat::types::{Block, Cid};
 use super::{decode, shard_links};
 use crate::DAG_CBOR;
 
-/// Maximum number of root candidates that are tracked. Imports send children first, so there are usually few.
+/// Maximum number of root candidates that are tracked. Imports send children first, so there are
+/// usually few.
 const MAX_CANDIDATES: usize = 1 << 16;
 
 /// Tracks which blocks of a stream have no parent so far.
@@ -19,8 +20,8 @@ pub struct RootFinder {
     awaited: HashSet<Cid>,
     n_seen: u64,
     last: Option<Cid>,
-    /// Whether there were too many root candidates to track. The root is then assumed to be a shard's index node or the
-    /// last block.
+    /// Whether there were too many root candidates to track. The root is then assumed to be a
+    /// shard's index node or the last block.
     has_overflowed: bool,
 }
 
@@ -39,8 +40,8 @@ impl RootFinder {
         }
         let is_index = index.is_some();
         for link in index.unwrap_or_else(|| decode::links(block)) {
-            // The content blocks of a shard arrive before the index node that links to them. So of an index node's
-            // links, only those to other index nodes can arrive later.
+            // The content blocks of a shard arrive before the index node that links to them. So of
+            // an index node's links, only those to other index nodes can arrive later.
             let may_arrive_later = !is_index || link.codec() == DAG_CBOR;
             if self.candidates.remove(&link).is_none() && may_arrive_later {
                 self.awaited.insert(link);

@@ -1,17 +1,20 @@
-//! The sharded sink. It spreads the blocks of each root over shards that are allocated separately. Go:
-//! `adder/sharding`.
+//! The sharded sink. It spreads the blocks of each root over shards that are allocated separately.
+//! Go: `adder/sharding`.
 //!
 //! ```text
 //!   meta pin (the root) ──► cluster DAG ──► shard-0, shard-1, … ──► blocks
 //! ```
 //!
-//! - Each distinct block of a root goes into exactly one shard. Deduplication takes up to 70 bytes per block, in
-//!   addition to the [`Index`] of the current shard.
-//! - A shard is pinned as soon as it is full, and all other pins are made at the end. An import that fails or is
-//!   cancelled rolls back the pins that it created, but not pins that existed before.
-//! - The IPFS daemon protects the blocks of a shard from garbage collection until it has pinned the shard.
+//! - Each distinct block of a root goes into exactly one shard. Deduplication takes up to 70 bytes
+//!   per block, in addition to the [`Index`] of the current shard.
+//! - A shard is pinned as soon as it is full, and all other pins are made at the end. An import
+//!   that fails or is cancelled rolls back the pins that it created, but not pins that existed
+//!   before.
+//! - The IPFS daemon protects the blocks of a shard from garbage collection until it has pinned the
+//!   shard.
 //! - A CAR file must contain its whole DAG, because nothing would fetch the rest.
-//! - Each root gets its own shards, as if it had been added alone, so unpinning one root does not affect the others.
+//! - Each root gets its own shards, as if it had been added alone, so unpinning one root does not
+//!   affect the others.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
@@ -26,7 +29,8 @@ use super::shard_dag::Index;
 use super::transfer::Transfer;
 use super::{Error, Guard};
 
-/// Maximum number of blocks in a shard, which is as many links as two levels of shard index nodes can hold.
+/// Maximum number of blocks in a shard, which is as many links as two levels of shard index nodes
+/// can hold.
 const MAX_BLOCKS: usize = 5984 * 5984;
 
 /// A sink that splits each root into separately pinned shards.
@@ -92,7 +96,8 @@ impl Sharded {
         }
     }
 
-    /// Adds a block to the current shard unless it is a duplicate. A shard that cannot fit the block is flushed first.
+    /// Adds a block to the current shard unless it is a duplicate. A shard that cannot fit the
+    /// block is flushed first.
     async fn add(&mut self, block: Block) -> Result<(), Error> {
         if !self.current.seen.insert(&block.cid) {
             return Ok(());
@@ -116,8 +121,8 @@ impl Sharded {
             {
                 shard.blocks.push(&link);
                 shard.n_bytes += len;
-                // Even a block that is not part of the imported DAG is sent as a required block, because the shard
-                // links to every block and cannot be pinned without it.
+                // Even a block that is not part of the imported DAG is sent as a required block,
+                // because the shard links to every block and cannot be pinned without it.
                 return shard
                     .transfer
                     .put(Block {
@@ -189,8 +194,8 @@ impl Sharded {
             return Ok(());
         };
         if self.complete.iter().any(|complete| complete.root == root) {
-            // The upload already contained this root. Its second set of shards is unpinned now, because no meta pin
-            // will refer to them.
+            // The upload already contained this root. Its second set of shards is unpinned now,
+            // because no meta pin will refer to them.
             self.args
                 .rollback
                 .roll_back_from(self.current.n_pins_before)
@@ -203,7 +208,8 @@ impl Sharded {
                 is_spare: false,
             };
             if self.args.omits(&inlined) {
-                // An inlined root is listed in a shard, so that each root has a shard and a cluster DAG of its own.
+                // An inlined root is listed in a shard, so that each root has a shard and a cluster
+                // DAG of its own.
                 self.add(inlined).await?;
             }
             if self.args.may_lack && !self.args.no_pin {
@@ -230,8 +236,8 @@ impl Sharded {
         self.current.cid = Some(root);
     }
 
-    /// Finishes the last shard. Then, for each root, writes and pins the cluster DAG (the list of its shards) and
-    /// submits the meta pin (the pin of the root itself).
+    /// Finishes the last shard. Then, for each root, writes and pins the cluster DAG (the list of
+    /// its shards) and submits the meta pin (the pin of the root itself).
     pub(super) async fn finish(mut self) -> Result<(), Error> {
         self.begin_root().await?;
         for ShardedRoot {
@@ -276,15 +282,16 @@ impl Sharded {
             self.pin(meta, None).await?;
             info!(
                 target: "adder",
-                "{root} successfully added to cluster: {n_shards} shards, {n_bytes} bytes, cluster DAG {cluster_dag}"
+                "{root} successfully added to cluster: {n_shards} shards, {n_bytes} bytes, \
+                 cluster DAG {cluster_dag}"
             );
         }
         self.args.rollback.commit();
         Ok(())
     }
 
-    /// Sends the index nodes of `pin` and waits for the transfer to finish. Protects the sent blocks from garbage
-    /// collection until they are pinned.
+    /// Sends the index nodes of `pin` and waits for the transfer to finish. Protects the sent
+    /// blocks from garbage collection until they are pinned.
     async fn write(
         &self,
         transfer: &mut Transfer,
@@ -321,8 +328,8 @@ impl Sharded {
         Ok(())
     }
 
-    /// Sends an event to the client. A send error is ignored, because dropping the event stream also cancels the
-    /// import.
+    /// Sends an event to the client. A send error is ignored, because dropping the event stream
+    /// also cancels the import.
     async fn report(&self, output: AddedOutput) {
         let _ = self
             .args
@@ -353,8 +360,8 @@ impl Shard {
     }
 }
 
-/// The set of blocks seen so far. It stores 128-bit hashes with random keys, so a client cannot force a collision. An
-/// entry takes 17 to 34 bytes, and 50% more while the table is resized.
+/// The set of blocks seen so far. It stores 128-bit hashes with random keys, so a client cannot
+/// force a collision. An entry takes 17 to 34 bytes, and 50% more while the table is resized.
 #[derive(Default)]
 struct SeenBlocks {
     first: RandomState,

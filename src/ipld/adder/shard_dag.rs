@@ -1,8 +1,8 @@
-//! Shard indexes: DAG-CBOR nodes that link to the blocks of a shard, or to the shards of a root. Go:
-//! `adder/sharding/dag.go`.
+//! Shard indexes: DAG-CBOR nodes that link to the blocks of a shard, or to the shards of a root.
+//! Go: `adder/sharding/dag.go`.
 //!
-//! A node maps the keys `"0"`, `"1"`, … to links in insertion order. If the links do not fit in one node, they are
-//! split into leaves under a root node, and each leaf numbers its links from `"0"`.
+//! A node maps the keys `"0"`, `"1"`, … to links in insertion order. If the links do not fit in one
+//! node, they are split into leaves under a root node, and each leaf numbers its links from `"0"`.
 //!
 //! Links are encoded as they are added. Each takes 41 to 83 bytes, and at most 49 with SHA-256.
 
@@ -54,7 +54,8 @@ impl Index {
         let is_full = self.last.n == MAX_INDEX_LINKS;
         self.leaves.push(self.last.into_node());
         if is_full {
-            // The Go implementation appends an empty leaf after a full last leaf, and the root CID must match.
+            // The Go implementation appends an empty leaf after a full last leaf, and the root CID
+            // must match.
             self.leaves.push(Entries::default().into_node());
         }
         let mut root = Entries::default();
@@ -184,8 +185,8 @@ mod tests {
         assert_eq!(sizes(&nodes(&files(1, 3))), [raw]);
     }
 
-    /// A large index is split into leaves under a root, with the empty leaf that Go appends after a full last leaf.
-    /// Covers test vectors F25 and F26.
+    /// A large index is split into leaves under a root, with the empty leaf that Go appends after a
+    /// full last leaf. Covers test vectors F25 and F26.
     #[test]
     fn large_indexes_have_leaves_under_a_root() {
         let links = files(0, 2 * MAX_INDEX_LINKS);

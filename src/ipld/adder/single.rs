@@ -11,15 +11,18 @@ use super::placement::{Allocated, SinkArgs};
 use super::transfer::Transfer;
 use super::{Error, Host};
 
-/// Maximum number of pins that one import submits concurrently. The consensus layer commits waiting pins in one batch.
+/// Maximum number of pins that one import submits concurrently. The consensus layer commits waiting
+/// pins in one batch.
 const MAX_PINNING: usize = 512;
 
 /// A sink that sends all blocks to the same peers.
 pub(super) struct Single {
     args: SinkArgs,
-    /// The allocated peers and the block transfer to them. Both are set up when the first block arrives.
+    /// The allocated peers and the block transfer to them. Both are set up when the first block
+    /// arrives.
     started: Option<(Vec<PeerId>, Transfer)>,
-    /// CIDs of the last two blocks. A block that repeats one of them is skipped. Go: `adder/single/dag_service.go`.
+    /// CIDs of the last two blocks. A block that repeats one of them is skipped. Go:
+    /// `adder/single/dag_service.go`.
     recent: [Option<Cid>; 2],
     /// Whether any block was sent. None is if the whole upload is inlined.
     has_sent: bool,
@@ -117,8 +120,8 @@ impl Single {
     }
 }
 
-/// Roots that are already pinned in the local IPFS daemon but not yet in the cluster. Dropping this guard unpins the
-/// remaining roots from the daemon.
+/// Roots that are already pinned in the local IPFS daemon but not yet in the cluster. Dropping this
+/// guard unpins the remaining roots from the daemon.
 struct PrePinnedRoots {
     host: Arc<dyn Host>,
     roots: Vec<Cid>,

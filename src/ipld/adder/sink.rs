@@ -59,8 +59,8 @@ impl Sink {
         }
     }
 
-    /// Returns the peers that the content, or the current shard, is allocated to. The list is empty before the first
-    /// block.
+    /// Returns the peers that the content, or the current shard, is allocated to. The list is empty
+    /// before the first block.
     pub(super) fn allocations(&self) -> Vec<PeerId> {
         match self {
             Self::Single(sink) => sink.allocations(),
@@ -69,7 +69,8 @@ impl Sink {
         }
     }
 
-    /// Sends a block, waiting if the queue to the destinations is full. Refuses a block that could never be replicated.
+    /// Sends a block, waiting if the queue to the destinations is full. Refuses a block that could
+    /// never be replicated.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
         if !identifies_block(&block.cid, &block.data) {
             return Err(Error::NotSupported(
@@ -80,8 +81,8 @@ impl Sink {
         let limit = max_block_bytes(&block.cid);
         if size > limit && !matches!(self, Self::Discard) {
             return Err(Error::Api(api::Error::bad_request(format!(
-                "block {} has {size} bytes, but IPFS nodes cannot exchange more than {limit} bytes in one block; \
-                 split the content into smaller blocks",
+                "block {} has {size} bytes, but IPFS nodes cannot exchange more than {limit} \
+                 bytes in one block; split the content into smaller blocks",
                 block.cid
             ))));
         }

@@ -1,4 +1,5 @@
-//! Builds the DAG of a temporary pin, which protects blocks in an IPFS daemon until their cluster pin exists.
+//! Builds the DAG of a temporary pin, which protects blocks in an IPFS daemon until their cluster
+//! pin exists.
 
 use cluster_compat::types::{Block, Cid};
 use multihash_codetable::Multihash;
@@ -8,8 +9,8 @@ use super::shard_dag::Index;
 use crate::RAW;
 use crate::names::IDENTITY;
 
-/// Length of the random salt in a temporary pin. The salt gives two uploads of the same blocks different temporary
-/// pins, so releasing one does not expose the other's blocks.
+/// Length of the random salt in a temporary pin. The salt gives two uploads of the same blocks
+/// different temporary pins, so releasing one does not expose the other's blocks.
 const SALT_BYTES: usize = 16;
 
 /// Collects the blocks that one temporary pin will protect.
@@ -19,7 +20,8 @@ pub struct TempPinBuilder {
 }
 
 impl TempPinBuilder {
-    /// Adds a block without its descendants. The link uses the raw codec, so the daemon does not traverse the block.
+    /// Adds a block without its descendants. The link uses the raw codec, so the daemon does not
+    /// traverse the block.
     pub fn push(&mut self, cid: &Cid) {
         self.index.push(&Cid::new_v1(RAW, *cid.hash()));
     }
@@ -29,7 +31,8 @@ impl TempPinBuilder {
         self.index.push(root);
     }
 
-    /// Returns the number of links collected so far, counting both blocks and earlier temporary pins.
+    /// Returns the number of links collected so far, counting both blocks and earlier temporary
+    /// pins.
     pub fn len(&self) -> usize {
         self.index.len()
     }

@@ -39,7 +39,8 @@ pub(super) async fn run(host: Arc<dyn Host>, mut starts: mpsc::Receiver<Transfer
     }) = starts.recv().await
     {
         let result = host.put_blocks(&destinations, hold, blocks).await;
-        // A send error is ignored, because the result's receiver is dropped only if the import is being cancelled.
+        // A send error is ignored, because the result's receiver is dropped only if the import is
+        // being cancelled.
         let _ = ended.send(result);
     }
 }
@@ -53,7 +54,8 @@ pub(super) struct Transfer {
     stream: Option<Stream>,
 }
 
-/// A run of blocks with the same hash function. A block stream declares its hash function once, at its start.
+/// A run of blocks with the same hash function. A block stream declares its hash function once, at
+/// its start.
 struct Stream {
     /// The multihash code and digest length of the stream's blocks.
     function: (u64, u8),
@@ -79,13 +81,15 @@ impl Transfer {
         }
     }
 
-    /// Returns the guard that protects the transferred blocks from garbage collection, if there is one.
+    /// Returns the guard that protects the transferred blocks from garbage collection, if there is
+    /// one.
     pub(super) fn hold(&self) -> Option<&dyn Hold> {
         self.hold.as_deref()
     }
 
-    /// Queues a block, waiting if the channel is full. If all destinations have failed, the block is discarded. The
-    /// error is reported by `end`, because a client may not read the response until it has sent its whole request.
+    /// Queues a block, waiting if the channel is full. If all destinations have failed, the block
+    /// is discarded. The error is reported by `end`, because a client may not read the response
+    /// until it has sent its whole request.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
         let function = (block.cid.hash().code(), block.cid.hash().size());
         if self

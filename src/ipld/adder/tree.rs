@@ -1,7 +1,8 @@
 //! A compact in-memory tree of an upload's entries, from which its directory nodes are built.
 //!
-//! The tree is designed for a million entries. Each entry is a record in an arena, an offset and a hash table slot,
-//! which take about 90 bytes plus the name. Records are immutable, so replacing an entry leaves its old record unused.
+//! The tree is designed for a million entries. Each entry is a record in an arena, an offset and a
+//! hash table slot, which take about 90 bytes plus the name. Records are immutable, so replacing an
+//! entry leaves its old record unused.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -11,12 +12,13 @@ use hashbrown::HashTable;
 
 use super::{Error, paths};
 
-/// Size of the first arena segment in bytes. Each further segment doubles in size, up to [`MAX_SEGMENT_BYTES`].
+/// Size of the first arena segment in bytes. Each further segment doubles in size, up to
+/// [`MAX_SEGMENT_BYTES`].
 const MIN_SEGMENT_BYTES: usize = 1024;
 const MAX_SEGMENT_BYTES: usize = 1024 * 1024;
 
-/// Size of an entry record's header: the parent ID (4 bytes), the length of a file's size and CID (1), and the name
-/// length (4).
+/// Size of an entry record's header: the parent ID (4 bytes), the length of a file's size and CID
+/// (1), and the name length (4).
 const HEAD_BYTES: usize = 9;
 
 /// Maximum number of entries in an upload. Reaching it would take hundreds of gigabytes of memory.
@@ -61,8 +63,8 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// Finds or creates the subdirectory `name` of `dir`, and returns it with whether it was created. An empty name
-    /// refers to `dir` itself.
+    /// Finds or creates the subdirectory `name` of `dir`, and returns it with whether it was
+    /// created. An empty name refers to `dir` itself.
     pub(super) fn child(&mut self, dir: Dir, name: &[u8]) -> Result<(Dir, bool), Error> {
         if name.is_empty() {
             return Ok((dir, false));
@@ -76,7 +78,8 @@ impl Tree {
         }
     }
 
-    /// Adds a file or symlink to `dir`. It replaces an existing file of the same name, as in the Go implementation.
+    /// Adds a file or symlink to `dir`. It replaces an existing file of the same name, as in the Go
+    /// implementation.
     pub(super) fn insert(
         &mut self,
         dir: Dir,
@@ -120,7 +123,8 @@ impl Tree {
         self.metadata.remove(&dir);
     }
 
-    /// Returns the IDs of all descendants of `dir`, sorted by their parent's creation order and then by name.
+    /// Returns the IDs of all descendants of `dir`, sorted by their parent's creation order and
+    /// then by name.
     pub(super) fn descendants(&self, dir: Dir) -> Vec<u32> {
         let first = if dir == Dir::ROOT {
             0
@@ -191,7 +195,8 @@ impl Tree {
         let id = self.offsets.len() as u32;
         self.offsets.push(offset);
         let hash = self.hasher.hash_one((dir, name));
-        // The table is moved out of `self` because resizing it rehashes the other entries, which borrows `self`.
+        // The table is moved out of `self` because resizing it rehashes the other entries, which
+        // borrows `self`.
         let mut table = std::mem::take(&mut self.table);
         table.insert_unique(hash, id, |id| {
             self.hasher.hash_one((self.parent(*id), self.name(*id)))
@@ -225,7 +230,8 @@ impl Tree {
         let bytes = &mut self.segments[segment];
         let offset = (segment as u32, bytes.len() as u32);
         bytes.extend_from_slice(&dir.0.to_le_bytes());
-        // This byte is the length of the size and CID that follow a file's name, or 0 for a directory.
+        // This byte is the length of the size and CID that follow a file's name, or 0 for a
+        // directory.
         bytes.push(if leaf.is_some() {
             (8 + cid_len) as u8
         } else {
@@ -245,7 +251,8 @@ impl Tree {
         &self.segments[segment as usize][offset as usize..]
     }
 
-    /// Returns an entry's name and its encoded cumulative size and CID. The latter two are empty for a directory.
+    /// Returns an entry's name and its encoded cumulative size and CID. The latter two are empty
+    /// for a directory.
     fn name_and_rest(&self, id: u32) -> (&[u8], &[u8]) {
         let bytes = self.bytes(id);
         let name_len = u32::from_le_bytes([bytes[5], bytes[6], bytes[7], bytes[8]]) as usize;

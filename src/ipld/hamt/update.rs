@@ -10,10 +10,12 @@ use crate::cids::CidBuilder;
 use crate::pb;
 use crate::unixfs::{Kind, UnixFs};
 
-/// The links of a HAMT node by slot, without the slot prefix in their names. A link to a child node has no name.
+/// The links of a HAMT node by slot, without the slot prefix in their names. A link to a child node
+/// has no name.
 type Slots = BTreeMap<usize, Link>;
 
-/// The nodes on the path to one name. The caller loads them with [`Update::descend`], starting with the root.
+/// The nodes on the path to one name. The caller loads them with [`Update::descend`], starting with
+/// the root.
 pub struct Update {
     name: Vec<u8>,
     hash: u64,
@@ -44,7 +46,8 @@ impl Update {
         Ok(((hash << (level * self.n_bits)) >> (64 - self.n_bits)) as usize)
     }
 
-    /// Adds the next node of the path. Returns the CID of the node after it, or `None` if the path is complete.
+    /// Adds the next node of the path. Returns the CID of the node after it, or `None` if the path
+    /// is complete.
     pub fn descend(&mut self, block: &[u8]) -> Result<Option<Cid>, String> {
         let slot = self
             .slot(self.hash, self.path.len())
@@ -94,7 +97,8 @@ impl Update {
             .map(|link| link.cid)
     }
 
-    /// Sets the entry to a CID and cumulative size, or removes it. Returns the new nodes, with the root last.
+    /// Sets the entry to a CID and cumulative size, or removes it. Returns the new nodes, with the
+    /// root last.
     pub fn finish(
         mut self,
         target: Option<(Cid, u64)>,

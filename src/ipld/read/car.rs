@@ -1,4 +1,5 @@
-//! Streaming CARv1 export of all or part of a DAG. See <https://ipld.io/specs/transport/car/carv1/>.
+//! Streaming CARv1 export of all or part of a DAG. See
+//! <https://ipld.io/specs/transport/car/carv1/>.
 
 use std::ops::Range;
 
@@ -21,7 +22,8 @@ pub enum ExportScope {
     All,
     /// Export only the block itself, without its descendants.
     Block,
-    /// The blocks needed to read one UnixFS entity: the given byte range of a file, or all entry names of a directory.
+    /// The blocks needed to read one UnixFS entity: the given byte range of a file, or all entry
+    /// names of a directory.
     Entity(Range<u64>),
 }
 
@@ -36,7 +38,8 @@ pub struct ExportSpec {
     pub rest: Option<(Cid, ExportScope)>,
     /// Whether missing blocks are skipped instead of failing the export.
     pub skips_missing: bool,
-    /// Whether blocks of identity CIDs are written. Kubo's `dag/export` writes them, and its gateway does not.
+    /// Whether blocks of identity CIDs are written. Kubo's `dag/export` writes them, and its
+    /// gateway does not.
     pub includes_inlined: bool,
     /// Whether a block is written every time that the traversal reaches it.
     pub allows_duplicates: bool,
@@ -51,12 +54,14 @@ pub struct Export {
     starts: std::vec::IntoIter<(Cid, ExportScope)>,
     /// Blocks that the traversal has reached.
     seen: Visited,
-    /// The blocks whose links have already been followed. A block has one entry for each byte range that was exported
-    /// from it.
+    /// The blocks whose links have already been followed. A block has one entry for each byte range
+    /// that was exported from it.
     followed: Visited,
-    /// The path of the latest directory entry below the root. It is tracked only if the source has a filter.
+    /// The path of the latest directory entry below the root. It is tracked only if the source has
+    /// a filter.
     path: Vec<u8>,
-    /// For each entry on that path, the number of pending links that are not below it, and the length of its own path.
+    /// For each entry on that path, the number of pending links that are not below it, and the
+    /// length of its own path.
     entries: Vec<(usize, usize)>,
     spec: ExportSpec,
 }
@@ -100,7 +105,8 @@ impl Export {
         Ok(None)
     }
 
-    /// Returns whether the first `n_blocks` blocks of the export are available. Local raw blocks are not read.
+    /// Returns whether the first `n_blocks` blocks of the export are available. Local raw blocks
+    /// are not read.
     pub async fn is_local(&mut self, n_blocks: usize) -> bool {
         for _ in 0..n_blocks {
             let Ok(next) = self.pop().await else {
@@ -123,8 +129,8 @@ impl Export {
         true
     }
 
-    /// Checks the first `n_cids` CIDs of the export against the source's denylist. To find them, it reads blocks until
-    /// they add up to `n_bytes`, and skips those that are missing.
+    /// Checks the first `n_cids` CIDs of the export against the source's denylist. To find them, it
+    /// reads blocks until they add up to `n_bytes`, and skips those that are missing.
     pub async fn check_ahead(&mut self, n_cids: usize, mut n_bytes: usize) -> Result<(), Error> {
         /// What a read counts as at least, which limits the number of reads.
         const MIN_READ_BYTES: usize = 4096;
@@ -146,8 +152,8 @@ impl Export {
         Ok(())
     }
 
-    /// Pops the next block that must be written or whose links must be followed. The flag is true if it must be
-    /// written.
+    /// Pops the next block that must be written or whose links must be followed. The flag is true
+    /// if it must be written.
     async fn pop(&mut self) -> Result<Option<(Cid, ExportScope, bool)>, Error> {
         loop {
             let next = self.walk.next().await?;
@@ -161,11 +167,12 @@ impl Export {
             let is_new =
                 self.spec.allows_duplicates || self.seen.insert(Fingerprint::of(&cid), ())?;
             if is_new {
-                // The block is written, or is inlined in one that was, or is one of a limited number of missing ones.
+                // The block is written, or is inlined in one that was, or is one of a limited
+                // number of missing ones.
                 self.walk.source.record_progress();
             }
-            // A block that was already written while resolving the path may also be the root of the exported DAG. Its
-            // links must then still be followed.
+            // A block that was already written while resolving the path may also be the root of the
+            // exported DAG. Its links must then still be followed.
             let must_follow = !self.spec.allows_duplicates
                 && cid.codec() != crate::RAW
                 && scope != ExportScope::Block
@@ -176,7 +183,8 @@ impl Export {
         }
     }
 
-    /// Fails if the link that was just popped is a directory entry whose path the source's filter denies.
+    /// Fails if the link that was just popped is a directory entry whose path the source's filter
+    /// denies.
     fn check_path(&mut self, link: &PbLink) -> Result<(), Error> {
         let Some(filter) = self.walk.source.filter() else {
             return Ok(());
@@ -216,8 +224,8 @@ impl Export {
     }
 }
 
-/// Hashes a CID together with the byte range to export from it, as a key for the visited set. The scope's variant is
-/// not hashed, because one traversal never mixes `All` and `Entity`.
+/// Hashes a CID together with the byte range to export from it, as a key for the visited set. The
+/// scope's variant is not hashed, because one traversal never mixes `All` and `Entity`.
 fn fingerprint(cid: &Cid, scope: &ExportScope) -> Fingerprint {
     let mut hasher = Sha256::new_with_prefix(cid.to_bytes());
     if let ExportScope::Entity(range) = scope {
@@ -250,8 +258,8 @@ fn with_entry_names(cid: Cid, block: &[u8]) -> Result<LinkList<ExportScope>, Err
     Ok(links)
 }
 
-/// Returns the links of a block that lead to other parts of the same UnixFS file or directory. A block that is not
-/// UnixFS has none.
+/// Returns the links of a block that lead to other parts of the same UnixFS file or directory. A
+/// block that is not UnixFS has none.
 fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportScope>, String> {
     let mut next = LinkList::new();
     if cid.codec() != crate::DAG_PB {
@@ -263,7 +271,8 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportS
     let mut start = data.len() as u64;
     let mut sizes = unixfs.block_sizes.iter();
     pb::each_link(block, |link| match unixfs.kind {
-        // A HAMT link whose name is only the bucket prefix points to another shard of the same directory.
+        // A HAMT link whose name is only the bucket prefix points to another shard of the same
+        // directory.
         Kind::Hamt if link.name.len() == crate::hamt::prefix_len(unixfs.fanout) => {
             next.push(&link, ExportScope::Entity(0..u64::MAX))
         }

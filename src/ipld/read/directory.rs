@@ -1,4 +1,5 @@
-//! Reads plain and sharded UnixFS directories, one DAG node at a time. The shard format is in [`crate::hamt`].
+//! Reads plain and sharded UnixFS directories, one DAG node at a time. The shard format is in
+//! [`crate::hamt`].
 
 use std::collections::HashSet;
 
@@ -12,7 +13,8 @@ use cluster_compat::types::Cid;
 use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES, Walk};
 use super::{Error, Source, compute, unixfs};
 
-/// Maximum number of shards remembered to detect repeated shards. A directory may have millions of shards.
+/// Maximum number of shards remembered to detect repeated shards. A directory may have millions of
+/// shards.
 const MAX_REMEMBERED_SHARDS: usize = 16_384;
 
 /// Result of looking up a name in a dag-pb node.
@@ -23,8 +25,8 @@ pub enum Child {
     InFile,
 }
 
-/// Looks up a name in a directory, or among the links of any other dag-pb node. The name has the form of
-/// [`byte_text`].
+/// Looks up a name in a directory, or among the links of any other dag-pb node. The name has the
+/// form of [`byte_text`].
 pub async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<Child, Error> {
     let name = byte_text::to_bytes(name);
     let mut lookup = Lookup::new(&name);
@@ -70,11 +72,12 @@ enum Target {
     Shard,
 }
 
-/// Streams the entries of a directory in DAG order, so that the directory may be larger than memory.
+/// Streams the entries of a directory in DAG order, so that the directory may be larger than
+/// memory.
 pub struct Entries {
     walk: Walk<Target>,
-    /// Shards already read. A valid directory has each shard once; with repeated shards, a few blocks could list
-    /// billions of entries.
+    /// Shards already read. A valid directory has each shard once; with repeated shards, a few
+    /// blocks could list billions of entries.
     shards: HashSet<Fingerprint>,
 }
 
@@ -84,8 +87,8 @@ impl Entries {
         Self::open_within(source, cid, MAX_LINK_BYTES).await
     }
 
-    /// Like [`Self::open`], but the directory's unvisited links may use at most `max_bytes` of memory. A recursive
-    /// traversal passes the amount that the parent directories have not used.
+    /// Like [`Self::open`], but the directory's unvisited links may use at most `max_bytes` of
+    /// memory. A recursive traversal passes the amount that the parent directories have not used.
     pub async fn open_within(
         source: &Source,
         cid: Cid,
@@ -146,7 +149,8 @@ impl Entries {
         Ok(sorted.await?.into_sized_links())
     }
 
-    /// Returns the names of the upcoming directory entries that are known without reading further shards.
+    /// Returns the names of the upcoming directory entries that are known without reading further
+    /// shards.
     pub fn known_names(&self) -> impl Iterator<Item = &[u8]> {
         self.walk
             .pending
@@ -163,7 +167,8 @@ impl Entries {
             .saturating_sub(self.shards.capacity() * size_of::<Fingerprint>())
     }
 
-    /// Queues the links of a DAG node and returns its UnixFS kind, or `None` if it is neither a directory nor a shard.
+    /// Queues the links of a DAG node and returns its UnixFS kind, or `None` if it is neither a
+    /// directory nor a shard.
     async fn read(&mut self, cid: Cid) -> Result<Option<Kind>, Error> {
         unixfs::check_codec(&cid)?;
         let decoded = self.walk.descend(cid, |block| {

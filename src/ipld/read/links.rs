@@ -1,6 +1,7 @@
 //! Memory-bounded state for DAG traversals: the pending links and the set of visited blocks.
 //!
-//! A decoded link takes 150 bytes but can come from only 8 bytes of a block, so lists keep links in binary form.
+//! A decoded link takes 150 bytes but can come from only 8 bytes of a block, so lists keep links in
+//! binary form.
 
 use std::collections::HashMap;
 
@@ -14,7 +15,8 @@ use super::Error;
 pub const MAX_LINK_BYTES: usize = 64 << 20;
 /// The higher limit for the DAGs of pins, which are read many DAG nodes at a time.
 pub const MAX_PIN_LINK_BYTES: usize = 512 << 20;
-/// Maximum number of distinct blocks that one RPC request tracks: 12 TiB in chunks of the default size.
+/// Maximum number of distinct blocks that one RPC request tracks: 12 TiB in chunks of the default
+/// size.
 pub const MAX_VISITED: usize = 50_000_000;
 
 /// A compact, memory-limited list or stack of DAG links, each with an associated value.
@@ -46,7 +48,8 @@ impl<T> LinkList<T> {
         Self::with_limit(MAX_LINK_BYTES)
     }
 
-    /// Creates an empty list with a custom memory limit, which must be below 4 GiB because offsets are 32 bits.
+    /// Creates an empty list with a custom memory limit, which must be below 4 GiB because offsets
+    /// are 32 bits.
     pub fn with_limit(max_bytes: usize) -> Self {
         Self {
             bytes: Vec::new(),
@@ -101,8 +104,9 @@ impl<T> LinkList<T> {
         let end = start + cid.len() + name.len();
         let n_bytes = end + (self.items.len() + 1) * size_of::<Item<T>>();
         if n_bytes > self.max_bytes {
-            // The error names the memory limit of the whole request. This list's own limit may be lower, because a
-            // subdirectory gets only the memory that its parent directories have not used.
+            // The error names the memory limit of the whole request. This list's own limit may be
+            // lower, because a subdirectory gets only the memory that its parent directories have
+            // not used.
             let limit = self.max_bytes.max(MAX_LINK_BYTES) >> 20;
             return Err(format!(
                 "the DAG is too wide: its links exceed the limit of {limit} MiB for one request"
@@ -171,7 +175,8 @@ impl<T> LinkList<T> {
 }
 
 impl LinkList<u64> {
-    /// Consumes a list whose values are the cumulative sizes of its links, and yields the links with those sizes.
+    /// Consumes a list whose values are the cumulative sizes of its links, and yields the links
+    /// with those sizes.
     pub fn into_sized_links(self) -> impl Iterator<Item = Result<PbLink, Error>> {
         self.into_links().map(|item| {
             let (mut link, tsize) = item?;
@@ -200,7 +205,8 @@ impl<T> Item<T> {
     }
 }
 
-/// The first 128 bits of a SHA-256 hash, used as a collision-resistant substitute for a CID at a sixth of its size.
+/// The first 128 bits of a SHA-256 hash, used as a collision-resistant substitute for a CID at a
+/// sixth of its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint([u8; 16]);
 
@@ -237,7 +243,8 @@ impl<T: Copy> Visited<T> {
         self.blocks.get(&block).copied()
     }
 
-    /// Records a block as visited, and returns whether it is new. Fails if a new block would exceed the limit.
+    /// Records a block as visited, and returns whether it is new. Fails if a new block would exceed
+    /// the limit.
     pub fn insert(&mut self, block: Fingerprint, value: T) -> Result<bool, Error> {
         if self.blocks.len() >= self.limit && !self.blocks.contains_key(&block) {
             let limit = self.limit;

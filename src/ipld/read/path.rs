@@ -22,8 +22,8 @@ pub struct Resolved {
     pub namespace: Namespace,
     /// CID of the last block on the path.
     pub cid: Cid,
-    /// The original bytes of the path's last CID, if that is an identity CID too long for the [`Cid`] type. In that
-    /// case, the `cid` field holds a substitute CID.
+    /// The original bytes of the path's last CID, if that is an identity CID too long for the
+    /// [`Cid`] type. In that case, the `cid` field holds a substitute CID.
     pub long_cid: Option<LongCid>,
     /// Path segments that remain to be resolved inside the last block.
     pub remainder: Vec<String>,
@@ -127,7 +127,8 @@ pub async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
 }
 
 enum Step {
-    /// A link: its CID, its original bytes if it is too long for [`Cid`], and the number of path segments consumed.
+    /// A link: its CID, its original bytes if it is too long for [`Cid`], and the number of path
+    /// segments consumed.
     Link(Cid, Option<LongCid>, usize),
     /// The path ends at a value inside the block.
     Value,
@@ -137,12 +138,14 @@ fn no_link(name: &str, cid: Cid) -> Error {
     Error::NoPath(format!("no link named {} under {cid}", quote_name(name)))
 }
 
-/// Builds the error for a path segment that cannot be resolved in a value. Messages match `go-ipld-prime`.
+/// Builds the error for a path segment that cannot be resolved in a value. Messages match
+/// `go-ipld-prime`.
 fn segment_error(current: &Value, segment: &str, cid: Cid) -> Error {
     let kind = current.kind();
     match current {
         Value::List(_) if segment.parse::<i64>().is_err() => Error::NoPath(format!(
-            "invalid segment for lookup on a list: {0}: strconv.ParseInt: parsing {0}: invalid syntax",
+            "invalid segment for lookup on a list: {0}: strconv.ParseInt: parsing {0}: invalid \
+             syntax",
             quote_name(segment)
         )),
         Value::Map(_) | Value::List(_) => no_link(segment, cid),
@@ -152,12 +155,13 @@ fn segment_error(current: &Value, segment: &str, cid: Cid) -> Error {
 
 fn wrong_kind(node: &str, kind: &str) -> Error {
     Error::NoPath(format!(
-        "func called on wrong kind: \"LookupBySegment\" called on a {node} node (kind: {kind}), but only makes sense on map \
-         or list"
+        "func called on wrong kind: \"LookupBySegment\" called on a {node} node (kind: {kind}), \
+         but only makes sense on map or list"
     ))
 }
 
-/// Follows path segments through the IPLD value of one block, until it reaches a link or the end of the path.
+/// Follows path segments through the IPLD value of one block, until it reaches a link or the end of
+/// the path.
 fn resolve_in_block(cid: Cid, block: &[u8], segments: &[String]) -> Result<Step, Error> {
     let value = crate::value(&cid, block).map_err(Error::message)?;
     let mut current = &value;

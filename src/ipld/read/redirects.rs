@@ -1,5 +1,6 @@
-//! Parses and applies a website's `_redirects` file, whose rules handle paths that do not exist. See
-//! <https://specs.ipfs.tech/http-gateways/web-redirects-file/>. Error messages match `go-ipfs-redirects-file`.
+//! Parses and applies a website's `_redirects` file, whose rules handle paths that do not exist.
+//! See <https://specs.ipfs.tech/http-gateways/web-redirects-file/>. Error messages match
+//! `go-ipfs-redirects-file`.
 
 use cluster_compat::byte_text;
 use cluster_compat::go::query::escape_path;
@@ -8,7 +9,8 @@ use super::path::MAX_PATH_BYTES;
 
 /// Maximum size of a `_redirects` file.
 pub const MAX_BYTES: usize = 65_536;
-/// Maximum length of a rule's expanded target, enough for the longest percent-encoded path and a URL prefix.
+/// Maximum length of a rule's expanded target, enough for the longest percent-encoded path and a
+/// URL prefix.
 const MAX_TARGET_BYTES: usize = 4 * MAX_PATH_BYTES;
 const STATUSES: [u16; 9] = [200, 301, 302, 303, 307, 308, 404, 410, 451];
 const SCHEMES: [&str; 4] = ["http", "https", "ipfs", "ipns"];
@@ -85,7 +87,8 @@ fn rule(line: &str) -> Result<Rule, String> {
 }
 
 impl Rule {
-    /// Returns the rule's target if `path` matches. The target is a URL for a 3xx status, and a website path otherwise.
+    /// Returns the rule's target if `path` matches. The target is a URL for a 3xx status, and a
+    /// website path otherwise.
     pub fn apply(&self, path: &str) -> Option<Result<String, String>> {
         let mut captured: Vec<(&str, &str)> = Vec::new();
         let mut rest = Some(path.trim_end_matches('/'));
@@ -112,10 +115,12 @@ impl Rule {
         rest.is_none().then(|| self.expand_target(&captured))
     }
 
-    /// Substitutes the captured segments into the target in one pass, so that captured text is never expanded again.
+    /// Substitutes the captured segments into the target in one pass, so that captured text is
+    /// never expanded again.
     fn expand_target(&self, captured: &[(&str, &str)]) -> Result<String, String> {
         let is_url = (300..400).contains(&self.status);
-        // A path has no query or fragment. They are removed first, because captured text may contain `?` or `#`.
+        // A path has no query or fragment. They are removed first, because captured text may
+        // contain `?` or `#`.
         let to = if is_url {
             self.to.as_str()
         } else {

@@ -12,11 +12,13 @@ use tokio::sync::Semaphore;
 use super::Error;
 use super::path::{Namespace, Path, Resolved};
 
-/// Size of the largest input that is decoded, hashed or compressed directly on an async runtime thread.
+/// Size of the largest input that is decoded, hashed or compressed directly on an async runtime
+/// thread.
 const MAX_INLINE_BYTES: usize = 32 << 10;
 
-/// Maximum number of blocks that a request reads in a row without progress. A small DAG that links to the same blocks
-/// repeatedly could otherwise cause billions of reads. Real data needs at most the depth of a file times its read-ahead.
+/// Maximum number of blocks that a request reads in a row without progress. A small DAG that links
+/// to the same blocks repeatedly could otherwise cause billions of reads. Real data needs at most
+/// the depth of a file times its read-ahead.
 pub(super) const MAX_READS_WITHOUT_PROGRESS: usize = 8192;
 
 /// Supplies verified blocks.
@@ -28,7 +30,8 @@ pub trait BlockSource: Send + Sync {
         Ok(self.block(cid).await?.len() as u64)
     }
 
-    /// Names the blocks that will be needed next, in order. A source that waits for each block may start to read them.
+    /// Names the blocks that will be needed next, in order. A source that waits for each block may
+    /// start to read them.
     fn prefetch(&self, _cids: &mut dyn Iterator<Item = Cid>) {}
 }
 
@@ -42,8 +45,8 @@ pub trait Filter: Send + Sync {
     /// Checks a relative path below the requested content.
     fn check_below(&self, relative: &[u8]) -> Result<(), Error>;
 
-    /// Checks the next entry of a depth-first traversal by its relative path, and by its path below each directory
-    /// above it.
+    /// Checks the next entry of a depth-first traversal by its relative path, and by its path below
+    /// each directory above it.
     fn check_entry(&self, relative: &[u8], _cid: &Cid) -> Result<(), Error> {
         self.check_below(relative)
     }
@@ -68,8 +71,8 @@ pub async fn compute<R: Send + 'static>(
 
 /// Reads the blocks of one request.
 ///
-/// Each read lets other tasks run, so a traversal ends when its future is dropped. Each read also spends from a budget,
-/// which only [`Source::record_progress`] refills.
+/// Each read lets other tasks run, so a traversal ends when its future is dropped. Each read also
+/// spends from a budget, which only [`Source::record_progress`] refills.
 #[derive(Clone)]
 pub struct Source {
     blocks: Arc<dyn BlockSource>,
@@ -81,10 +84,11 @@ pub struct Source {
 
 /// The state that all clones of a source share.
 struct Request {
-    /// Blocks that the request has inlined in identity CIDs too long for the `Cid` type. The lock is never held across an
-    /// await.
+    /// Blocks that the request has inlined in identity CIDs too long for the `Cid` type. The lock
+    /// is never held across an await.
     inlined: Mutex<Vec<Block>>,
-    /// Allows one large block to be decoded at a time, because decoding can use many times the block's size in memory.
+    /// Allows one large block to be decoded at a time, because decoding can use many times the
+    /// block's size in memory.
     decoding: Arc<Semaphore>,
     n_reads_without_progress: AtomicUsize,
 }
@@ -132,7 +136,8 @@ impl Source {
         self.filter().map_or(Ok(()), |filter| filter.enter(path))
     }
 
-    /// Like [`Self::enter`], for the other paths that resolving `path` has revealed: one from each directory on the way.
+    /// Like [`Self::enter`], for the other paths that resolving `path` has revealed: one from each
+    /// directory on the way.
     pub async fn enter_resolved(&self, path: &Path, resolved: &Resolved) -> Result<(), Error> {
         let (Some(filter), Path::Immutable { segments, .. }) = (self.filter(), path) else {
             return Ok(());
@@ -154,7 +159,8 @@ impl Source {
         filter.enter(&below(resolved.cid, &[]))
     }
 
-    /// Returns a clone of the source that records the CID of each requested block, or one that does not.
+    /// Returns a clone of the source that records the CID of each requested block, or one that does
+    /// not.
     pub fn with_recording(&self, records: bool) -> Self {
         Self {
             recorded: records.then(Arc::default),
@@ -206,7 +212,8 @@ impl Source {
             >= MAX_READS_WITHOUT_PROGRESS
         {
             return Err(Error::Message(format!(
-                "the DAG exceeds the limit of {MAX_READS_WITHOUT_PROGRESS} consecutive blocks without content at {cid}"
+                "the DAG exceeds the limit of {MAX_READS_WITHOUT_PROGRESS} consecutive blocks \
+                 without content at {cid}"
             )));
         }
         tokio::task::coop::consume_budget().await;

@@ -1,4 +1,5 @@
-//! Streams a UnixFS tree as a tar archive. Headers are POSIX ustar, with PAX records for values that do not fit.
+//! Streams a UnixFS tree as a tar archive. Headers are POSIX ustar, with PAX records for values
+//! that do not fit.
 
 mod paths;
 
@@ -29,11 +30,13 @@ const MAX_SHOWN_BYTES: usize = 255;
 pub struct Times {
     /// The modification time for entries that have none.
     pub now: i64,
-    /// Whether fractions of a second are kept. Otherwise times are rounded to the nearest second, as in Kubo.
+    /// Whether fractions of a second are kept. Otherwise times are rounded to the nearest second,
+    /// as in Kubo.
     pub has_fractions: bool,
 }
 
-/// Streams `entry` as a tar archive whose root is called `name`, or by its CID if `name` is not a valid file name.
+/// Streams `entry` as a tar archive whose root is called `name`, or by its CID if `name` is not a
+/// valid file name.
 pub fn pack(
     source: Source,
     entry: Entry,
@@ -67,8 +70,9 @@ pub fn pack(
 struct OpenDirectory {
     cid: Cid,
     entries: Entries,
-    /// The parent directory's path, prefix-compressed against this directory's path: the length of the common prefix,
-    /// and the remaining bytes. Storing a full path for each level would take quadratic memory.
+    /// The parent directory's path, prefix-compressed against this directory's path: the length of
+    /// the common prefix, and the remaining bytes. Storing a full path for each level would take
+    /// quadratic memory.
     parent_path: (usize, Vec<u8>),
 }
 
@@ -168,8 +172,8 @@ impl State {
         if target.is_some_and(|target| target.contains(&0)) {
             return Err("its target has a NUL byte".into());
         }
-        // The limit applies to both the number of open directories and the depth of the path. They can differ, because
-        // entry names may contain `..` or `/`.
+        // The limit applies to both the number of open directories and the depth of the path. They
+        // can differ, because entry names may contain `..` or `/`.
         if entry.kind == EntryKind::Directory
             && self.open.len().max(paths::depth(path)) >= MAX_DEPTH
         {
@@ -188,8 +192,8 @@ impl State {
             .map_or(MAX_LINK_BYTES, |parent| parent.entries.unused_bytes());
         let entries = Entries::open_within(&self.source, cid, max_bytes).await?;
         let entries = entries.ok_or_else(|| Error::message(format!("{cid} is no directory")))?;
-        // Checking the names now lets an invalid name in the root directory fail the request before the response
-        // starts.
+        // Checking the names now lets an invalid name in the root directory fail the request before
+        // the response starts.
         let depth = paths::depth(&path);
         for name in entries.known_names() {
             paths::check_name(name, depth).map_err(|why| bad_name(&cid, name, why))?;
@@ -232,7 +236,8 @@ fn header(entry: &Entry, name: &[u8], times: Times) -> Vec<u8> {
     };
     let mut records = Vec::new();
     let mut record = |key: &str, value: &[u8]| {
-        // A PAX record starts with its total length, which includes the digits of the length itself.
+        // A PAX record starts with its total length, which includes the digits of the length
+        // itself.
         let rest = key.len() + value.len() + 3;
         let mut len = rest + rest.to_string().len();
         if rest + len.to_string().len() != len {
@@ -292,7 +297,8 @@ fn ustar(name: &[u8], kind: u8, mode: u32, size: u64, target: &[u8], mtime: i64)
         let len = bytes.len().min(width);
         header[at..at + len].copy_from_slice(&bytes[..len]);
     };
-    // An extractor that ignores PAX records sees a truncated name, and truncation must not turn `..x` into `..`.
+    // An extractor that ignores PAX records sees a truncated name, and truncation must not turn
+    // `..x` into `..`.
     put(0, 100, name);
     if name.len() > 100 && name[..100].ends_with(b"..") {
         put(99, 1, b"_");

@@ -249,7 +249,8 @@ fn each_distinct_block_is_visited_once_whatever_the_shape() {
     histories("WALK", 6, |seed| {
         let mut dag = Dag::default();
         let mut chance = Chance::new(seed);
-        // Each level links to every node of the level below, so the number of paths grows exponentially.
+        // Each level links to every node of the level below, so the number of paths grows
+        // exponentially.
         let (n_levels, width, n_repeats) =
             [(9000, 1, 2), (2, 9000, 1), (30, 4, 30)][seed as usize % 3];
         let mut level: Vec<Cid> = (0..width)

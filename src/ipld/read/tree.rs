@@ -1,8 +1,9 @@
 //! Walks a UnixFS tree block by block, in the order in which its files are saved.
 //!
-//! A peer sends the blocks in this order, and a client walks the same tree as they arrive. The client therefore knows which
-//! CID each block must have, and needs to remember no earlier block. A *position* is the list of link numbers that lead
-//! from the root to a block. A transfer can continue there.
+//! A peer sends the blocks in this order, and a client walks the same tree as they arrive. The
+//! client therefore knows which CID each block must have, and needs to remember no earlier block. A
+//! *position* is the list of link numbers that lead from the root to a block. A transfer can
+//! continue there.
 
 #[cfg(test)]
 mod tests;
@@ -51,8 +52,8 @@ pub struct Step {
     pub cid: Cid,
     /// The block, if it is part of its link. It is not sent.
     pub inlined: Option<Bytes>,
-    /// If the block is the root of an entry, the number of directories above it and its untrusted name. The root of the
-    /// tree has an empty name.
+    /// If the block is the root of an entry, the number of directories above it and its untrusted
+    /// name. The root of the tree has an empty name.
     pub entry: Option<(usize, Vec<u8>)>,
     place: Place,
 }
@@ -127,7 +128,8 @@ impl Tree {
         }
         if depth > MAX_DEPTH || level > MAX_LEVELS {
             return Err(Error::Message(format!(
-                "{} is nested too deep: the limit is {MAX_DEPTH} directories and {MAX_LEVELS} blocks",
+                "{} is nested too deep: the limit is {MAX_DEPTH} directories and {MAX_LEVELS} \
+                 blocks",
                 link.cid
             )));
         }
@@ -188,7 +190,8 @@ impl Tree {
         Ok(part)
     }
 
-    /// Makes the block at a position the next step of a new traversal. It reads only the blocks above that one.
+    /// Makes the block at a position the next step of a new traversal. It reads only the blocks
+    /// above that one.
     async fn seek(&mut self, position: &[u32]) -> Result<(), Error> {
         for number in position {
             let Some(step) = self.next().await? else {
@@ -267,7 +270,8 @@ fn open(cid: Cid, place: Place, block: Bytes) -> Result<(Part, LinkList<Place>),
     ))
 }
 
-/// Streams the blocks of a tree from a position on, as a CAR file. It fails at once if the first block cannot be read.
+/// Streams the blocks of a tree from a position on, as a CAR file. It fails at once if the first
+/// block cannot be read.
 pub async fn write(
     source: Source,
     root: Cid,

@@ -44,8 +44,8 @@ impl Entry {
         }
     }
 
-    /// Returns the mode as Kubo reports it: as Go's `fs.FileMode`, which has its own bits for the type, setuid, setgid
-    /// and the sticky bit.
+    /// Returns the mode as Kubo reports it: as Go's `fs.FileMode`, which has its own bits for the
+    /// type, setuid, setgid and the sticky bit.
     pub fn go_mode(&self) -> Option<u32> {
         let kind = match self.kind {
             EntryKind::File => 0,
@@ -125,7 +125,8 @@ pub(super) fn decode_apart(block: &Bytes) -> Result<(UnixFs, Bytes), Error> {
     Ok((unixfs, block.slice_ref(data)))
 }
 
-/// Returns the number of links of a dag-pb block, and the cumulative DAG size that the links declare.
+/// Returns the number of links of a dag-pb block, and the cumulative DAG size that the links
+/// declare.
 pub fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
     let mut n_links = 0;
     let mut tsize = block.len() as u64;
@@ -138,8 +139,9 @@ pub fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
     Ok((n_links, tsize))
 }
 
-/// Streams a byte range of a file. Blocks outside of `range` are not read. Fails at a DAG node whose size differs from
-/// the declared one, so a stream that succeeds has exactly the bytes that the file declares within `range`.
+/// Streams a byte range of a file. Blocks outside of `range` are not read. Fails at a DAG node
+/// whose size differs from the declared one, so a stream that succeeds has exactly the bytes that
+/// the file declares within `range`.
 pub fn bytes(
     source: Source,
     cid: Cid,
@@ -202,8 +204,9 @@ impl FileReader {
             {
                 self.request(link.cid, position);
             }
-            // Parts that are declared empty are checked before the piece that precedes them is released, because a
-            // client that stops or resumes after that piece would never see the error.
+            // Parts that are declared empty are checked before the piece that precedes them is
+            // released, because a client that stops or resumes after that piece would never see the
+            // error.
             if piece.is_some()
                 && self
                     .ahead
@@ -239,7 +242,8 @@ impl FileReader {
             .push_back(Box::pin(async move { source.block(cid).await }));
     }
 
-    /// Schedules the children of a DAG node to be read next, and returns the file bytes stored in the node itself.
+    /// Schedules the children of a DAG node to be read next, and returns the file bytes stored in
+    /// the node itself.
     async fn descend(
         &mut self,
         cid: Cid,
@@ -256,8 +260,8 @@ impl FileReader {
                 .await?
         };
         if !children.is_empty() {
-            // Blocks that were prefetched for later siblings are dropped and read again later, because keeping them
-            // would use memory at every level of the DAG.
+            // Blocks that were prefetched for later siblings are dropped and read again later,
+            // because keeping them would use memory at every level of the DAG.
             self.blocks = FuturesOrdered::new();
             while let Some((cid, position)) = self.ahead.pop_back() {
                 self.walk.push(&cid, position)?;
@@ -268,8 +272,8 @@ impl FileReader {
     }
 }
 
-/// Decodes a file node into its own bytes and the links to the children that overlap `range`. Children that are
-/// declared empty are included if they touch `range`.
+/// Decodes a file node into its own bytes and the links to the children that overlap `range`.
+/// Children that are declared empty are included if they touch `range`.
 fn open(
     cid: &Cid,
     position: Position,
@@ -313,7 +317,8 @@ fn open(
         Ok(())
     });
     visited.map_err(Error::message)?;
-    // Only the root's `filesize` matters, because the offset of every other node comes from its parent.
+    // Only the root's `filesize` matters, because the offset of every other node comes from its
+    // parent.
     let declared = position
         .size
         .or(unixfs.file_size)
@@ -322,17 +327,20 @@ fn open(
     Ok((data, children))
 }
 
-/// Rejects a DAG node whose own bytes and parts do not add up to the size that is declared for it, if any.
+/// Rejects a DAG node whose own bytes and parts do not add up to the size that is declared for it,
+/// if any.
 fn check_size(cid: &Cid, size: u64, declared: Option<u64>) -> Result<(), Error> {
     match declared {
         Some(declared) if declared != size => Err(Error::message(format!(
-            "the file is malformed: {cid} has {size} bytes, but is declared with {declared}; export its blocks as a CAR file instead"
+            "the file is malformed: {cid} has {size} bytes, but is declared with {declared}; \
+             export its blocks as a CAR file instead"
         ))),
         _ => Ok(()),
     }
 }
 
-/// Returns the part of `data` that overlaps `range`, given that `data` starts at file offset `start`.
+/// Returns the part of `data` that overlaps `range`, given that `data` starts at file offset
+/// `start`.
 fn slice_to_range(data: &Bytes, start: u64, range: &Range<u64>) -> Bytes {
     let len = data.len() as u64;
     let from = range.start.saturating_sub(start).min(len);

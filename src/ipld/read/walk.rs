@@ -1,4 +1,5 @@
-//! The depth-first traversal on which all readers of a DAG are built. It keeps its links within a memory limit.
+//! The depth-first traversal on which all readers of a DAG are built. It keeps its links within a
+//! memory limit.
 
 use bytes::Bytes;
 use cluster_compat::types::Cid;
@@ -13,8 +14,9 @@ use crate::unixfs::is_plain_leaf;
 /// Number of blocks that are read ahead, if they come from other machines.
 const PREFETCH: usize = 6;
 
-/// A stack of links to visit, each with a value of type `T`. The user takes a link with [`Walk::next`], and decides with
-/// [`Walk::descend`] which links of its block are visited before the others.
+/// A stack of links to visit, each with a value of type `T`. The user takes a link with
+/// [`Walk::next`], and decides with [`Walk::descend`] which links of its block are visited before
+/// the others.
 pub struct Walk<T> {
     pub(super) source: Source,
     pub(super) pending: LinkList<T>,
@@ -38,13 +40,15 @@ impl<T: Send + 'static> Walk<T> {
         self.pending.push_cid(cid, value)
     }
 
-    /// Returns the next link. It lets other tasks run, because a user may skip many links without a read.
+    /// Returns the next link. It lets other tasks run, because a user may skip many links without a
+    /// read.
     pub async fn next(&mut self) -> Result<Option<(PbLink, T)>, Error> {
         tokio::task::coop::consume_budget().await;
         self.pending.pop()
     }
 
-    /// Reads a block. `open` decodes it into a result and the links to visit next, and must not copy a leaf.
+    /// Reads a block. `open` decodes it into a result and the links to visit next, and must not
+    /// copy a leaf.
     pub async fn descend<R: Send + 'static>(
         &mut self,
         cid: Cid,
@@ -76,7 +80,8 @@ impl<T: Send + 'static> Walk<T> {
     }
 }
 
-/// Visits each block of some DAGs once. Each new block counts as progress, because their number is limited.
+/// Visits each block of some DAGs once. Each new block counts as progress, because their number is
+/// limited.
 pub struct Distinct {
     walk: Walk<()>,
     seen: Visited,

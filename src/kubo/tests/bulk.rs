@@ -9,7 +9,8 @@ use tokio::sync::mpsc;
 use super::fake;
 use crate::{Client, Error};
 
-/// Returns a raw block of `n_bytes` whose CID depends only on `n`. The fake daemon does not verify blocks.
+/// Returns a raw block of `n_bytes` whose CID depends only on `n`. The fake daemon does not verify
+/// blocks.
 fn block(n: u32, n_bytes: usize) -> Block {
     let hash = ipld::hash::digest(0x12, 32, &n.to_be_bytes()).unwrap();
     Block {
@@ -27,7 +28,8 @@ async fn stream(client: &Client, blocks: impl Iterator<Item = Block>) -> Result<
     client.block_stream(rx).await
 }
 
-/// Returns the rules of a daemon that imports an empty CAR file, and then reports `n_blocks` for the next one.
+/// Returns the rules of a daemon that imports an empty CAR file, and then reports `n_blocks` for
+/// the next one.
 fn imports(n_blocks: u64) -> Vec<Rule> {
     let stats = |n: u64| {
         Rule::stream(

@@ -1,4 +1,5 @@
-//! Tests of pins, listings, block uploads, garbage collection and path resolution against a fake daemon.
+//! Tests of pins, listings, block uploads, garbage collection and path resolution against a fake
+//! daemon.
 
 use super::*;
 
@@ -88,7 +89,8 @@ async fn pin_update_requires_recursive_source_pin() {
     kubo.set_pinned(ALPHA, "recursive");
     let body = "{\"Message\":\"no\",\"Code\":0,\"Type\":\"error\"}";
     kubo.set_rules(vec![Rule::reply("pin/update", "500 X", body)]);
-    // The update fails, as it does if the old pin is removed concurrently, and the client falls back to `pin/add`.
+    // The update fails, as it does if the old pin is removed concurrently, and the client falls
+    // back to `pin/add`.
     client.pin(&pin).await.unwrap();
     assert_eq!(
         (kubo.saw("pin/add").len(), kubo.saw("pin/update").len()),
@@ -666,7 +668,8 @@ async fn upload_succeeds_only_if_all_blocks_are_confirmed() {
 #[tokio::test]
 async fn rejected_upload_does_not_block_sender() {
     let (kubo, client) = fake().await;
-    // `FakeKubo` reads the whole request before it responds, so this test uses a server that responds immediately.
+    // `FakeKubo` reads the whole request before it responds, so this test uses a server that
+    // responds immediately.
     drop(kubo);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!(

@@ -1,4 +1,5 @@
-//! Decides which addresses are tested and when, and what the results mean. It uses neither sockets nor clocks.
+//! Decides which addresses are tested and when, and what the results mean. It uses neither sockets
+//! nor clocks.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +12,8 @@ use super::Verdict;
 use super::protocol::Outcome;
 use crate::addrs;
 
-/// Number of observed IP addresses of each IP version, and of observed addresses with a port, that are tested.
+/// Number of observed IP addresses of each IP version, and of observed addresses with a port, that
+/// are tested.
 const MAX_OBSERVED: usize = 2;
 
 /// Maximum number of addresses that are tested.
@@ -23,15 +25,17 @@ const RETEST_EVERY: Duration = Duration::from_secs(3 * 60);
 /// Time after which a confirmation expires, if no server could test the address again.
 const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(15 * 60);
 
-/// Number of failed tests in a row after which a confirmation is withdrawn. One server may have a fault of its own.
+/// Number of failed tests in a row after which a confirmation is withdrawn. One server may have a
+/// fault of its own.
 const MAX_FAILURES: u32 = 2;
 
 /// Initial and maximum backoff after a test that did not succeed.
 const FIRST_BACKOFF: Duration = Duration::from_secs(10);
 const MAX_BACKOFF: Duration = Duration::from_secs(5 * 60);
 
-/// Returns the addresses worth testing: the announced public ones, each listening port at the IP addresses that most
-/// peers observe, and the most often observed addresses themselves, because a NAT may forward another port.
+/// Returns the addresses worth testing: the announced public ones, each listening port at the IP
+/// addresses that most peers observe, and the most often observed addresses themselves, because a
+/// NAT may forward another port.
 pub(super) fn candidates(
     observed: &[Multiaddr],
     listening: &[Multiaddr],
@@ -85,7 +89,8 @@ fn most_frequent<T: Ord>(items: impl Iterator<Item = T>) -> impl Iterator<Item =
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
     tested: BTreeMap<Multiaddr, State>,
-    /// Whether the last verdict was that the node is private. A new candidate does not change that until it is reached.
+    /// Whether the last verdict was that the node is private. A new candidate does not change that
+    /// until it is reached.
     is_private: bool,
     /// The IP addresses at which the connected peers see the node.
     observed: BTreeSet<IpAddr>,
@@ -94,7 +99,8 @@ pub(super) struct Addresses {
 #[derive(Debug)]
 struct State {
     confirmed_at: Option<Instant>,
-    /// Number of tests since the last success, and of those among them in which a server failed to dial.
+    /// Number of tests since the last success, and of those among them in which a server failed to
+    /// dial.
     n_attempts: u32,
     n_failures: u32,
     due_at: Instant,
@@ -108,8 +114,9 @@ impl State {
 }
 
 impl Addresses {
-    /// Replaces the candidates. A reachable address stays until it fails or expires. A new IP address suggests that the
-    /// node has moved, so the reachable addresses are then tested again soon.
+    /// Replaces the candidates. A reachable address stays until it fails or expires. A new IP
+    /// address suggests that the node has moved, so the reachable addresses are then tested again
+    /// soon.
     pub(super) fn update(&mut self, candidates: BTreeSet<Multiaddr>, now: Instant) {
         let known: BTreeSet<_> = self.tested.keys().map(addrs::ip).collect();
         let has_moved = candidates
@@ -140,8 +147,8 @@ impl Addresses {
         self.observed = observed.iter().filter_map(addrs::ip).collect();
     }
 
-    /// Returns the addresses whose test is due. Announced ones come first, because each failing test occupies a server
-    /// for many seconds. Then come new ones, and then the longest waiting.
+    /// Returns the addresses whose test is due. Announced ones come first, because each failing
+    /// test occupies a server for many seconds. Then come new ones, and then the longest waiting.
     pub(super) fn due(&self, now: Instant) -> Vec<Multiaddr> {
         let mut due: Vec<_> = self
             .tested
@@ -169,8 +176,8 @@ impl Addresses {
         }
         state.due_at = now + MAX_BACKOFF.min(FIRST_BACKOFF * (1 << state.n_attempts.min(8)));
         state.n_attempts = state.n_attempts.saturating_add(1);
-        // Servers refuse many tests of an IP address that they do not see the node at. If nobody sees it there any more,
-        // the address needs a successful test to stay.
+        // Servers refuse many tests of an IP address that they do not see the node at. If nobody
+        // sees it there any more, the address needs a successful test to stay.
         let has_left = state.confirmed_at.is_some()
             && addrs::ip(addr).is_some_and(|ip| {
                 !self.observed.contains(&ip)
@@ -193,7 +200,8 @@ impl Addresses {
             .iter()
             .filter(|(_, state)| state.is_reachable(now));
         let reachable: BTreeSet<Multiaddr> = reachable.map(|(addr, _)| addr.clone()).collect();
-        // An address for which there is no server, such as one of the other IP version, must not hold up the verdict.
+        // An address for which there is no server, such as one of the other IP version, must not
+        // hold up the verdict.
         let is_tried =
             |state: &State| state.n_attempts > 0 || now >= state.due_at + 2 * FIRST_BACKOFF;
         let have_all_failed = self.tested.values().all(is_tried)

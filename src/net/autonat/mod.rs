@@ -1,8 +1,10 @@
-//! Finds out at which public addresses the embedded node can be reached, by asking connected peers to dial them.
+//! Finds out at which public addresses the embedded node can be reached, by asking connected peers
+//! to dial them.
 //!
-//! Each address is tested separately, again and again, so a forwarded port counts for each transport that it carries,
-//! and an address that stops working is withdrawn. `addresses` decides what to test, and `protocol` runs one test.
-//! libp2p's clients do not fit: version 1 tests all addresses at once, and version 2 never tests one twice.
+//! Each address is tested separately, again and again, so a forwarded port counts for each
+//! transport that it carries, and an address that stops working is withdrawn. `addresses` decides
+//! what to test, and `protocol` runs one test. libp2p's clients do not fit: version 1 tests all
+//! addresses at once, and version 2 never tests one twice.
 
 mod addresses;
 mod protocol;
@@ -75,8 +77,8 @@ async fn run(network: Network, client: Client) {
     }
 }
 
-/// Chooses a random public server of the same IP version for each address. A server gets one test at a time, because
-/// concurrent dials to one peer could share a connection.
+/// Chooses a random public server of the same IP version for each address. A server gets one test
+/// at a time, because concurrent dials to one peer could share a connection.
 fn assign(due: Vec<Multiaddr>, network: &Network) -> Vec<(Multiaddr, PeerId)> {
     if due.is_empty() {
         return Vec::new();

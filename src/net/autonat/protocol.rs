@@ -26,7 +26,8 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DIAL_BACKS: usize = 32;
 
-/// The most data that a server may demand before it dials, which it does against amplification, and the size of a part.
+/// The most data that a server may demand before it dials, which it does against amplification, and
+/// the size of a part.
 const MAX_PADDING_BYTES: u64 = 100_000;
 const PADDING_PART_BYTES: usize = 4000;
 
@@ -72,8 +73,8 @@ impl Client {
         })
     }
 
-    /// Tests an address. A Go server refuses UDP addresses in version 2 until its own UDP dials have succeeded, so a
-    /// refusal is followed by a request in version 1.
+    /// Tests an address. A Go server refuses UDP addresses in version 2 until its own UDP dials
+    /// have succeeded, so a refusal is followed by a request in version 1.
     pub(super) async fn test(&self, server: PeerId, addr: &Multiaddr) -> Outcome {
         match self.test_with(server, addr, &REQUESTS[..1]).await {
             Outcome::Untested => self.test_with(server, addr, &REQUESTS[1..]).await,
@@ -178,7 +179,8 @@ impl Client {
         else {
             return Ok(Outcome::Untested);
         };
-        // A version 1 server dials the IP address that it observes, whichever one the request names.
+        // A version 1 server dials the IP address that it observes, whichever one the request
+        // names.
         let dialled = Multiaddr::try_from(dialled)
             .ok()
             .and_then(|addr| addrs::claimed_by(&local_peer, &addr));

@@ -1,12 +1,14 @@
 //! Bitswap request scheduling: decides which peers are asked for the blocks that this peer wants.
 //!
-//! This is a pure state machine. The time is an argument, and messages are returned as ordered [`Effect`]s.
+//! This is a pure state machine. The time is an argument, and messages are returned as ordered
+//! [`Effect`]s.
 //!
-//! A block is first requested from one peer: a likely provider, or else the peer that sent the last block. If that peer
-//! lacks the block, the other likely providers follow. If they all lack it, or one is slow, the want is broadcast to all
-//! peers. A peer is not slow as long as it delivers the blocks that were requested earlier. Peers that respond with HAVE are then asked for the
-//! block one at a time. The broadcast is repeated while the block is wanted, because a peer may have dropped the want
-//! or obtained the block since.
+//! A block is first requested from one peer: a likely provider, or else the peer that sent the last
+//! block. If that peer lacks the block, the other likely providers follow. If they all lack it, or
+//! one is slow, the want is broadcast to all peers. A peer is not slow as long as it delivers the
+//! blocks that were requested earlier. Peers that respond with HAVE are then asked for the block
+//! one at a time. The broadcast is repeated while the block is wanted, because a peer may have
+//! dropped the want or obtained the block since.
 //!
 //! A want may be limited to certain peers. No other peer is then sent anything about it.
 
@@ -17,28 +19,31 @@ use std::time::{Duration, Instant};
 use cluster_compat::types::{Cid, PeerId};
 use wire::bitswap_pb::Want;
 
-/// Maximum number of outstanding requests to one peer. Go peers store the same number of wants for each peer.
+/// Maximum number of outstanding requests to one peer. Go peers store the same number of wants for
+/// each peer.
 pub(super) const MAX_REQUESTS_PER_PEER: usize = 1024;
 
-/// How long to wait for the first peer that was asked for a block, before asking all peers. It allows for a few
-/// intercontinental round trips.
+/// How long to wait for the first peer that was asked for a block, before asking all peers. It
+/// allows for a few intercontinental round trips.
 const HEAD_START: Duration = Duration::from_millis(400);
 
-/// Time after which a peer that has not responded to a block request is treated as not having the block.
+/// Time after which a peer that has not responded to a block request is treated as not having the
+/// block.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long to wait for a requested block before asking another peer that has sent HAVE. It is also the interval at
-/// which each want is checked for timeouts.
+/// How long to wait for a requested block before asking another peer that has sent HAVE. It is also
+/// the interval at which each want is checked for timeouts.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Interval between rebroadcasts of a want. Each rebroadcast costs one wantlist entry per peer.
 const REBROADCAST_EVERY: Duration = Duration::from_secs(15);
 
-/// Maximum number of peers that are treated as likely providers of one block, and so are asked first.
+/// Maximum number of peers that are treated as likely providers of one block, and so are asked
+/// first.
 const MAX_LIKELY: usize = 16;
 
-/// Number of finished wants to remember (16 bytes each), so that a block which arrives late is not mistaken for an
-/// unsolicited one.
+/// Number of finished wants to remember (16 bytes each), so that a block which arrives late is not
+/// mistaken for an unsolicited one.
 const MAX_ENDED: usize = 1 << 16;
 
 /// An action that the bitswap worker must perform.
@@ -137,8 +142,8 @@ enum RequestState {
 #[derive(Debug, Default)]
 struct Peer {
     requests: HashSet<Cid>,
-    /// Requests that got a DONT_HAVE, oldest first. They are cancelled to free slots if the peer reaches its limit of
-    /// outstanding requests.
+    /// Requests that got a DONT_HAVE, oldest first. They are cancelled to free slots if the peer
+    /// reaches its limit of outstanding requests.
     denied: BTreeMap<u64, Cid>,
     /// Requests that wait until the peer is below its request limit.
     backlog: BTreeMap<u64, Cid>,
@@ -150,7 +155,8 @@ struct Peer {
 }
 
 impl Peer {
-    /// Whether the peer is still delivering the blocks that were wanted before the want with this number.
+    /// Whether the peer is still delivering the blocks that were wanted before the want with this
+    /// number.
     fn is_busy_before(&self, number: u64, now: Instant) -> bool {
         self.last_delivery
             .is_some_and(|(at, delivered)| delivered < number && now < at + FAILOVER_TIMEOUT)
@@ -163,8 +169,8 @@ impl Wants {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Starts to fetch a block. If the block is already wanted, adds the `likely` providers and replaces the
-    /// limit `only`.
+    /// Starts to fetch a block. If the block is already wanted, adds the `likely` providers and
+    /// replaces the limit `only`.
     pub(super) fn wanted(
         &mut self,
         cid: Cid,
@@ -306,7 +312,8 @@ impl Wants {
         self.wants.contains_key(cid) || self.ended.known.contains(&self.ended.hasher.hash_one(cid))
     }
 
-    /// Emits [`Effect::Missing`] if all peers responded with DONT_HAVE, at most once per broadcast of the want.
+    /// Emits [`Effect::Missing`] if all peers responded with DONT_HAVE, at most once per broadcast
+    /// of the want.
     fn check_missing(&mut self, cid: &Cid, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get_mut(cid) else {
             return;
@@ -406,7 +413,8 @@ impl Wants {
         }
     }
 
-    /// Requests the block from the next preferred peer, or broadcasts the want if there is none left.
+    /// Requests the block from the next preferred peer, or broadcasts the want if there is none
+    /// left.
     fn ask_preferred(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else {
             return;
@@ -469,8 +477,8 @@ impl Wants {
         }
     }
 
-    /// Asks a peer for a block. Sends WANT_BLOCK if the peer is a likely provider or the first to be asked, and
-    /// WANT_HAVE otherwise.
+    /// Asks a peer for a block. Sends WANT_BLOCK if the peer is a likely provider or the first to
+    /// be asked, and WANT_HAVE otherwise.
     fn ask(&mut self, peer: PeerId, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else {
             return;
@@ -504,7 +512,8 @@ impl Wants {
                 known.backlog.insert(number, *cid);
                 return;
             };
-            // Cancel the oldest request that got a DONT_HAVE, to free a slot. The next rebroadcast sends it again.
+            // Cancel the oldest request that got a DONT_HAVE, to free a slot. The next rebroadcast
+            // sends it again.
             known.requests.remove(&other);
             if let Some(wanted) = self.wants.get_mut(&other) {
                 wanted.requests.remove(&peer);
@@ -527,7 +536,8 @@ impl Wants {
         {
             known.denied.remove(&place);
         }
-        // Older wants get higher priorities, counting down from `i32::MAX` as in the Go implementation.
+        // Older wants get higher priorities, counting down from `i32::MAX` as in the Go
+        // implementation.
         let priority = i32::MAX - i32::try_from(number % (1 << 30)).unwrap_or(0);
         out.push(Effect::Request {
             peer,
@@ -537,8 +547,8 @@ impl Wants {
         });
     }
 
-    /// Continues to fetch a block: requests it from the next peer that sent HAVE, or else asks further peers.
-    /// Does nothing while a request for the block is in flight.
+    /// Continues to fetch a block: requests it from the next peer that sent HAVE, or else asks
+    /// further peers. Does nothing while a request for the block is in flight.
     fn advance_want(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get(cid) else {
             return;

@@ -20,11 +20,12 @@ const UNTRUSTED_BYTES: Quota = Quota {
     total: 4 * MAX_MESSAGE_BYTES,
 };
 
-/// Messages up to this size do not count against the memory quotas. Followers share their quota with all other
-/// untrusted peers, which could otherwise delay a follower's small wantlists.
+/// Messages up to this size do not count against the memory quotas. Followers share their quota
+/// with all other untrusted peers, which could otherwise delay a follower's small wantlists.
 const SMALL_MESSAGE_BYTES: usize = 4096;
 
-/// Timeout for reading a message after its first byte. There is no limit on the idle time between messages.
+/// Timeout for reading a message after its first byte. There is no limit on the idle time between
+/// messages.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for writing a message. Go peers allow two minutes for large messages.
@@ -41,7 +42,8 @@ pub(super) struct Allowance {
     pub(super) is_trusted: bool,
 }
 
-/// The bytes that one message takes from its sender's [`Allowance`]. They are released once the message is processed.
+/// The bytes that one message takes from its sender's [`Allowance`]. They are released once the
+/// message is processed.
 pub(super) struct Budget {
     _permit: Option<Permit>,
 }

@@ -11,9 +11,11 @@
 //! ```
 //!
 //! Invariants:
-//! - The memory that a peer can make us use is bounded: its wantlist, its unprocessed bytes, and one response message.
+//! - The memory that a peer can make us use is bounded: its wantlist, its unprocessed bytes, and
+//!   one response message.
 //! - A block is accepted only under the CID computed from its bytes.
-//! - Wants and responses are sent immediately. Those that arise during a write are batched into the next message.
+//! - Wants and responses are sent immediately. Those that arise during a write are batched into the
+//!   next message.
 //! - Serving blocks never dials a peer.
 //!
 //! This module neither stores nor interprets blocks.
@@ -75,7 +77,8 @@ pub trait Blocks: Send + Sync {
     }
 }
 
-/// Computes the multihash of `data` for a hash code and digest length. Returns `None` if they are not supported.
+/// Computes the multihash of `data` for a hash code and digest length. Returns `None` if they are
+/// not supported.
 pub type Digest = fn(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>>;
 
 /// A fetched block and its sender.
@@ -135,7 +138,8 @@ enum Event {
         respond_to: oneshot::Sender<(Vec<Cid>, Vec<PeerId>)>,
     },
     Received(Received),
-    /// The peer announced bitswap support, but rejected every bitswap version when a stream was opened.
+    /// The peer announced bitswap support, but rejected every bitswap version when a stream was
+    /// opened.
     Unsupported(PeerId),
 }
 
@@ -159,8 +163,8 @@ struct Received {
     _budget: frames::Budget,
 }
 
-/// A received block with its computed CID. A bitswap 1.0 block does not state its CID version, so `cid` is its CIDv0
-/// and `other` is its CIDv1.
+/// A received block with its computed CID. A bitswap 1.0 block does not state its CID version, so
+/// `cid` is its CIDv0 and `other` is its CIDv1.
 struct ReceivedBlock {
     cid: Cid,
     other: Option<Cid>,
@@ -180,7 +184,8 @@ impl CancelledFetches {
     }
 }
 
-/// Guard that notifies the bitswap event loop if the caller cancels its fetch before the block arrives.
+/// Guard that notifies the bitswap event loop if the caller cancels its fetch before the block
+/// arrives.
 struct FetchGuard<'a> {
     cancelled: &'a CancelledFetches,
     cid: Cid,
@@ -193,8 +198,8 @@ impl Drop for FetchGuard<'_> {
         if self.is_done {
             return;
         }
-        // Close the result channel first, because the bitswap event loop treats an open channel as a caller that still
-        // waits for the block.
+        // Close the result channel first, because the bitswap event loop treats an open channel as
+        // a caller that still waits for the block.
         self.block.close();
         self.cancelled.cids.lock().push(self.cid);
         self.cancelled.wake.notify_one();
@@ -231,7 +236,8 @@ impl Network {
         self.shared.bitswap.server.stored(cids);
     }
 
-    /// Fails if the hash of a CID is too short or unknown, so that a fetched block could not be verified.
+    /// Fails if the hash of a CID is too short or unknown, so that a fetched block could not be
+    /// verified.
     pub fn check_verifiable(&self, cid: &Cid) -> Result<(), Error> {
         let code = cid.hash().code();
         let size = cid.hash().size();
@@ -242,16 +248,16 @@ impl Network {
         }
     }
 
-    /// Fetches a block from connected peers, asking the `likely` providers first. Peers that connect later are asked
-    /// too. There is no timeout: drop the future to cancel the fetch.
+    /// Fetches a block from connected peers, asking the `likely` providers first. Peers that
+    /// connect later are asked too. There is no timeout: drop the future to cancel the fetch.
     pub async fn fetch_block(&self, cid: Cid, likely: &[PeerId]) -> Result<Bytes, Error> {
         self.fetch_block_from(cid, likely, None)
             .await
             .map(|fetched| fetched.block)
     }
 
-    /// Like [`Network::fetch_block`], but also returns the sender. `missing` is notified if all connected peers respond
-    /// with DONT_HAVE, or if no peer is connected.
+    /// Like [`Network::fetch_block`], but also returns the sender. `missing` is notified if all
+    /// connected peers respond with DONT_HAVE, or if no peer is connected.
     pub async fn fetch_block_from(
         &self,
         cid: Cid,
@@ -261,8 +267,8 @@ impl Network {
         self.fetch(cid, likely, missing, None).await
     }
 
-    /// Like [`Network::fetch_block_from`], but sends the want only to the peers in `only`. Other peers are asked only
-    /// while another fetch of the same block allows it.
+    /// Like [`Network::fetch_block_from`], but sends the want only to the peers in `only`. Other
+    /// peers are asked only while another fetch of the same block allows it.
     pub async fn fetch_block_only_from(
         &self,
         cid: Cid,
@@ -319,7 +325,8 @@ fn is_verifiable(digest: Digest, code: u64, size: u8) -> bool {
     usize::from(size) >= MIN_DIGEST_BYTES && code != IDENTITY && digest(code, size, &[]).is_some()
 }
 
-/// Computes a block's CID from its bytes and its CID prefix (version, codec, hash code and digest length).
+/// Computes a block's CID from its bytes and its CID prefix (version, codec, hash code and digest
+/// length).
 fn compute_cid(digest: Digest, prefix: &[u8], data: &[u8]) -> Option<Cid> {
     let (version, rest) = unsigned_varint::decode::u64(prefix).ok()?;
     let (codec, rest) = unsigned_varint::decode::u64(rest).ok()?;

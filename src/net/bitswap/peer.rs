@@ -1,4 +1,5 @@
-//! The two bitswap tasks of each connected peer: one sends our wants, the other responds to the peer's wants.
+//! The two bitswap tasks of each connected peer: one sends our wants, the other responds to the
+//! peer's wants.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -19,8 +20,8 @@ use super::{Blocks, Error, Network, PROTOCOLS, Stream, frames, prefix};
 /// Target size of the blocks in one response message. Further blocks go into the next message.
 const TARGET_MESSAGE_BYTES: usize = 512 << 10;
 
-/// A block that would grow a message beyond this size is deferred to the next message. A larger block therefore has a
-/// message to itself, and may fill it completely.
+/// A block that would grow a message beyond this size is deferred to the next message. A larger
+/// block therefore has a message to itself, and may fill it completely.
 const MAX_SHARED_BYTES: usize = 2 << 20;
 
 /// A WANT_HAVE for a block up to this size gets the block itself instead of a HAVE.
@@ -29,8 +30,8 @@ const MAX_REPLACED_BYTES: usize = 1024;
 /// Maximum number of wants that are looked up in one batch.
 const MAX_LOOK_UPS: usize = 256;
 
-/// Idle time after which a stream is closed if its loss could go unnoticed. Helia resets a stream that has been idle
-/// for 10 seconds, and a message that is on its way at that moment is lost.
+/// Idle time after which a stream is closed if its loss could go unnoticed. Helia resets a stream
+/// that has been idle for 10 seconds, and a message that is on its way at that moment is lost.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Initial and maximum backoff before a broken stream is reopened.
@@ -41,7 +42,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(crate) struct Server {
     blocks: OnceLock<Arc<dyn Blocks>>,
-    /// The wantlist and response task of each connected peer that has sent wants. The lock is held only briefly.
+    /// The wantlist and response task of each connected peer that has sent wants. The lock is held
+    /// only briefly.
     ledgers: Mutex<HashMap<PeerId, Arc<Ledger>>>,
 }
 
@@ -121,8 +123,8 @@ impl Server {
         if ledger.wantlist().apply(message) {
             ledger.wake.notify_one();
         }
-        // The peer may have disconnected after sending its wantlist. Its disconnect may already have been handled, so
-        // remove the newly created state here.
+        // The peer may have disconnected after sending its wantlist. Its disconnect may already
+        // have been handled, so remove the newly created state here.
         if is_new && !network.shared.streams.is_connected(&peer) {
             self.remove_peer(&peer);
         }
@@ -248,7 +250,8 @@ async fn look_up(
     responses
 }
 
-/// Reads the wanted blocks in order, and stops when one response message is full. Performs blocking I/O.
+/// Reads the wanted blocks in order, and stops when one response message is full. Performs blocking
+/// I/O.
 fn read(blocks: &dyn Blocks, peer: &PeerId, items: &[Item]) -> Vec<(Item, Response)> {
     let mut responses = Vec::new();
     let mut n_bytes = 0;
@@ -444,10 +447,12 @@ impl Outbox {
     }
 }
 
-/// Sends our wantlist updates to a peer until cancelled. Returns only if the peer does not support bitswap.
+/// Sends our wantlist updates to a peer until cancelled. Returns only if the peer does not support
+/// bitswap.
 pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbox>) {
     let mut backoff = FIRST_BACKOFF;
-    // Only the successor of a broken stream starts with a full wantlist. Otherwise the peer's list is up to date.
+    // Only the successor of a broken stream starts with a full wantlist. Otherwise the peer's list
+    // is up to date.
     let mut was_broken = false;
     loop {
         while !outbox.has_pending() {
@@ -482,7 +487,8 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
     }
 }
 
-/// Writes wantlist updates to a stream until it breaks, or until it is idle after the peer has closed its side.
+/// Writes wantlist updates to a stream until it breaks, or until it is idle after the peer has
+/// closed its side.
 async fn write_wants(
     stream: &mut Stream,
     protocol: &str,
@@ -496,13 +502,15 @@ async fn write_wants(
             sends_all = false;
             continue;
         }
-        // The peer never writes on this stream. Reading only detects that it has reset or closed its side.
+        // The peer never writes on this stream. Reading only detects that it has reset or closed
+        // its side.
         let mut nothing = [0];
         tokio::select! {
             () = outbox.wake.notified() => {}
             () = tokio::time::sleep(IDLE_TIMEOUT), if is_half_closed => return Ok(()),
             read = stream.read(&mut nothing), if !is_half_closed => if read? == 0 {
-                // A reset reads as EOF too, but fails an empty write. Helia closes its side at once and keeps reading.
+                // A reset reads as EOF too, but fails an empty write. Helia closes its side at once
+                // and keeps reading.
                 is_half_closed = tokio::time::timeout(IDLE_TIMEOUT, stream.write(&[])).await?? == 0;
             },
         }

@@ -1,7 +1,8 @@
 //! The wantlist that a remote peer has sent, and the order in which its wants are served.
 //!
-//! This is a pure state machine without I/O. A want is queued, then in progress during its lookup, and then idle if the
-//! block was not found. An idle want stays until the block is stored, the peer cancels it, or it is evicted.
+//! This is a pure state machine without I/O. A want is queued, then in progress during its lookup,
+//! and then idle if the block was not found. An idle want stays until the block is stored, the peer
+//! cancels it, or it is evicted.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -48,15 +49,16 @@ struct WantState {
     want: Want,
     wants_dont_have: bool,
     stage: Stage,
-    /// The want's position in `queue` or `idle`. It is kept while the block is looked up, so that the want can return
-    /// to its old place in the queue.
+    /// The want's position in `queue` or `idle`. It is kept while the block is looked up, so that
+    /// the want can return to its old place in the queue.
     number: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Queued,
-    /// The block is being looked up. `again` is set if the lookup must be repeated because its result may be stale.
+    /// The block is being looked up. `again` is set if the lookup must be repeated because its
+    /// result may be stale.
     InProgress {
         again: bool,
     },
@@ -149,13 +151,15 @@ impl Wantlist {
         self.wants.keys().copied().collect()
     }
 
-    /// Requeues the want for a newly stored block, if there is one. Returns whether any want is queued for lookup.
+    /// Requeues the want for a newly stored block, if there is one. Returns whether any want is
+    /// queued for lookup.
     pub(super) fn stored(&mut self, cid: &Cid) -> bool {
         self.again(cid);
         !self.queue.is_empty()
     }
 
-    /// Requeues all wants whose block was not found earlier, because the blocks may be available now.
+    /// Requeues all wants whose block was not found earlier, because the blocks may be available
+    /// now.
     pub(super) fn requeue_idle(&mut self) {
         for (_, cid) in std::mem::take(&mut self.idle) {
             self.again(&cid);
@@ -180,7 +184,8 @@ impl Wantlist {
         items
     }
 
-    /// Returns dequeued wants to their old positions in the queue. Used for wants whose blocks were not looked up.
+    /// Returns dequeued wants to their old positions in the queue. Used for wants whose blocks were
+    /// not looked up.
     pub(super) fn put_back(&mut self, items: &[Item]) {
         for item in items {
             if let Some(wanted) = self.wants.get_mut(&item.cid)
@@ -197,7 +202,8 @@ impl Wantlist {
         let Some(wanted) = self.wants.get_mut(cid) else {
             return;
         };
-        // If the want was cancelled and added again during the lookup, this outcome does not apply to it.
+        // If the want was cancelled and added again during the lookup, this outcome does not apply
+        // to it.
         let Stage::InProgress { again } = wanted.stage else {
             return;
         };
@@ -289,7 +295,8 @@ mod tests {
         );
         wantlist.done(&a, Outcome::Sent);
         wantlist.done(&b, Outcome::Missing);
-        // A block that is stored during its lookup is looked up again, because the first result may be stale.
+        // A block that is stored during its lookup is looked up again, because the first result may
+        // be stale.
         assert!(!wantlist.stored(&c));
         wantlist.done(&c, Outcome::Missing);
         assert_eq!(dequeue_all(&mut wantlist), [(c, Want::Block)]);

@@ -1,4 +1,5 @@
-//! Bitswap tests between real peers, and against scripted peers that send bad blocks, stall, flood or disconnect.
+//! Bitswap tests between real peers, and against scripted peers that send bad blocks, stall, flood
+//! or disconnect.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, RwLock};
@@ -296,7 +297,8 @@ async fn wrong_block_is_ignored_and_next_peer_is_asked() {
             wants_dont_have: true,
         };
         assert_eq!(line, expected);
-        // The peer sends wrong bytes for the wanted CID, an unsolicited block, and a malformed message.
+        // The peer sends wrong bytes for the wanted CID, an unsolicited block, and a malformed
+        // message.
         send_message(&liar, &a, block(&cid, b"lie")).await;
         send_message(&liar, &a, block(&cid_of(b"spam"), b"spam")).await;
         let mut stream = liar.open(a.id(), BITSWAP).await.unwrap();
@@ -530,8 +532,8 @@ async fn want_flood_does_not_block_other_peers() {
         send_message(&raw, &a, flood).await;
     }
     assert_eq!(fetched(&honest, cid, &[a.id()]).await, &b"block"[..]);
-    // The peer that flooded the server still gets a response to a normal request. A want is dropped while the peer's
-    // wantlist is full, so it is repeated, as real clients do.
+    // The peer that flooded the server still gets a response to a normal request. A want is dropped
+    // while the peer's wantlist is full, so it is repeated, as real clients do.
     let repeat_want = async {
         loop {
             send_message(&raw, &a, want(&cid, Want::Block)).await;

@@ -1,4 +1,5 @@
-//! The bitswap worker, which drives all fetches, and the tasks that read messages from inbound streams.
+//! The bitswap worker, which drives all fetches, and the tasks that read messages from inbound
+//! streams.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -23,10 +24,12 @@ use super::{
 /// Capacity of the queue of inbound streams that wait for a reader task.
 const MAX_STREAMS: usize = 256;
 
-/// Maximum number of events handled before sending, so that a burst of wants is batched into one message.
+/// Maximum number of events handled before sending, so that a burst of wants is batched into one
+/// message.
 const MAX_BURST: usize = 256;
 
-/// The two CID prefixes that a bitswap 1.0 block may have: CIDv0 and CIDv1, both with dag-pb and SHA2-256.
+/// The two CID prefixes that a bitswap 1.0 block may have: CIDv0 and CIDv1, both with dag-pb and
+/// SHA2-256.
 const OLD_PREFIXES: [[u8; 4]; 2] = [[0, 0x70, 0x12, 0x20], [1, 0x70, 0x12, 0x20]];
 
 /// The receiving end of the event queue of [`super::Bitswap`].
@@ -67,7 +70,8 @@ struct Worker {
     wants: Wants,
     waiting: HashMap<Cid, Vec<Waiter>>,
     peers: HashMap<PeerId, Peer>,
-    /// Actions that the request scheduler has asked for, such as sending a want, and that have not been performed yet.
+    /// Actions that the request scheduler has asked for, such as sending a want, and that have not
+    /// been performed yet.
     effects: Vec<Effect>,
 }
 
@@ -445,8 +449,8 @@ async fn read(
     Ok(())
 }
 
-/// Copies a block out of its message, so that the block does not keep the whole message buffer alive. If the block
-/// makes up nearly all of the message, the buffer is shared instead.
+/// Copies a block out of its message, so that the block does not keep the whole message buffer
+/// alive. If the block makes up nearly all of the message, the buffer is shared instead.
 fn owned(message: &Bytes, block: &[u8]) -> Bytes {
     if block.len() + 256 > message.len() {
         message.slice_ref(block)

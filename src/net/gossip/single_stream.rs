@@ -1,8 +1,9 @@
 //! Limits gossip to one outbound stream per peer, however many connections there are.
 //!
-//! libp2p opens a gossip stream on every connection, and two peers that dial each other at once have two connections. A
-//! Go peer resets the older stream and forgets the subscriptions that came on it, so it would never send gossip again.
-//! Here only the oldest connection sends. All connections receive.
+//! libp2p opens a gossip stream on every connection, and two peers that dial each other at once
+//! have two connections. A Go peer resets the older stream and forgets the subscriptions that came
+//! on it, so it would never send gossip again. Here only the oldest connection sends. All
+//! connections receive.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::{Deref, DerefMut};
@@ -37,7 +38,8 @@ impl Gossip {
         }
     }
 
-    /// Changes the list of connections to a peer, and promotes the oldest if that is another one afterwards.
+    /// Changes the list of connections to a peer, and promotes the oldest if that is another one
+    /// afterwards.
     fn update(&mut self, peer: PeerId, change: impl FnOnce(&mut Vec<ConnectionId>)) {
         let connections = self.connections.entry(peer).or_default();
         let sender = connections.first().copied();
@@ -225,7 +227,8 @@ mod tests {
 
     use super::*;
 
-    /// Delivers the behaviour's events to the handlers, and returns which handlers then ask for an outbound stream.
+    /// Delivers the behaviour's events to the handlers, and returns which handlers then ask for an
+    /// outbound stream.
     fn requests(gossip: &mut Gossip, handlers: &mut [THandler<Gossip>; 2]) -> [bool; 2] {
         let mut cx = Context::from_waker(Waker::noop());
         while let Poll::Ready(output) = gossip.poll(&mut cx) {

@@ -6,9 +6,9 @@
 //!             └──── queries, responses ◀─────┘
 //! ```
 //!
-//! Cluster peers and IPFS peers use different mDNS service names. libp2p's implementation supports only the IPFS name,
-//! so this module implements both. If the mDNS port cannot be opened, discovery stops with a warning and the peer
-//! continues without it.
+//! Cluster peers and IPFS peers use different mDNS service names. libp2p's implementation supports
+//! only the IPFS name, so this module implements both. If the mDNS port cannot be opened, discovery
+//! stops with a warning and the peer continues without it.
 
 mod packet;
 
@@ -37,20 +37,22 @@ const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 
-/// Interval between the first two mDNS queries. Each later interval is about twice the previous one.
+/// Interval between the first two mDNS queries. Each later interval is about twice the previous
+/// one.
 const FIRST_QUERY_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Maximum interval between mDNS queries.
 const MAX_QUERY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Minimum interval between mDNS responses. A response is multicast, so one serves all querying peers.
+/// Minimum interval between mDNS responses. A response is multicast, so one serves all querying
+/// peers.
 const MIN_RESPONSE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Maximum size of an mDNS packet, according to RFC 6762.
 const MAX_PACKET_BYTES: usize = 9000;
 
-/// The file in which Linux lists the IPv6 addresses and indexes of network interfaces. Other systems lack it, so
-/// they use mDNS over IPv4 only.
+/// The file in which Linux lists the IPv6 addresses and indexes of network interfaces. Other
+/// systems lack it, so they use mDNS over IPv4 only.
 const INTERFACES_V6: &str = "/proc/net/if_inet6";
 
 /// The mDNS task, which queries for other peers and responds to their queries.
@@ -130,7 +132,8 @@ impl Mdns {
             Ok(n_bytes) => n_bytes,
             Err(e) => {
                 debug!(target: "mdns", "cannot receive: {e}");
-                // The interface may have been removed. Sleep to avoid a busy loop on repeated errors.
+                // The interface may have been removed. Sleep to avoid a busy loop on repeated
+                // errors.
                 return tokio::time::sleep(MIN_RESPONSE_INTERVAL).await;
             }
         };
@@ -174,7 +177,8 @@ impl Mdns {
         listening.iter().cloned().collect()
     }
 
-    /// Joins the multicast group on each IPv4 listen address and each IPv6 interface, except for loopback.
+    /// Joins the multicast group on each IPv4 listen address and each IPv6 interface, except for
+    /// loopback.
     fn join(&mut self) {
         for ip in self.listening().iter().filter_map(addrs::ip) {
             if let (IpAddr::V4(ip), Some(socket)) = (ip, &self.v4)
@@ -196,7 +200,8 @@ impl Mdns {
         }
     }
 
-    /// Sends a packet on every joined interface. Failures are logged at debug level only, because queries are repeated.
+    /// Sends a packet on every joined interface. Failures are logged at debug level only, because
+    /// queries are repeated.
     async fn send(&self, packet: &[u8]) {
         if let Some(socket) = &self.v4 {
             for ip in &self.joined_v4 {
@@ -256,7 +261,8 @@ async fn receive(socket: Option<&UdpSocket>, buffer: &mut [u8]) -> io::Result<us
     }
 }
 
-/// Parses [`INTERFACES_V6`] and returns the indexes of the interfaces that have a non-loopback IPv6 address.
+/// Parses [`INTERFACES_V6`] and returns the indexes of the interfaces that have a non-loopback IPv6
+/// address.
 fn interfaces_v6(text: &str) -> HashSet<u32> {
     let number = |line: &str| {
         let mut fields = line.split_ascii_whitespace();

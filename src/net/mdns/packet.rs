@@ -41,8 +41,8 @@ const TTL: u32 = 120;
 /// Maximum length of one string in a TXT record.
 const MAX_TEXT_BYTES: usize = 255;
 
-/// Maximum number of addresses written to or read from one packet. It keeps a response near the size of an Ethernet
-/// frame.
+/// Maximum number of addresses written to or read from one packet. It keeps a response near the
+/// size of an Ethernet frame.
 const MAX_ADDRS: usize = 12;
 
 /// A decoded mDNS packet.
@@ -66,7 +66,8 @@ pub(super) fn encode_query(service: Service) -> Vec<u8> {
     message.to_vec().unwrap_or_default()
 }
 
-/// Encodes a response with a peer's addresses. Returns `None` if no address is usable on the local network.
+/// Encodes a response with a peer's addresses. Returns `None` if no address is usable on the local
+/// network.
 pub(super) fn encode_response(
     service: Service,
     instance: &str,
@@ -152,8 +153,8 @@ pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
     }
 }
 
-/// Whether an address is usable on the local network. It must have an IP address or a `.local` name, and must not use a
-/// relay or a browser transport.
+/// Whether an address is usable on the local network. It must have an IP address or a `.local`
+/// name, and must not use a relay or a browser transport.
 fn is_suitable(addr: &Multiaddr) -> bool {
     let is_local = match addr.iter().next() {
         Some(Protocol::Ip4(_) | Protocol::Ip6(_)) => true,

@@ -8,10 +8,12 @@ use cluster_compat::types::{Alert, PeerId};
 use super::peers::Peers;
 use super::window::{Window, is_expired};
 
-/// Number of failed checks after which an expired metric raises another alert: 75 minutes with a check every 15 s.
+/// Number of failed checks after which an expired metric raises another alert: 75 minutes with a
+/// check every 15 s.
 const N_FAILURES_UNTIL_AGAIN: u32 = 300;
 
-/// Maximum number of alerts about untrusted peers in one check. The remaining alerts are deferred to later checks.
+/// Maximum number of alerts about untrusted peers in one check. The remaining alerts are deferred
+/// to later checks.
 const MAX_UNTRUSTED_ALERTS: usize = 32;
 
 /// Counts, per peer and metric name, the failed checks since the last valid sample.
@@ -33,9 +35,11 @@ impl Checker {
         self.failures.retain(|(failed, _), _| failed != peer);
     }
 
-    /// Checks all metrics, those of trusted peers first. If `members` is given, other peers are skipped.
+    /// Checks all metrics, those of trusted peers first. If `members` is given, other peers are
+    /// skipped.
     ///
-    /// `emit` returns false if it cannot accept an alert. The check then stops, and the next check retries the alert.
+    /// `emit` returns false if it cannot accept an alert. The check then stops, and the next check
+    /// retries the alert.
     pub(super) fn check(
         &mut self,
         peers: &Peers,
@@ -64,9 +68,10 @@ impl Checker {
             if !is_expired(window.latest(), now.unix_nanos()) || !window.is_received() {
                 continue;
             }
-            // The failure count determines how soon an alert repeats. With a member list (Raft), an expired metric adds
-            // one failure per stored sample. Otherwise it adds one per check, or none if it is marked invalid. Go:
-            // `monitor/metrics/checker.go`, `CheckPeers` and `CheckAll`.
+            // The failure count determines how soon an alert repeats. With a member list (Raft), an
+            // expired metric adds one failure per stored sample. Otherwise it adds one per check,
+            // or none if it is marked invalid. Go: `monitor/metrics/checker.go`, `CheckPeers` and
+            // `CheckAll`.
             let n_failures = match members {
                 Some(members) if members.contains(peer) => window.n_samples(),
                 Some(_) => 0,
@@ -80,8 +85,8 @@ impl Checker {
         }
     }
 
-    /// Records that a check found a metric expired, and emits an alert the first time. Returns false if the alert could
-    /// not be sent.
+    /// Records that a check found a metric expired, and emits an alert the first time. Returns
+    /// false if the alert could not be sent.
     fn fail(
         &mut self,
         name: &str,

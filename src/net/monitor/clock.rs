@@ -1,14 +1,16 @@
-//! Detects clock skew between peers from ping metrics, whose expiry time is set by the sender's clock.
+//! Detects clock skew between peers from ping metrics, whose expiry time is set by the sender's
+//! clock.
 //!
-//! A ping expires two ping intervals after it is sent. The interval is the difference between consecutive expiry times,
-//! which skew does not affect. The skew is therefore `expiry - arrival - 2 * interval`.
+//! A ping expires two ping intervals after it is sent. The interval is the difference between
+//! consecutive expiry times, which skew does not affect. The skew is therefore
+//! `expiry - arrival - 2 * interval`.
 
 use std::collections::VecDeque;
 
 use cluster_compat::go::time::Duration;
 
-/// Number of pings used for one clock skew estimate. Several are needed, because extra or lost pings distort a single
-/// interval.
+/// Number of pings used for one clock skew estimate. Several are needed, because extra or lost
+/// pings distort a single interval.
 const N_PINGS: usize = 4;
 
 /// Maximum ratio of the longest to the shortest ping interval for a usable skew estimate.
@@ -29,13 +31,14 @@ pub(super) enum Verdict {
     InSync,
 }
 
-/// Skew estimator for one peer. Holds the arrival and expiry times of the last pings, in Unix nanoseconds.
+/// Skew estimator for one peer. Holds the arrival and expiry times of the last pings, in Unix
+/// nanoseconds.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
     pings: VecDeque<(i64, i64)>,
     logged_at: Option<i64>,
-    /// A lower bound for the estimated lifetime of a ping, in nanoseconds. A peer sends extra pings while others join,
-    /// which would make its interval look short and its clock look ahead.
+    /// A lower bound for the estimated lifetime of a ping, in nanoseconds. A peer sends extra pings
+    /// while others join, which would make its interval look short and its clock look ahead.
     pub(super) min_lifetime: i64,
     /// The last conclusive estimate, if it exceeded the tolerance.
     pub(super) skew: Option<Duration>,
@@ -63,7 +66,8 @@ impl Clock {
         Some(Verdict::Skewed(Duration(offset)))
     }
 
-    /// Estimates the clock skew. Returns zero if it is within the tolerance, and `None` if the pings are inconclusive.
+    /// Estimates the clock skew. Returns zero if it is within the tolerance, and `None` if the
+    /// pings are inconclusive.
     fn offset(&self) -> Option<i64> {
         let (first_now, first_expire) = self.pings.front()?;
         let (last_now, last_expire) = self.pings.back()?;
@@ -85,7 +89,8 @@ impl Clock {
             .pings
             .iter()
             .map(|(now, expire)| expire.saturating_sub(*now).saturating_sub(lifetime));
-        // One lost ping doubles the estimated lifetime of a ping, so an offset of up to one lifetime is not skew.
+        // One lost ping doubles the estimated lifetime of a ping, so an offset of up to one
+        // lifetime is not skew.
         let tolerance = lifetime.max(MIN_OFFSET);
         let smallest = offsets
             .clone()
@@ -106,7 +111,8 @@ mod tests {
     const SECOND: i64 = 1_000_000_000;
     const HOUR: i64 = 3600;
 
-    /// Feeds `(arrival, send time)` pairs to the estimator and returns `(time, skew)` for each verdict, all in seconds.
+    /// Feeds `(arrival, send time)` pairs to the estimator and returns `(time, skew)` for each
+    /// verdict, all in seconds.
     fn verdicts(clock: &mut Clock, pings: impl IntoIterator<Item = (i64, i64)>) -> Vec<(i64, i64)> {
         let verdicts = pings
             .into_iter()

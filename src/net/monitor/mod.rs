@@ -1,4 +1,5 @@
-//! The peer monitor: stores the latest metrics that peers publish, and raises an alert when a metric expires.
+//! The peer monitor: stores the latest metrics that peers publish, and raises an alert when a
+//! metric expires.
 //!
 //! ```text
 //!   publish ──┬─► windows (name, peer) ◄── gossip, if the metric is about its signer
@@ -6,11 +7,12 @@
 //!                                └─► checker, every check_interval ─► alerts
 //! ```
 //!
-//! All metrics are in one table behind one lock. `window`, `peers` and `checker` are pure and take the time as an
-//! argument. Expiry times come from the sender's clock, so `clock` warns about peers whose clock is skewed.
+//! All metrics are in one table behind one lock. `window`, `peers` and `checker` are pure and take
+//! the time as an argument. Expiry times come from the sender's clock, so `clock` warns about peers
+//! whose clock is skewed.
 //!
-//! The monitor stores nothing on disk and sends no requests. A metric about a peer other than its signer is dropped.
-//! Untrusted peers have separate quotas for stored metrics and for alerts.
+//! The monitor stores nothing on disk and sends no requests. A metric about a peer other than its
+//! signer is dropped. Untrusted peers have separate quotas for stored metrics and for alerts.
 
 mod checker;
 mod clock;
@@ -39,13 +41,16 @@ pub(crate) use self::publish::TOPIC;
 use self::window::{Window, is_discarded};
 use crate::SharedNetwork;
 
-/// Name of the heartbeat metric. A peer with a valid ping counts as a member. Go: `monitor/metrics`, `cluster.go`.
+/// Name of the heartbeat metric. A peer with a valid ping counts as a member. Go:
+/// `monitor/metrics`, `cluster.go`.
 pub const PING: &str = "ping";
 
-/// Capacity for the alert channel in [`MonitorArgs`]. Go: `monitor/metrics/checker.go`, `AlertChannelCap`.
+/// Capacity for the alert channel in [`MonitorArgs`]. Go: `monitor/metrics/checker.go`,
+/// `AlertChannelCap`.
 pub const ALERTS_CAPACITY: usize = 256;
 
-/// Maximum number of untrusted peers whose metrics are stored. This also limits how many of them count as members.
+/// Maximum number of untrusted peers whose metrics are stored. This also limits how many of them
+/// count as members.
 pub const MAX_UNTRUSTED_PEERS: usize = 1024;
 
 /// An error in starting the monitor.
@@ -67,9 +72,11 @@ pub struct MonitorArgs {
     pub peer: PeerId,
     /// The swarm for gossiping metrics. If `None`, metrics stay local.
     pub network: Option<crate::Network>,
-    /// The alert channel, of capacity [`ALERTS_CAPACITY`]. If it is full, the next check retries the alert.
+    /// The alert channel, of capacity [`ALERTS_CAPACITY`]. If it is full, the next check retries
+    /// the alert.
     pub alerts: mpsc::Sender<Alert>,
-    /// The Raft members, to which queries and alerts are restricted. If `None`, the metrics of all peers count.
+    /// The Raft members, to which queries and alerts are restricted. If `None`, the metrics of all
+    /// peers count.
     pub members: Option<Members>,
     /// The task group that runs the periodic checks and the gossip reader.
     pub tasks: Tasks,
@@ -96,7 +103,8 @@ struct State {
     checker: Checker,
     /// The clock skew estimator of each peer that sends pings.
     clocks: HashMap<PeerId, Clock>,
-    /// Whether a dropped metric of an untrusted peer was logged since the last check. This rate-limits the warning.
+    /// Whether a dropped metric of an untrusted peer was logged since the last check. This
+    /// rate-limits the warning.
     has_warned: bool,
 }
 
@@ -133,7 +141,8 @@ impl Monitor {
         Ok(Self { shared })
     }
 
-    /// Returns each peer's latest metric called `name`, sorted by peer id. Invalid and expired metrics are left out.
+    /// Returns each peer's latest metric called `name`, sorted by peer id. Invalid and expired
+    /// metrics are left out.
     pub fn latest_valid(&self, name: &str) -> Vec<Metric> {
         let mut metrics = self
             .shared
@@ -157,13 +166,14 @@ impl Monitor {
             .cloned()
     }
 
-    /// Returns the arrival time of each peer's latest metric called `name`, in Unix nanoseconds. Expired metrics are
-    /// included.
+    /// Returns the arrival time of each peer's latest metric called `name`, in Unix nanoseconds.
+    /// Expired metrics are included.
     pub fn last_received(&self, name: &str) -> Vec<(PeerId, i64)> {
         self.shared.lock().peers.last_received(name)
     }
 
-    /// Returns how far a peer's clock is ahead of the local one, or `None` if no significant skew was found.
+    /// Returns how far a peer's clock is ahead of the local one, or `None` if no significant skew
+    /// was found.
     pub fn clock_skew(&self, peer: &PeerId) -> Option<Duration> {
         self.shared
             .lock()
@@ -177,8 +187,9 @@ impl Monitor {
         self.shared.lock().peers.names()
     }
 
-    /// Stores a synthetic ping metric for a newly met peer, so that it counts as a member until its first real ping
-    /// arrives or `lifetime` ends. If the peer never sends a real ping, the expiry raises no alert.
+    /// Stores a synthetic ping metric for a newly met peer, so that it counts as a member until its
+    /// first real ping arrives or `lifetime` ends. If the peer never sends a real ping, the expiry
+    /// raises no alert.
     pub fn assume_alive(&self, peer: PeerId, lifetime: std::time::Duration) {
         let lifetime = i64::try_from(lifetime.as_nanos()).unwrap_or(i64::MAX);
         let metric = Metric {
@@ -214,7 +225,8 @@ impl Shared {
             .is_none_or(|network| network.has_trusted_quota(peer))
     }
 
-    /// Whether to log that a metric of `peer` was dropped. All untrusted peers share one warning per check interval.
+    /// Whether to log that a metric of `peer` was dropped. All untrusted peers share one warning
+    /// per check interval.
     fn should_warn(&self, peer: &PeerId) -> bool {
         self.is_trusted(peer) || !std::mem::replace(&mut self.lock().has_warned, true)
     }
@@ -286,12 +298,14 @@ fn log_clock(peer: &PeerId, verdict: Verdict) {
     match verdict {
         Verdict::Skewed(by) if by.0 < 0 => warn!(
             target: "monitor",
-            "the clock of {peer} is about {} behind ours: its metrics have expired when they arrive, and it is no member",
+            "the clock of {peer} is about {} behind ours: its metrics have expired when they \
+             arrive, and it is no member",
             Duration(by.0.saturating_abs())
         ),
         Verdict::Skewed(by) => warn!(
             target: "monitor",
-            "the clock of {peer} is about {by} ahead of ours, so a failure of that peer would be noticed this much later"
+            "the clock of {peer} is about {by} ahead of ours, so a failure of that peer would be \
+             noticed this much later"
         ),
         Verdict::InSync => info!(target: "monitor", "the clock of {peer} agrees with ours again"),
     }

@@ -7,14 +7,16 @@ use cluster_compat::types::{Metric, PeerId};
 use super::MAX_UNTRUSTED_PEERS;
 use super::window::{Window, is_discarded};
 
-/// Maximum number of stored metrics of trusted peers. 1000 peers with a dozen metrics each stay far below it.
+/// Maximum number of stored metrics of trusted peers. 1000 peers with a dozen metrics each stay far
+/// below it.
 const N_WINDOWS_MAX: usize = 65_536;
 
 /// Maximum bytes of stored metrics for one untrusted peer, and for all untrusted peers together.
 const MAX_UNTRUSTED_PEER_BYTES: usize = 64 << 10;
 const MAX_UNTRUSTED_BYTES: usize = 16 << 20;
 
-/// Bytes charged for each metric in addition to its name and value. This limits an untrusted peer to about 45 metrics.
+/// Bytes charged for each metric in addition to its name and value. This limits an untrusted peer
+/// to about 45 metrics.
 const OVERHEAD_BYTES: usize = 1024;
 
 /// Nanoseconds of silence after which an untrusted peer may be evicted to make space for another.
@@ -23,7 +25,8 @@ const EVICTABLE_AFTER: i64 = 120_000_000_000;
 /// Maximum length of a metric's name, in bytes.
 const MAX_NAME_BYTES: usize = 1024;
 
-/// Maximum length of a metric's value, in bytes. The longest real value, `ping`, lists the daemon's addresses.
+/// Maximum length of a metric's value, in bytes. The longest real value, `ping`, lists the daemon's
+/// addresses.
 const MAX_VALUE_BYTES: usize = 65_536;
 
 /// Why a metric was not stored.
@@ -42,17 +45,19 @@ pub(super) enum Rejection {
     )]
     PeerQuota,
     #[error(
-        "metrics of {MAX_UNTRUSTED_PEERS} untrusted peers, or {MAX_UNTRUSTED_BYTES} bytes of them, are known; more are dropped"
+        "metrics of {MAX_UNTRUSTED_PEERS} untrusted peers, or {MAX_UNTRUSTED_BYTES} bytes of \
+         them, are known; more are dropped"
     )]
     UntrustedQuota,
 }
 
-/// The metrics of all peers. Untrusted peers have separate quotas, so they cannot displace trusted peers.
+/// The metrics of all peers. Untrusted peers have separate quotas, so they cannot displace trusted
+/// peers.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     by_name: BTreeMap<String, BTreeMap<PeerId, Window>>,
-    /// Number of entries that count against the quota of trusted peers: one for each metric of each peer, and one for
-    /// each metric name that a trusted peer introduced.
+    /// Number of entries that count against the quota of trusted peers: one for each metric of each
+    /// peer, and one for each metric name that a trusted peer introduced.
     n_trusted_entries: usize,
     untrusted: HashMap<PeerId, Usage>,
     untrusted_bytes: usize,
@@ -67,8 +72,8 @@ struct Usage {
 }
 
 impl Peers {
-    /// Stores a metric sample of a trusted peer. `is_received` is false if the sample was generated locally on the
-    /// peer's behalf.
+    /// Stores a metric sample of a trusted peer. `is_received` is false if the sample was generated
+    /// locally on the peer's behalf.
     pub(super) fn add(&mut self, metric: Metric, is_received: bool) -> Result<(), Rejection> {
         let peer = checked_sender(&metric)?;
         // If the peer was untrusted before, drop the metrics that were charged to its quota.
@@ -77,8 +82,8 @@ impl Peers {
             if self.n_trusted_entries >= N_WINDOWS_MAX {
                 return Err(Rejection::Full);
             }
-            // A new metric name also counts against the quota, because the name stays stored after all peers that used
-            // it are removed.
+            // A new metric name also counts against the quota, because the name stays stored after
+            // all peers that used it are removed.
             self.n_trusted_entries += 1 + usize::from(!self.by_name.contains_key(&metric.name));
         }
         self.insert(peer, metric, is_received);
@@ -94,7 +99,8 @@ impl Peers {
         let peer = checked_sender(&metric)?;
         let now = metric.received_at;
         let n_bytes = OVERHEAD_BYTES + metric.name.len() + metric.value.len();
-        // Membership depends on the ping metric, so a quarter of the peer's quota is reserved for it.
+        // Membership depends on the ping metric, so a quarter of the peer's quota is reserved for
+        // it.
         let max_bytes =
             MAX_UNTRUSTED_PEER_BYTES / 4 * if metric.name == super::PING { 4 } else { 3 };
         let is_over_quota = |peers: &Self| {
@@ -147,8 +153,8 @@ impl Peers {
         }
     }
 
-    /// Removes an untrusted peer's metrics for which `is_removed` returns true. Metric names that become unused are
-    /// removed too.
+    /// Removes an untrusted peer's metrics for which `is_removed` returns true. Metric names that
+    /// become unused are removed too.
     fn remove_untrusted(&mut self, peer: &PeerId, is_removed: impl Fn(&Window) -> bool) {
         let Some(usage) = self.untrusted.get_mut(peer) else {
             return;
@@ -179,7 +185,8 @@ impl Peers {
         self.untrusted.contains_key(peer)
     }
 
-    /// Returns each peer's latest sample of a metric, sorted by peer id. Invalid and expired samples are left out.
+    /// Returns each peer's latest sample of a metric, sorted by peer id. Invalid and expired
+    /// samples are left out.
     pub(super) fn latest_valid(&self, name: &str, now: i64) -> Vec<Metric> {
         let windows = self
             .by_name
@@ -193,7 +200,8 @@ impl Peers {
             .collect()
     }
 
-    /// Returns the stored state (latest sample and sample count) of a peer's metric, even if the metric has expired.
+    /// Returns the stored state (latest sample and sample count) of a peer's metric, even if the
+    /// metric has expired.
     pub(super) fn latest_of(&self, name: &str, peer: &PeerId) -> Option<&Window> {
         self.by_name.get(name)?.get(peer)
     }
@@ -206,7 +214,8 @@ impl Peers {
             .collect()
     }
 
-    /// Iterates over the stored state of every metric of every peer, ordered by metric name and then by peer.
+    /// Iterates over the stored state of every metric of every peer, ordered by metric name and
+    /// then by peer.
     pub(super) fn windows(&self) -> impl Iterator<Item = (&str, &PeerId, &Window)> {
         self.by_name.iter().flat_map(|(name, peers)| {
             peers

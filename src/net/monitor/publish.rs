@@ -15,7 +15,8 @@ use super::{Error, Monitor, Shared};
 pub(crate) const TOPIC: &str = "monitor.metrics";
 
 impl Monitor {
-    /// Stores a local metric and publishes it to the other peers. An invalid or expired metric is discarded.
+    /// Stores a local metric and publishes it to the other peers. An invalid or expired metric is
+    /// discarded.
     pub fn publish(&self, metric: Metric) {
         let now = Time::now();
         if is_discarded(&metric, now.unix_nanos()) {
@@ -30,12 +31,14 @@ impl Monitor {
         }
     }
 
-    /// Watches the number of peers that receive this peer's metrics. See [`crate::Network::subscribers`].
+    /// Watches the number of peers that receive this peer's metrics. See
+    /// [`crate::Network::subscribers`].
     pub fn subscribers(&self) -> Option<watch::Receiver<usize>> {
         self.shared.network.as_ref()?.subscribers(TOPIC)
     }
 
-    /// Withdraws a local metric by publishing an invalid sample that never expires, so that peers raise no alert.
+    /// Withdraws a local metric by publishing an invalid sample that never expires, so that peers
+    /// raise no alert.
     pub fn withdraw(&self, name: &str, peer: PeerId) {
         let metric = Metric {
             name: name.into(),

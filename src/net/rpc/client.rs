@@ -21,7 +21,8 @@ use crate::{Network, SharedNetwork};
 /// The replies of a streaming call. The stream ends after an error. Dropping it cancels the call.
 pub type Replies = BoxStream<'static, Result<Bytes, Error>>;
 
-/// Maximum size of a reply from an untrusted peer, enough for the status of the largest pin that can be replicated.
+/// Maximum size of a reply from an untrusted peer, enough for the status of the largest pin that
+/// can be replicated.
 const MAX_UNTRUSTED_REPLY_BYTES: usize = 5 << 20;
 
 /// A cloneable RPC client.
@@ -55,7 +56,8 @@ impl Client {
         })
     }
 
-    /// Makes a unary call, with `limit` as an optional timeout. Dropping the future cancels the call.
+    /// Makes a unary call, with `limit` as an optional timeout. Dropping the future cancels the
+    /// call.
     pub async fn call(
         &self,
         peer: PeerId,
@@ -80,7 +82,8 @@ impl Client {
         reply
     }
 
-    /// Makes a bidirectional streaming call. Arguments are sent only while the reply stream is being polled.
+    /// Makes a bidirectional streaming call. Arguments are sent only while the reply stream is
+    /// being polled.
     pub fn stream(
         &self,
         peer: PeerId,
@@ -91,8 +94,8 @@ impl Client {
         let method = self.method_for(&peer, call);
         let mut span = traced::span(Kind::Client, call.method(), &peer);
         let is_traced = span.context().is_some();
-        // Only a stream that is open in both directions can be reset, which cancels the call. Go peers need the end of
-        // the arguments, and do not speak the token protocol.
+        // Only a stream that is open in both directions can be reset, which cancels the call. Go
+        // peers need the end of the arguments, and do not speak the token protocol.
         let stays_open = matches!(call, Call::Query | Call::FetchAndPin)
             || (call == Call::StatusAll && network.speaks(&peer, wire::tokens::PROTOCOL));
         let opened = async move {
@@ -132,7 +135,8 @@ async fn open(network: &SharedNetwork, peer: PeerId) -> Result<Box<dyn RpcStream
     }
 }
 
-/// Runs a unary call. The write side stays open until the reply arrives, because Go peers treat EOF as cancellation.
+/// Runs a unary call. The write side stays open until the reply arrives, because Go peers treat EOF
+/// as cancellation.
 pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     stream: S,
     method: &Method,
@@ -140,8 +144,8 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
 ) -> Result<Bytes, Error> {
     let (reader, mut writer) = tokio::io::split(stream);
     let request = [&service_id(method).encode(), argument].concat();
-    // A server that rejects the call may stop reading, which makes our write fail. If the server sent a response,
-    // report that instead of the write error.
+    // A server that rejects the call may stop reading, which makes our write fail. If the server
+    // sent a response, report that instead of the write error.
     let sent = async {
         writer.write_all(&request).await?;
         writer.flush().await
@@ -161,8 +165,8 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     reply
 }
 
-/// Reads the next response header and reply, or returns `None` at EOF. Cancel-safe: a header that has been read is
-/// saved in `head` for the next call.
+/// Reads the next response header and reply, or returns `None` at EOF. Cancel-safe: a header that
+/// has been read is saved in `head` for the next call.
 async fn read_reply<R: AsyncRead + Unpin>(
     incoming: &mut Incoming<R>,
     head: &mut Option<Response>,
@@ -207,8 +211,8 @@ struct Streaming<S> {
     success: Vec<u8>,
     method: Method,
     stays_open: bool,
-    /// The future that sends the method name and the arguments, and then closes the write side. `None` once it has
-    /// completed.
+    /// The future that sends the method name and the arguments, and then closes the write side.
+    /// `None` once it has completed.
     sending: Option<BoxFuture<'static, (WriteHalf<S>, std::io::Result<()>)>>,
     /// The write half of the stream, once sending has finished.
     writer: Option<WriteHalf<S>>,
@@ -280,8 +284,9 @@ impl<S: RpcStream> Streaming<S> {
                     (writer, sent) = sending => {
                         self.sending = None;
                         self.writer = Some(writer);
-                        // A server that rejects the call may stop reading, which makes our write fail. Keep the write
-                        // error for later and read the server's response first.
+                        // A server that rejects the call may stop reading, which makes our write
+                        // fail. Keep the write error for later and read the server's response
+                        // first.
                         self.unsent = sent.err();
                         continue;
                     }

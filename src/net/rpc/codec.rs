@@ -51,7 +51,8 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         self.reader
     }
 
-    /// Reads the next value of at most `max` bytes, or returns `None` at EOF. This method is cancel-safe.
+    /// Reads the next value of at most `max` bytes, or returns `None` at EOF. This method is
+    /// cancel-safe.
     pub(super) async fn value(&mut self, max: usize) -> Result<Option<Bytes>, Error> {
         loop {
             match self.scanner.scan(&self.buffer).map_err(Error::Malformed)? {

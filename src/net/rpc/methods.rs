@@ -1,6 +1,7 @@
 //! The table of RPC methods and their access policies, shared by the server and the client.
 //!
-//! Go: `rpc_api.go`, `rpc_policy.go`. `docs/protocols/README.md` describes the methods that only Rust peers have.
+//! Go: `rpc_api.go`, `rpc_policy.go`. `docs/protocols/README.md` describes the methods that only
+//! Rust peers have.
 
 /// The access policy of an RPC method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,11 +86,12 @@ pub struct Method {
 /// Default size limit of an RPC message.
 const MAX_BYTES: usize = 4 << 20;
 
-/// Size limit of an RPC message that carries a block: the largest block that Bitswap can transfer, and its CID.
+/// Size limit of an RPC message that carries a block: the largest block that Bitswap can transfer,
+/// and its CID.
 const MAX_PUT_BYTES: usize = wire::bitswap_pb::MAX_BLOCK_BYTES + 1024;
 
-/// Size limit of an RPC message that carries a pin's name or metadata. It is far above our size limit for new pins,
-/// because Go peers accept pins of any size.
+/// Size limit of an RPC message that carries a pin's name or metadata. It is far above our size
+/// limit for new pins, because Go peers accept pins of any size.
 const MAX_PIN_BYTES: usize = 128 << 20;
 
 /// Size limit of a garbage collection report, which lists every removed block in about 50 bytes.
@@ -171,7 +173,8 @@ static METHODS: [Method; 36] = [
     row(Call::LogUnpin, "Consensus", "LogUnpin", Trusted, EMPTY),
     row(Call::AddPeer, "Consensus", "AddPeer", Trusted, EMPTY),
     row(Call::RmPeer, "Consensus", "RmPeer", Trusted, EMPTY),
-    // Only Rust peers have the remaining methods. Go peers respond that they cannot find the method.
+    // Only Rust peers have the remaining methods. Go peers respond that they cannot find the
+    // method.
     with_pins(row(Call::Why, "PinTracker", "Why", Trusted, EMPTY)),
     with_pins(row(
         Call::Activity,
@@ -191,8 +194,8 @@ static METHODS: [Method; 36] = [
     row(Call::Directives, "Cluster", "Directives", Trusted, EMPTY),
     with_pins(row(Call::Moves, "Cluster", "Moves", Trusted, EMPTY)),
     with_pins(row(Call::Edit, "Cluster", "Edit", Trusted, EMPTY)),
-    // Any peer may call this method, because an untrusted peer must confirm that others hold a pin before it drops its
-    // own replica. The reply reveals only whether the CID is pinned.
+    // Any peer may call this method, because an untrusted peer must confirm that others hold a pin
+    // before it drops its own replica. The reply reveals only whether the CID is pinned.
     row(Call::Holds, "PinTracker", "Holds", Open, EMPTY),
     row(Call::Query, "IPFSConnector", "Query", Trusted, Streaming),
     row(
@@ -291,8 +294,9 @@ const fn with_pins(method: Method) -> Method {
     }
 }
 
-/// Returns the methods that this peer refuses even to trusted peers. A follower's IPFS daemon also holds its owner's
-/// own content, which the cluster must neither list nor garbage-collect. `follows` is true for `ipfs-cluster-follow`.
+/// Returns the methods that this peer refuses even to trusted peers. A follower's IPFS daemon also
+/// holds its owner's own content, which the cluster must neither list nor garbage-collect.
+/// `follows` is true for `ipfs-cluster-follow`.
 pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call] {
     match (follows, follower_mode) {
         (true, _) => &[
@@ -353,7 +357,8 @@ impl Method {
 }
 
 impl Call {
-    /// The calls that last as long as a client of the caller wants. Each has its own quota of concurrent calls.
+    /// The calls that last as long as a client of the caller wants. Each has its own quota of
+    /// concurrent calls.
     pub(super) const TRANSFERS: [Self; 6] = [
         Self::BlockStream,
         Self::Query,

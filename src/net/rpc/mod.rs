@@ -5,12 +5,15 @@
 //!   remote peer ──▶ stream ──▶ Server: name → policy → argument ──▶ Handler
 //! ```
 //!
-//! Each call uses one stream, which carries consecutive msgpack values without other framing. [`methods`] lists the
-//! methods and their access policies. The server's [`Handler`] implements them.
+//! Each call uses one stream, which carries consecutive msgpack values without other framing.
+//! [`methods`] lists the methods and their access policies. The server's [`Handler`] implements
+//! them.
 //!
 //! Invariants:
-//! - Every value has a size limit, and memory grows with the bytes received, not with a declared length.
-//! - Each caller has a quota of concurrent calls, and untrusted callers never use the quota of trusted callers.
+//! - Every value has a size limit, and memory grows with the bytes received, not with a declared
+//!   length.
+//! - Each caller has a quota of concurrent calls, and untrusted callers never use the quota of
+//!   trusted callers.
 //! - Transfers for clients never use the quota of control calls.
 //! - A call is cancelled if the caller resets its stream.
 //! - The caller's trust is checked on every call.
@@ -52,7 +55,8 @@ pub enum Error {
     /// The remote method returned this error message.
     #[error("{0}")]
     Method(String),
-    /// The remote peer could not dispatch the call, for example because the method or argument is unknown.
+    /// The remote peer could not dispatch the call, for example because the method or argument is
+    /// unknown.
     #[error("{0}")]
     Server(String),
     /// The remote peer does not authorize this peer to call the method.
@@ -91,7 +95,8 @@ impl From<crate::Error> for Error {
     fn from(error: crate::Error) -> Self {
         match error {
             crate::Error::Dial { .. } => Self::Dial(error),
-            // Go peers report a timeout in opening the stream as a timeout of the call, so do the same.
+            // Go peers report a timeout in opening the stream as a timeout of the call, so do the
+            // same.
             crate::Error::OpenTimeout { limit, .. } => Self::Deadline(limit),
             other => Self::Open(other),
         }
@@ -99,7 +104,8 @@ impl From<crate::Error> for Error {
 }
 
 impl Error {
-    /// Whether the remote peer denied authorization. Broadcasts skip such a peer instead of reporting a failure.
+    /// Whether the remote peer denied authorization. Broadcasts skip such a peer instead of
+    /// reporting a failure.
     pub fn is_refusal(&self) -> bool {
         matches!(self, Self::Authorization(_))
     }

@@ -25,27 +25,27 @@ use super::traced::Served;
 use super::{MAX_HEAD_BYTES, RpcStream, TYPE_AUTHORIZATION, TYPE_SERVER};
 use crate::{Admission, Permit, Quota};
 
-/// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits. Control calls share one such
-/// quota, and each of [`Call::TRANSFERS`] has another.
+/// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits. Control
+/// calls share one such quota, and each of [`Call::TRANSFERS`] has another.
 const TRUSTED_CALLS: Quota = Quota::each(64);
 const UNTRUSTED_CALLS: Quota = Quota {
     per_peer: 8,
     total: 64,
 };
 
-/// Size limit of a method name or argument from an untrusted peer. The methods that such a peer may call take at most a
-/// peer id or a CID.
+/// Size limit of a method name or argument from an untrusted peer. The methods that such a peer may
+/// call take at most a peer id or a CID.
 const MAX_UNTRUSTED_BYTES: usize = 4096;
 
-/// Timeout for a call from an untrusted peer. It starts when the concurrency limit admits the call, and includes
-/// writing the response.
+/// Timeout for a call from an untrusted peer. It starts when the concurrency limit admits the call,
+/// and includes writing the response.
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for receiving the method name, and again for the argument of a unary call.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Timeout for each write of a response. It is long because the caller may be merging lists from several peers, and
-/// then reads only as fast as the slowest peer sends.
+/// Timeout for each write of a response. It is long because the caller may be merging lists from
+/// several peers, and then reads only as fast as the slowest peer sends.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Interval between checks of whether the caller has reset the stream.
@@ -211,7 +211,8 @@ where
     }
 }
 
-/// Reads, authorizes and dispatches one call, and writes its response. `admit` returns the permit for the method.
+/// Reads, authorizes and dispatches one call, and writes its response. `admit` returns the permit
+/// for the method.
 pub(super) async fn serve_call<S, P>(
     stream: S,
     peer: PeerId,
@@ -384,7 +385,8 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
     }
     .encode();
     loop {
-        // Replies that are ready are batched. The batch is flushed before waiting for the next reply.
+        // Replies that are ready are batched. The batch is flushed before waiting for the next
+        // reply.
         let next = match futures::poll!(outcomes.next()) {
             Poll::Ready(next) => next,
             Poll::Pending => {
@@ -486,8 +488,8 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
         Ok(())
     }
 
-    /// Resolves when the caller has reset the stream or disconnected. It probes with empty writes, because a read
-    /// cannot distinguish a reset from a half-close.
+    /// Resolves when the caller has reset the stream or disconnected. It probes with empty writes,
+    /// because a read cannot distinguish a reset from a half-close.
     async fn wait_for_reset(&mut self) -> std::io::Error {
         loop {
             tokio::time::sleep(PROBE_EVERY).await;

@@ -1,4 +1,5 @@
-//! Tests of the RPC client and server, mostly over in-memory streams, against recordings of the Go implementation.
+//! Tests of the RPC client and server, mostly over in-memory streams, against recordings of the Go
+//! implementation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -168,8 +169,8 @@ async fn unusual_requests_get_recorded_responses() {
             .chunks(2)
             .map(|pair| (Response::decode(&pair[0]).unwrap(), pair[1].clone()))
             .collect();
-        // Deviations from Go: an unreadable method name gets only one response, a bad argument is reported as such, and
-        // a pin without a CID is rejected.
+        // Deviations from Go: an unreadable method name gets only one response, a bad argument is
+        // reported as such, and a pin without a CID is rejected.
         expected.truncate(1);
         if title == "streaming, argument of a wrong type" {
             expected[0].0.error = "msgpack decode error".into();

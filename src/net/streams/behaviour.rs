@@ -50,8 +50,8 @@ impl Streams {
         peer: PeerId,
         addr: &Multiaddr,
     ) -> Handler {
-        // The peer's outbound stream quota limits the number of pending requests to open a stream, so it is also the
-        // capacity of this channel.
+        // The peer's outbound stream quota limits the number of pending requests to open a stream,
+        // so it is also the capacity of this channel.
         let (requests, inbox) = mpsc::channel(self.max_outbound_per_peer);
         let mut state = self.write();
         let known = state.peers.entry(peer).or_insert_with(|| Peer {
@@ -137,7 +137,8 @@ impl NetworkBehaviour for Behaviour {
             }) => {
                 self.streams.on_closed(&peer_id, connection_id);
             }
-            // Another behaviour may deny a connection after its handler was created and registered here.
+            // Another behaviour may deny a connection after its handler was created and registered
+            // here.
             FromSwarm::DialFailure(DialFailure {
                 peer_id: Some(peer),
                 connection_id,
@@ -168,7 +169,8 @@ impl NetworkBehaviour for Behaviour {
     }
 }
 
-/// Opens the outbound streams of one connection and delivers its inbound streams to their acceptors.
+/// Opens the outbound streams of one connection and delivers its inbound streams to their
+/// acceptors.
 pub(crate) struct Handler {
     peer: PeerId,
     streams: Arc<Streams>,
@@ -177,11 +179,11 @@ pub(crate) struct Handler {
     inbox: mpsc::Receiver<Request>,
     inbound: Arc<Semaphore>,
     activity: Arc<Activity>,
-    /// Inbound streams that wait because their protocol's accept queue is full. The peer's stream quota bounds their
-    /// number.
+    /// Inbound streams that wait because their protocol's accept queue is full. The peer's stream
+    /// quota bounds their number.
     waiting: Vec<Waiting>,
-    /// Streams that their owner has dropped, and whose remaining data is being discarded. Each still counts against the
-    /// peer's stream quota.
+    /// Streams that their owner has dropped, and whose remaining data is being discarded. Each
+    /// still counts against the peer's stream quota.
     draining: FuturesUnordered<BoxFuture<'static, ()>>,
     /// The protocols that the remote peer announced through identify on this connection.
     protocols: HashSet<StreamProtocol>,
@@ -243,8 +245,8 @@ impl Handler {
 }
 
 impl Waiting {
-    /// Moves waiting inbound streams into their protocol's accept queue. Returns `Ready` once no stream waits or the
-    /// queue is closed.
+    /// Moves waiting inbound streams into their protocol's accept queue. Returns `Ready` once no
+    /// stream waits or the queue is closed.
     fn poll(&mut self, peer: PeerId, cx: &mut Context<'_>) -> Poll<()> {
         while !self.streams.is_empty() {
             if ready!(self.acceptor.poll_reserve(cx)).is_err() {
@@ -290,7 +292,8 @@ impl ConnectionHandler for Handler {
                     });
                 }
                 Request::Drain(mut open) => self.draining.push(Box::pin(async move {
-                    // A read error, like EOF, means that nothing is left to discard from the dropped stream.
+                    // A read error, like EOF, means that nothing is left to discard from the
+                    // dropped stream.
                     let _ = futures::io::copy(&mut open.stream, &mut futures::io::sink()).await;
                 })),
                 Request::Probe { respond_to } => {

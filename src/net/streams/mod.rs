@@ -5,15 +5,16 @@
 //!   accept ◀── one bounded queue per acceptor ◀── waiting streams, limited per peer ◀── Handler
 //! ```
 //!
-//! [`Streams`] is the registry that callers and connection handlers share. Only dials go through the swarm's event
-//! loop. Stream requests and payload go directly to the task of the connection.
+//! [`Streams`] is the registry that callers and connection handlers share. Only dials go through
+//! the swarm's event loop. Stream requests and payload go directly to the task of the connection.
 //!
 //! Invariants:
 //! - A busy acceptor causes backpressure: inbound streams wait and are not dropped.
-//! - Streams beyond a peer's quota are reset, without affecting other peers. Untrusted peers have a smaller quota, and
-//!   also share a common limit.
+//! - Streams beyond a peer's quota are reset, without affecting other peers. Untrusted peers have a
+//!   smaller quota, and also share a common limit.
 //! - A full acceptor queue does not block other protocols.
-//! - [`Network::open`] returns within its timeout, regardless of what happens to dials and connections.
+//! - [`Network::open`] returns within its timeout, regardless of what happens to dials and
+//!   connections.
 //! - Dropping a [`Stream`] that was not closed resets it.
 
 mod behaviour;
@@ -40,11 +41,12 @@ use self::transfer::{Transfer, is_long_lived};
 use super::admission::Pool;
 use super::{Error, Network, Permit, Quota, Trust};
 
-/// Maximum number of open or waiting inbound streams of one peer. A Go peer opens at most this many to one peer.
+/// Maximum number of open or waiting inbound streams of one peer. A Go peer opens at most this many
+/// to one peer.
 const MAX_INBOUND_PER_PEER: usize = 512;
 
-/// Number of inbound streams that an untrusted peer can always open. At 256 KiB of buffer each, they fit into the 1 MiB
-/// of memory that is budgeted per connection.
+/// Number of inbound streams that an untrusted peer can always open. At 256 KiB of buffer each,
+/// they fit into the 1 MiB of memory that is budgeted per connection.
 const GUARANTEED_INBOUND: usize = 4;
 
 /// Quota for the streams of untrusted peers beyond [`GUARANTEED_INBOUND`], across all protocols.
@@ -53,14 +55,15 @@ const UNTRUSTED_INBOUND: Quota = Quota {
     total: 256,
 };
 
-/// Maximum number of outbound streams to one peer; further requests wait. A Go peer resets streams above 256 across all
-/// protocols, so this limit leaves a margin for the other protocols.
+/// Maximum number of outbound streams to one peer; further requests wait. A Go peer resets streams
+/// above 256 across all protocols, so this limit leaves a margin for the other protocols.
 const MAX_OUTBOUND_PER_PEER: usize = 192;
 
 /// Timeout for the protocol negotiation of a stream, in addition to the dial timeout.
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The protocol with which a connection is probed, and the most that is read of the response. Every peer serves it.
+/// The protocol with which a connection is probed, and the most that is read of the response. Every
+/// peer serves it.
 const IDENTIFY: &str = "/ipfs/id/1.0.0";
 const MAX_PROBE_BYTES: u64 = 8 << 10;
 
@@ -78,11 +81,12 @@ pub enum PeerEvent {
     Identified(PeerId),
 }
 
-/// A bidirectional stream to a peer. Closing it closes only the write side. Dropping it resets it, unless it was
-/// closed: then the connection discards the remaining inbound data, so that the peer can finish writing.
+/// A bidirectional stream to a peer. Closing it closes only the write side. Dropping it resets it,
+/// unless it was closed: then the connection discards the remaining inbound data, so that the peer
+/// can finish writing.
 ///
-/// A read returns EOF if the peer closed its side, if it reset the stream, and if the connection was lost. A protocol
-/// must detect truncation from its own data, or call [`Stream::is_cut`].
+/// A read returns EOF if the peer closed its side, if it reset the stream, and if the connection
+/// was lost. A protocol must detect truncation from its own data, or call [`Stream::is_cut`].
 #[derive(Debug)]
 pub struct Stream {
     /// The underlying stream. It is `None` only during drop.
@@ -94,7 +98,8 @@ pub struct Stream {
     _transfer: Option<Transfer>,
 }
 
-/// A libp2p stream and its quota permits. The field order releases the permits after the stream is dropped.
+/// A libp2p stream and its quota permits. The field order releases the permits after the stream is
+/// dropped.
 #[derive(Debug)]
 pub(super) struct Open {
     stream: libp2p::Stream,
@@ -102,7 +107,8 @@ pub(super) struct Open {
     _untrusted: Option<Permit>,
 }
 
-/// The registry of acceptors and connections, shared by the network handles, the behaviour and its handlers.
+/// The registry of acceptors and connections, shared by the network handles, the behaviour and its
+/// handlers.
 pub(super) struct Streams {
     local_peer: PeerId,
     open_timeout: Duration,
@@ -209,8 +215,8 @@ impl Streams {
         self.state.write()
     }
 
-    /// Returns a connection to a peer and the peer's outbound stream quota. The newest direct connection is preferred,
-    /// because an older one may lead to an address that the peer has left.
+    /// Returns a connection to a peer and the peer's outbound stream quota. The newest direct
+    /// connection is preferred, because an older one may lead to an address that the peer has left.
     pub(super) fn link(&self, peer: &PeerId) -> Option<(Link, Arc<Semaphore>)> {
         let state = self.read();
         let peer = state.peers.get(peer)?;
@@ -226,7 +232,8 @@ impl Streams {
         Some((link.clone(), Arc::clone(&peer.outbound)))
     }
 
-    /// Resolves when the peer has sent anything in response to a new stream on `connection`, or the connection is closed.
+    /// Resolves when the peer has sent anything in response to a new stream on `connection`, or the
+    /// connection is closed.
     pub(super) async fn probe(&self, peer: &PeerId, connection: ConnectionId) {
         let link = self.read().peers.get(peer).and_then(|known| {
             known
@@ -236,7 +243,8 @@ impl Streams {
                 .cloned()
         });
         let Some(link) = link else { return };
-        // The probe has a quota of its own, so that busy streams do not make a connection look dead.
+        // The probe has a quota of its own, so that busy streams do not make a connection look
+        // dead.
         if let Some(Ok((mut stream, _))) = self
             .request((link, Arc::new(Semaphore::new(1))), &[IDENTIFY])
             .await
@@ -250,7 +258,8 @@ impl Streams {
         }
     }
 
-    /// Returns the record of a peer's active transfers. For a disconnected peer, returns an empty throwaway record.
+    /// Returns the record of a peer's active transfers. For a disconnected peer, returns an empty
+    /// throwaway record.
     pub(super) fn activity(&self, peer: &PeerId) -> Arc<Activity> {
         self.read()
             .peers
@@ -297,7 +306,8 @@ impl Streams {
         Ok(acceptor)
     }
 
-    /// Creates a registry with practically no outbound limit, for tests that simulate a misbehaving peer.
+    /// Creates a registry with practically no outbound limit, for tests that simulate a misbehaving
+    /// peer.
     #[cfg(test)]
     pub(super) fn unbounded(local_peer: PeerId) -> Self {
         Self {
@@ -334,8 +344,9 @@ impl Streams {
 }
 
 impl Network {
-    /// Opens a stream with the first of `protocols` that the peer supports, and returns the stream and that protocol.
-    /// Dials the peer if necessary. The timeout is the sum of the dial and negotiation timeouts.
+    /// Opens a stream with the first of `protocols` that the peer supports, and returns the stream
+    /// and that protocol. Dials the peer if necessary. The timeout is the sum of the dial and
+    /// negotiation timeouts.
     pub async fn open(
         &self,
         peer: PeerId,
@@ -409,8 +420,9 @@ impl Network {
 
     /// Registers an acceptor for `protocols` and returns the queue of their inbound streams.
     ///
-    /// Each protocol can have one acceptor. Register it early, because connected peers learn of new protocols with a
-    /// delay. The queue holds `capacity` streams. Further streams wait in their connections, up to each peer's quota.
+    /// Each protocol can have one acceptor. Register it early, because connected peers learn of new
+    /// protocols with a delay. The queue holds `capacity` streams. Further streams wait in their
+    /// connections, up to each peer's quota.
     pub fn accept(
         &self,
         protocols: &[&'static str],
@@ -443,7 +455,8 @@ impl Network {
         streams.read().peers.values().fold((0, 0), add)
     }
 
-    /// Subscribes to peer events. A receiver that lags by more than `MAX_EVENTS` events misses the oldest ones.
+    /// Subscribes to peer events. A receiver that lags by more than `MAX_EVENTS` events misses the
+    /// oldest ones.
     pub fn peer_events(&self) -> broadcast::Receiver<PeerEvent> {
         self.shared.streams.events.subscribe()
     }
@@ -471,8 +484,8 @@ impl Stream {
         }
     }
 
-    /// Whether the stream's connection is closed, in which case an EOF may mean truncated data. The result is reliable
-    /// once a read has returned EOF.
+    /// Whether the stream's connection is closed, in which case an EOF may mean truncated data. The
+    /// result is reliable once a read has returned EOF.
     pub async fn is_cut(&mut self) -> bool {
         let (respond_to, answer) = oneshot::channel();
         self.requests
@@ -492,13 +505,14 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        // A half-closed stream cannot be reset. Discard its remaining data, or the peer's writes block once the flow
-        // control window is full.
+        // A half-closed stream cannot be reset. Discard its remaining data, or the peer's writes
+        // block once the flow control window is full.
         if let Some(open) = self.inner.take()
             && self.is_closed
             && !self.is_read
         {
-            // Sending to the connection's handler fails only if the connection is closed, and then no data is left.
+            // Sending to the connection's handler fails only if the connection is closed, and then
+            // no data is left.
             let _ = self.requests.try_send(Request::Drain(open));
         }
     }

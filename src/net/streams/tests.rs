@@ -201,7 +201,8 @@ async fn stream_flood_does_not_affect_other_peers() {
     let opened: Vec<Stream> = opened.into_iter().flatten().collect();
     assert!(opened.len() >= MAX_INBOUND_PER_PEER);
 
-    // The hostile peer has filled its quota and the acceptor's queue, but other peers are still served.
+    // The hostile peer has filled its quota and the acceptor's queue, but other peers are still
+    // served.
     assert!(within("an echo", honest.is_echoed(target.id(), b"still there?")).await);
     let (mut ours, _) = within("a stream", honest.network.open(target.id(), &[SLOW]))
         .await

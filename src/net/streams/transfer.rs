@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How long a peer counts as busy after a block was exchanged with it, because more blocks may follow.
+/// How long a peer counts as busy after a block was exchanged with it, because more blocks may
+/// follow.
 const LINGER: Duration = Duration::from_secs(60);
 
 /// The number of running transfers with one peer, and the time of the last block sent or received.
@@ -47,7 +48,8 @@ impl Drop for Transfer {
     }
 }
 
-/// Whether a protocol keeps idle streams open. Ping does. So does Bitswap, which reports activity per block instead.
+/// Whether a protocol keeps idle streams open. Ping does. So does Bitswap, which reports activity
+/// per block instead.
 pub(super) fn is_long_lived(protocol: &str) -> bool {
     protocol.starts_with("/ipfs/bitswap") || protocol == crate::ping::PROTOCOL
 }

@@ -1,5 +1,6 @@
-//! Splits oversized inbound yamux frames. js-libp2p fills the whole receive window with one frame, which the protocol
-//! allows, but the yamux crate closes the connection at a frame of more than 1 MiB.
+//! Splits oversized inbound yamux frames. js-libp2p fills the whole receive window with one frame,
+//! which the protocol allows, but the yamux crate closes the connection at a frame of more than
+//! 1 MiB.
 
 use std::io;
 use std::pin::Pin;
@@ -10,11 +11,13 @@ use futures::{AsyncRead, AsyncWrite};
 /// The largest frame body that the yamux crate accepts.
 const MAX_BODY_BYTES: u32 = 1 << 20;
 
-/// A header has a version, a type, two bytes of flags, a stream ID and a length. Only data frames have a body.
+/// A header has a version, a type, two bytes of flags, a stream ID and a length. Only data frames
+/// have a body.
 const HEADER_BYTES: usize = 12;
 const DATA: u8 = 0;
 
-/// The flags SYN and ACK, which belong to the first part of a frame, and FIN and RST, which belong to the last.
+/// The flags SYN and ACK, which belong to the first part of a frame, and FIN and RST, which belong
+/// to the last.
 const OPENING_FLAGS: u8 = 0b0011;
 const CLOSING_FLAGS: u8 = 0b1100;
 

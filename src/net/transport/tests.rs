@@ -8,8 +8,8 @@ use crate::secret_mismatch::GREETING;
 
 const SECRET: [u8; 32] = [1; 32];
 
-/// Returns the error of a handshake with a remote that sends `sent`, encrypted with `secret`, and then resets the
-/// connection.
+/// Returns the error of a handshake with a remote that sends `sent`, encrypted with `secret`, and
+/// then resets the connection.
 async fn error_after_reset(role: Endpoint, secret: [u8; 32], sent: &[u8]) -> HandshakeError {
     let keypair = Keypair::generate_ed25519();
     let handshake = Handshake {

@@ -1,4 +1,5 @@
-//! Content routing queries: finds providers, values and the closest servers of a key, and publishes values.
+//! Content routing queries: finds providers, values and the closest servers of a key, and publishes
+//! values.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,8 +14,8 @@ use super::Worker;
 use crate::dht::{Dht, Scope};
 use crate::{Contact, Error, addrs, dht};
 
-/// Maximum number of concurrent DHT searches for providers, and separately for values and for servers. Further searches
-/// return no results.
+/// Maximum number of concurrent DHT searches for providers, and separately for values and for
+/// servers. Further searches return no results.
 const MAX_FINDS: usize = 128;
 
 /// Maximum number of concurrent announcements of values. Further announcements fail.
@@ -68,7 +69,8 @@ impl Worker {
             .collect()
     }
 
-    /// Starts a query in each non-empty DHT. Returns the id of the search and its number of queries.
+    /// Starts a query in each non-empty DHT. Returns the id of the search and its number of
+    /// queries.
     fn search(&mut self, start: impl Fn(&mut Dht) -> QueryId) -> (u64, usize) {
         let number = self.content.next;
         self.content.next += 1;
@@ -140,7 +142,8 @@ impl Worker {
         });
     }
 
-    /// Starts an announcement in each non-empty DHT, and responds once all its queries have finished.
+    /// Starts an announcement in each non-empty DHT, and responds once all its queries have
+    /// finished.
     fn announce_content(
         &mut self,
         respond_to: oneshot::Sender<Result<(), Error>>,
@@ -179,7 +182,8 @@ impl Worker {
         );
     }
 
-    /// Starts a search for the values of a key. If both DHTs are empty, the search ends without results.
+    /// Starts a search for the values of a key. If both DHTs are empty, the search ends without
+    /// results.
     pub(super) fn on_get_values(&mut self, key: &Key, found: mpsc::Sender<Vec<u8>>) {
         if self.content.gets.len() >= MAX_FINDS {
             debug!(target: "dht", "too many searches for values");
@@ -207,7 +211,8 @@ impl Worker {
             return;
         };
         get.n_found += 1;
-        // Stop the query if the value limit is reached, or if the caller's channel is full or closed.
+        // Stop the query if the value limit is reached, or if the caller's channel is full or
+        // closed.
         let is_enough = get.n_found >= MAX_VALUES || get.found.try_send(value).is_err();
         if is_enough {
             self.finish(scope, id);
@@ -235,7 +240,8 @@ impl Worker {
             let Some(find) = self.content.finds.get_mut(&number) else {
                 break;
             };
-            // If the caller's channel is full, skip this provider. If the channel is closed, stop the query.
+            // If the caller's channel is full, skip this provider. If the channel is closed, stop
+            // the query.
             if find.found.try_send(Contact { peer, addrs }).is_err() && find.found.is_closed() {
                 self.finish(scope, id);
                 break;
@@ -251,8 +257,8 @@ impl Worker {
         }
     }
 
-    /// Returns the addresses that DHT queries found for a peer. libp2p exposes them only through the callback that it
-    /// runs before a dial, so this function calls that callback.
+    /// Returns the addresses that DHT queries found for a peer. libp2p exposes them only through
+    /// the callback that it runs before a dial, so this function calls that callback.
     fn addrs_received(&mut self, scope: Scope, peer: PeerId) -> Vec<Multiaddr> {
         let id = ConnectionId::new_unchecked(usize::MAX);
         let known = self.dht(scope).handle_pending_outbound_connection(
@@ -280,8 +286,8 @@ impl Worker {
         }
     }
 
-    /// Handles the end of a query in the WAN or LAN DHT. A search or announcement is complete once all its queries have
-    /// ended.
+    /// Handles the end of a query in the WAN or LAN DHT. A search or announcement is complete once
+    /// all its queries have ended.
     pub(super) fn on_query_finished(&mut self, scope: Scope, id: QueryId, is_ok: bool) {
         let Some(number) = self.content.queries.remove(&(scope, id)) else {
             return;
@@ -321,7 +327,8 @@ impl Worker {
         }
     }
 
-    /// Handles an inbound provider record, keeping only the addresses that are usable in this DHT (WAN or LAN).
+    /// Handles an inbound provider record, keeping only the addresses that are usable in this DHT
+    /// (WAN or LAN).
     pub(super) fn on_add_provider(&mut self, scope: Scope, mut record: ProviderRecord) {
         let provider = record.provider;
         let is_loopback_only = self.config.is_loopback_only;

@@ -79,7 +79,8 @@ impl Worker {
         let _ = respond_to.send(meant.len());
     }
 
-    /// Stores the addresses of a discovered peer and dials it, unless there are too many connections or dials.
+    /// Stores the addresses of a discovered peer and dials it, unless there are too many
+    /// connections or dials.
     pub(super) fn on_discovered(&mut self, peer: PeerId, addrs: Vec<Multiaddr>) {
         {
             let now = Instant::now();
@@ -95,7 +96,8 @@ impl Worker {
         }
     }
 
-    /// Starts a connection attempt, or joins the existing one. Returns whether an attempt is now in progress.
+    /// Starts a connection attempt, or joins the existing one. Returns whether an attempt is now in
+    /// progress.
     pub(super) fn connect(
         &mut self,
         peer: PeerId,
@@ -118,7 +120,8 @@ impl Worker {
         while let Some(dial) = self.dials.get_mut(&peer) {
             let mut known = self.shared.peerstore().addrs(&peer, Instant::now());
             known.retain(|addr| !dial.taken.contains(addr));
-            // Only a few addresses are dialled at a time, and the newest are the most likely to work.
+            // Only a few addresses are dialled at a time, and the newest are the most likely to
+            // work.
             known.reverse();
             let (relayed, direct): (Vec<_>, Vec<_>) =
                 known.iter().cloned().partition(addrs::is_relayed);
@@ -169,7 +172,8 @@ impl Worker {
         let options = DialOpts::peer_id(peer)
             .condition(PeerCondition::DisconnectedAndNotDialing)
             .addresses(addrs);
-        // The caches of identify and the DHTs would bring back an address that another peer has taken.
+        // The caches of identify and the DHTs would bring back an address that another peer has
+        // taken.
         let options = if self
             .dials
             .get(&peer)
@@ -185,10 +189,12 @@ impl Worker {
         }
     }
 
-    /// Opens a second connection to a Go peer that has just finished starting, if the first was opened before that.
+    /// Opens a second connection to a Go peer that has just finished starting, if the first was
+    /// opened before that.
     ///
-    /// A Go peer listens before it starts bitswap, which then overlooks the existing connections and never fetches CRDT
-    /// nodes over them. The RPC protocol is announced after bitswap has started.
+    /// A Go peer listens before it starts bitswap, which then overlooks the existing connections
+    /// and never fetches CRDT nodes over them. The RPC protocol is announced after bitswap has
+    /// started.
     pub(super) fn redial_after_start(
         &mut self,
         connection: ConnectionId,
@@ -289,8 +295,8 @@ impl Worker {
         }
     }
 
-    /// Returns the excess connections to close. Connections to a protected peer are exempt, and so are those that carry
-    /// an active transfer, a relay reservation or a relayed connection.
+    /// Returns the excess connections to close. Connections to a protected peer are exempt, and so
+    /// are those that carry an active transfer, a relay reservation or a relayed connection.
     fn excess(&self, now: Instant) -> Vec<ConnectionId> {
         if self.connections.len() <= self.config.marks.high {
             return Vec::new();
@@ -319,13 +325,15 @@ impl Worker {
             if let DialError::WrongPeerId { address, .. } = error {
                 self.skip_taken_address(&peer, without_peer_id(address));
             }
-            // A DHT lookup makes its own dials. Their failures must not move the connection attempt to its next step.
+            // A DHT lookup makes its own dials. Their failures must not move the connection attempt
+            // to its next step.
             self.advance_dial(peer, reason(error));
         }
     }
 
-    /// Restarts a connection attempt without an address at which another peer has answered. libp2p gives up all other
-    /// addresses after the first handshake, even if that was with the wrong peer.
+    /// Restarts a connection attempt without an address at which another peer has answered. libp2p
+    /// gives up all other addresses after the first handshake, even if that was with the wrong
+    /// peer.
     fn skip_taken_address(&mut self, peer: &PeerId, addr: Multiaddr) {
         let known = self.shared.peerstore().addrs(peer, Instant::now());
         if let Some(dial) = self.dials.get_mut(peer)
@@ -340,7 +348,8 @@ impl Worker {
         }
     }
 
-    /// Completes a connection attempt, and reports the result to the waiting callers and to any bootstrap in progress.
+    /// Completes a connection attempt, and reports the result to the waiting callers and to any
+    /// bootstrap in progress.
     pub(super) fn end_dial(&mut self, peer: &PeerId, result: Result<(), String>) {
         if let Some(dial) = self.dials.remove(peer) {
             if result.is_err() {
@@ -364,8 +373,8 @@ impl Worker {
     }
 }
 
-/// Formats the root causes of a failed dial. API clients see this text, so it follows go-libp2p's wording as far as
-/// possible.
+/// Formats the root causes of a failed dial. API clients see this text, so it follows go-libp2p's
+/// wording as far as possible.
 pub(crate) fn reason(error: &DialError) -> String {
     match error {
         DialError::NoAddresses => "no addresses".to_owned(),

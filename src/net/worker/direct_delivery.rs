@@ -1,11 +1,13 @@
 //! Avoids relaying metrics in a small cluster whose peers all hear each other directly.
 //!
-//! Gossip delivers each message once for every mesh neighbour, and that is most of the work of an idle peer. But a peer
-//! with few subscribers sends its own metrics to each of them. It then appends a digest of those peers and itself, which
-//! Go peers and older peers ignore. A receiver with the same digest knows that all of its neighbours have the message.
+//! Gossip delivers each message once for every mesh neighbour, and that is most of the work of an
+//! idle peer. But a peer with few subscribers sends its own metrics to each of them. It then
+//! appends a digest of those peers and itself, which Go peers and older peers ignore. A receiver
+//! with the same digest knows that all of its neighbours have the message.
 //!
-//! A link can fail without closing. So a peer that misses the metrics of a subscriber stops appending the digest, and
-//! publishes again before its metrics expire on the other side. The others then relay them as usual.
+//! A link can fail without closing. So a peer that misses the metrics of a subscriber stops
+//! appending the digest, and publishes again before its metrics expire on the other side. The
+//! others then relay them as usual.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -23,7 +25,8 @@ const TRAILER_BYTES: usize = MAGIC.len() + size_of::<u64>();
 /// What this peer has heard from the subscribers of the metrics topic.
 pub(super) struct DirectDelivery {
     local_peer: PeerId,
-    /// When a message last came from each subscriber. `None` if that one had no trailer, or the subscriber is overdue.
+    /// When a message last came from each subscriber. `None` if that one had no trailer, or the
+    /// subscriber is overdue.
     heard_at: HashMap<PeerId, Option<Instant>>,
     /// How long a subscriber may be silent. `None` until this peer has published a ping.
     max_silence: Option<Duration>,
@@ -63,7 +66,8 @@ impl DirectDelivery {
         (self.heard_at.len() <= MAX_DIRECT_PEERS).then(|| peers.map(end).fold(0, u64::wrapping_add))
     }
 
-    /// Appends the trailer to a metric of this peer. Its digest is zero if the metric must be relayed.
+    /// Appends the trailer to a metric of this peer. Its digest is zero if the metric must be
+    /// relayed.
     pub(super) fn append_trailer(&self, metric: &mut Vec<u8>) {
         let hears_all = self.max_silence.is_some() && self.heard_at.values().all(Option::is_some);
         metric.extend(MAGIC);
@@ -75,7 +79,8 @@ impl DirectDelivery {
         );
     }
 
-    /// Removes the trailer from a received metric, and returns whether other peers may still need it.
+    /// Removes the trailer from a received metric, and returns whether other peers may still need
+    /// it.
     pub(super) fn on_received(
         &mut self,
         source: PeerId,

@@ -32,7 +32,8 @@ impl Worker {
                     usable.push(addr)
                 }
                 addrs::Listen::SecureWebSocket if self.has_contacts => {
-                    let reason = "a secure WebSocket needs ssl_cert_file and ssl_key_file in ipfs_connector.network";
+                    let reason = "a secure WebSocket needs ssl_cert_file and ssl_key_file in \
+                        ipfs_connector.network";
                     return Err(Error::Listen {
                         addr: addr.clone(),
                         reason: reason.to_owned(),
@@ -45,15 +46,16 @@ impl Worker {
                 addrs::Listen::Quic if self.has_contacts => {
                     warn!(target: "node", "not listening on {addr}: private networks have no QUIC");
                 }
-                // Log at debug level only: the default configuration lists this unused address for compatibility with
-                // Go.
+                // Log at debug level only: the default configuration lists this unused address for
+                // compatibility with Go.
                 addrs::Listen::Ignored => debug!(target: "cluster", "not listening on {addr}"),
                 addrs::Listen::Quic => {
                     warn!(target: "cluster", "not listening on {addr}: only TCP is supported");
                 }
             }
         }
-        // Check that all ports are free before binding any, or our own listeners would make a port look taken.
+        // Check that all ports are free before binding any, or our own listeners would make a port
+        // look taken.
         for addr in &usable {
             check_free(addr)?;
         }
@@ -63,7 +65,8 @@ impl Worker {
                 Ok(id) => {
                     waiting.insert(id);
                 }
-                // A failure on one address is not fatal, so that a machine without IPv6 can still listen on IPv4.
+                // A failure on one address is not fatal, so that a machine without IPv6 can still
+                // listen on IPv4.
                 Err(e)
                     if self.has_contacts
                         && addrs::ip(addr) == Some(Ipv6Addr::UNSPECIFIED.into()) =>
@@ -73,7 +76,8 @@ impl Worker {
                 Err(e) => error!(target: "cluster", "cannot listen on {addr}: {e}"),
             }
         }
-        // The embedded node may have no listen address. It then serves blocks over its outbound connections.
+        // The embedded node may have no listen address. It then serves blocks over its outbound
+        // connections.
         let is_dial_only = configured.is_empty() && self.has_contacts;
         if waiting.is_empty() && !is_dial_only {
             let addrs = configured
@@ -112,7 +116,8 @@ impl Worker {
             }
             self.on_swarm_event(event);
         }
-        // A wildcard listener reports one address per interface. Handle those that are already queued.
+        // A wildcard listener reports one address per interface. Handle those that are already
+        // queued.
         while let Some(event) = self.swarm.select_next_some().now_or_never() {
             self.on_swarm_event(event);
         }
@@ -128,7 +133,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Announces the address at which another peer sees this one, such as a container's published port.
+    /// Announces the address at which another peer sees this one, such as a container's published
+    /// port.
     pub(super) fn on_observed(&mut self, observed: &Multiaddr, is_dialled: bool, now: Instant) {
         for addr in addrs::from_observation(observed, is_dialled, &self.listening) {
             self.observed.insert(addr, now);

@@ -1,6 +1,7 @@
 //! Detects dead connections to a peer that has come back, for example at a new address.
 //!
-//! Gossip is sent on the oldest connection to a peer, so a dead one loses messages until it is closed.
+//! Gossip is sent on the oldest connection to a peer, so a dead one loses messages until it is
+//! closed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use libp2p::swarm::{ConnectionId, FromSwarm, NetworkBehaviour as _};
 use super::Worker;
 use crate::addrs;
 
-/// How long an older connection may take to respond after its peer has connected from another IP address.
+/// How long an older connection may take to respond after its peer has connected from another IP
+/// address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Maximum number of concurrent probes. Beyond it, TCP's own timeout closes a dead connection.
@@ -43,8 +45,9 @@ impl Worker {
         }
     }
 
-    /// Sends this peer's gossip subscriptions again after one of several connections to `peer` has closed. libp2p sends
-    /// them only on the first connection, so a peer that restarted while that one lingered would never learn them.
+    /// Sends this peer's gossip subscriptions again after one of several connections to `peer` has
+    /// closed. libp2p sends them only on the first connection, so a peer that restarted while that
+    /// one lingered would never learn them.
     pub(super) fn resubscribe(
         &mut self,
         peer: PeerId,

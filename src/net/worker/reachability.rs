@@ -1,6 +1,8 @@
-//! NAT traversal: tracks whether this peer is publicly reachable, and manages relays, UPnP and the WAN DHT mode.
+//! NAT traversal: tracks whether this peer is publicly reachable, and manages relays, UPnP and the
+//! WAN DHT mode.
 //!
-//! Until AutoNAT confirms a public address, the WAN DHT stays in client mode and the relay service is disabled.
+//! Until AutoNAT confirms a public address, the WAN DHT stays in client mode and the relay service
+//! is disabled.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
@@ -42,7 +44,8 @@ pub(super) struct Reachability {
     is_private: bool,
     /// The connected peers that offer a relay service, with one address each.
     relays: HashMap<PeerId, Multiaddr>,
-    /// The relays on which this peer has requested a reservation, by the id of the listener that uses each relay.
+    /// The relays on which this peer has requested a reservation, by the id of the listener that
+    /// uses each relay.
     reservations: HashMap<ListenerId, PeerId>,
     /// The relay of each relayed connection.
     circuits: HashMap<ConnectionId, PeerId>,
@@ -53,7 +56,8 @@ pub(super) struct Reachability {
 }
 
 impl Reachability {
-    /// Returns the peers whose connections look idle but carry a reservation or a relayed connection.
+    /// Returns the peers whose connections look idle but carry a reservation or a relayed
+    /// connection.
     pub(super) fn relay_peers(&self) -> impl Iterator<Item = PeerId> {
         let relays = self.reservations.values().chain(self.circuits.values());
         relays
@@ -88,8 +92,8 @@ impl Reachability {
         }
     }
 
-    /// Tracks the reservations and circuits of this peer's relay service. `ReservationClosed` is ignored, because it
-    /// does not say which of a client's connections has closed.
+    /// Tracks the reservations and circuits of this peer's relay service. `ReservationClosed` is
+    /// ignored, because it does not say which of a client's connections has closed.
     pub(super) fn on_relay_service(&mut self, event: &relay::Event) {
         match *event {
             relay::Event::ReservationReqAccepted { src_peer_id, .. } => {
@@ -159,7 +163,8 @@ impl Worker {
         self.announce();
     }
 
-    /// Marks this peer as unreachable, stops announcing confirmed direct addresses, and looks for relays.
+    /// Marks this peer as unreachable, stops announcing confirmed direct addresses, and looks for
+    /// relays.
     pub(super) fn make_private(&mut self) {
         self.reach.is_private = true;
         self.reach.confirmed.retain(addrs::is_relayed);
@@ -296,7 +301,8 @@ impl Worker {
         }
     }
 
-    /// Handles a closed listener. A lost relay reservation is replaced during a later maintenance tick.
+    /// Handles a closed listener. A lost relay reservation is replaced during a later maintenance
+    /// tick.
     pub(super) fn on_listener_closed(
         &mut self,
         id: ListenerId,
@@ -306,8 +312,8 @@ impl Worker {
         match self.reach.reservations.remove(&id) {
             Some(relay) => {
                 debug!(target: "relay", %relay, ?reason, "no longer listening at a relay");
-                // The relay may have refused the reservation, so it is not tried again until it sends its next identify
-                // message.
+                // The relay may have refused the reservation, so it is not tried again until it
+                // sends its next identify message.
                 self.reach.relays.remove(&relay);
             }
             None => error!(target: "cluster", ?addrs, ?reason, "no longer listening"),

@@ -32,8 +32,8 @@ impl Searches {
 }
 
 impl Worker {
-    /// Looks up a peer's addresses in each DHT whose routing table is not empty. Returns whether a lookup is running;
-    /// if so, [`Worker::on_found`] is called when it ends.
+    /// Looks up a peer's addresses in each DHT whose routing table is not empty. Returns whether a
+    /// lookup is running; if so, [`Worker::on_found`] is called when it ends.
     pub(super) fn look_up(&mut self, peer: PeerId) -> bool {
         if self.searches.n_of(&peer) > 0 {
             return true;
@@ -78,7 +78,8 @@ impl Worker {
                 debug!(target: "dht", %peer, "too many peers of one network in the routing table");
                 continue;
             }
-            // The routing table never drops a peer's old addresses, so reset its entry before it has too many.
+            // The routing table never drops a peer's old addresses, so reset its entry before it
+            // has too many.
             if n_addrs(dht, &peer) + addrs.len() > MAX_ADDRS_PER_PEER {
                 dht.remove_peer(&peer);
             }
@@ -95,8 +96,8 @@ impl Worker {
             } => {
                 self.on_progress(scope, id, result, step.last);
             }
-            // Only the embedded node stores provider records. The cluster's swarm ignores those that Go peers send for
-            // each block of their CRDT DAG.
+            // Only the embedded node stores provider records. The cluster's swarm ignores those
+            // that Go peers send for each block of their CRDT DAG.
             kad::Event::InboundRequest {
                 request:
                     InboundRequest::AddProvider {

@@ -1,4 +1,5 @@
-//! Tests of relays and connection trimming, which need worker settings that the configuration does not expose.
+//! Tests of relays and connection trimming, which need worker settings that the configuration does
+//! not expose.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +19,8 @@ use crate::streams::Streams;
 use crate::testing::TestPeer;
 use crate::{MAX_COMMANDS, Network, NetworkArgs, OpenArgs, bitswap};
 
-/// Starts a cluster peer with a secret. `change` can adjust the swarm's state before the event loop runs.
+/// Starts a cluster peer with a secret. `change` can adjust the swarm's state before the event loop
+/// runs.
 async fn start(change: impl FnOnce(&mut Worker)) -> TestPeer {
     let config = Cluster {
         listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
@@ -84,7 +86,8 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
     .await;
     hidden.network.add_addr(&full_addr(&relay)).unwrap();
     hidden.network.dial(relay_peer).await.unwrap();
-    // The unreachable peer finds the relay among its connections, makes a reservation and announces it.
+    // The unreachable peer finds the relay among its connections, makes a reservation and announces
+    // it.
     eventually("the peer announces an address at the relay", async || {
         hidden
             .network
@@ -103,7 +106,8 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
         .with(Protocol::P2p(hidden_peer));
     assert_eq!(caller.network.add_addr(&at_relay).unwrap(), hidden_peer);
     caller.network.dial(hidden_peer).await.unwrap();
-    // After hole punching, the dialling side knows a direct address that the other side never announced.
+    // After hole punching, the dialling side knows a direct address that the other side never
+    // announced.
     let knows_direct = |peer: &TestPeer, other: &PeerId| {
         let known = peer.network.shared.peerstore().addrs(other, Instant::now());
         known.iter().any(|addr| !addrs::is_relayed(addr))
@@ -197,7 +201,8 @@ async fn unreachable_peer_does_not_relay() {
     assert!(!hidden.network.listen_addrs().iter().any(addrs::is_relayed));
 }
 
-/// Makes the connection manager close every connection that is not exempt, once there are more than `high`.
+/// Makes the connection manager close every connection that is not exempt, once there are more than
+/// `high`.
 fn trim_above(worker: &mut Worker, high: usize) {
     worker.config.marks = Watermarks {
         high,
@@ -207,7 +212,8 @@ fn trim_above(worker: &mut Worker, high: usize) {
     worker.config.maintenance_every = Duration::from_millis(50);
 }
 
-/// Connects a new peer to `peer`, and waits until the connection manager of `peer` has closed that connection.
+/// Connects a new peer to `peer`, and waits until the connection manager of `peer` has closed that
+/// connection.
 async fn provoke_trimming(peer: &TestPeer, addr: &Multiaddr) {
     let idle = start(|_| {}).await;
     idle.network.add_addr(addr).unwrap();

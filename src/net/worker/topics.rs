@@ -14,7 +14,8 @@ use tracing::{debug, error, warn};
 use super::{Remote, Worker};
 use crate::{MAX_MESSAGES, Message, Quota, Topic, Validator, monitor};
 
-/// Maximum bytes of gossip per second from untrusted signers. Excess messages are neither delivered nor forwarded.
+/// Maximum bytes of gossip per second from untrusted signers. Excess messages are neither delivered
+/// nor forwarded.
 const UNTRUSTED_BYTES: Quota = Quota {
     per_peer: 64 << 10,
     total: 1 << 20,
@@ -179,10 +180,12 @@ impl Worker {
         }
     }
 
-    /// Records what is known about a peer's gossip, and disconnects a peer that has refused it and also announces it.
+    /// Records what is known about a peer's gossip, and disconnects a peer that has refused it and
+    /// also announces it.
     ///
-    /// A Go peer listens before it starts gossipsub. After one refusal, libp2p disables gossip on that connection in both
-    /// directions, so only a new connection helps. The periodic bootstrap of either peer opens it.
+    /// A Go peer listens before it starts gossipsub. After one refusal, libp2p disables gossip on
+    /// that connection in both directions, so only a new connection helps. The periodic bootstrap
+    /// of either peer opens it.
     pub(super) fn update_gossip_support(&mut self, peer: PeerId, change: impl Fn(&mut Remote)) {
         let mut is_stuck = false;
         for remote in self.seen.values_mut().filter(|remote| remote.peer == peer) {
@@ -194,7 +197,8 @@ impl Worker {
         }
     }
 
-    /// Has this peer's metrics published again, because a subscriber that has become silent may lack them too.
+    /// Has this peer's metrics published again, because a subscriber that has become silent may
+    /// lack them too.
     pub(super) fn on_silent_subscriber(&mut self) {
         let subscription = self.subscriptions.get(&TopicHash::from_raw(monitor::TOPIC));
         if let Some((peer, subscription)) = self.direct_delivery.take_overdue().zip(subscription) {
@@ -208,7 +212,8 @@ impl Worker {
         else {
             return MessageAcceptance::Ignore;
         };
-        // Half of the topic's message queue is reserved for messages that trusted peers have signed.
+        // Half of the topic's message queue is reserved for messages that trusted peers have
+        // signed.
         let is_admitted = self.shared.streams.has_trusted_quota(&source)
             || subscription.messages.capacity() > MAX_MESSAGES / 2
                 && self

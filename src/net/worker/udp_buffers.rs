@@ -1,7 +1,8 @@
 //! Enlarges the receive buffers of the QUIC sockets.
 //!
-//! Linux's default of 208 KiB overflows during a download from a distant peer, and the sender takes each lost packet
-//! for congestion. libp2p neither sets the size nor exposes its sockets, so they are found among the open descriptors.
+//! Linux's default of 208 KiB overflows during a download from a distant peer, and the sender takes
+//! each lost packet for congestion. libp2p neither sets the size nor exposes its sockets, so they
+//! are found among the open descriptors.
 
 use std::os::fd::{BorrowedFd, RawFd};
 
@@ -18,8 +19,9 @@ pub(super) fn enlarge(ports: &[u16]) {
         let Ok(number @ 0..) = entry.file_name().to_string_lossy().parse::<RawFd>() else {
             continue;
         };
-        // SAFETY: the number is not -1. Another thread may close or reuse the descriptor meanwhile. The queries below
-        // then fail or describe another file, and only a socket that the caller keeps open is changed.
+        // SAFETY: the number is not -1. Another thread may close or reuse the descriptor meanwhile.
+        // The queries below then fail or describe another file, and only a socket that the caller
+        // keeps open is changed.
         #[allow(
             unsafe_code,
             reason = "there is no safe way to borrow a descriptor by its number"

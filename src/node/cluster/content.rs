@@ -19,7 +19,8 @@ use crate::{Error, blocking};
 /// Number of blocks in each of the two generations of [`Confirmed`]. Both together take about 7 MB.
 const GENERATION: usize = 100_000;
 
-/// Maximum number of concurrent searches in the local index, and of concurrent searches among the members.
+/// Maximum number of concurrent searches in the local index, and of concurrent searches among the
+/// members.
 const MAX_LOCAL_SEARCHES: usize = 16;
 const MAX_REMOTE_SEARCHES: usize = 128;
 
@@ -51,8 +52,8 @@ struct Inner {
     remote_searches: Semaphore,
 }
 
-/// Recently used blocks, each with the root of a DAG that contains it. If the newer generation is full, the older one is
-/// dropped.
+/// Recently used blocks, each with the root of a DAG that contains it. If the newer generation is
+/// full, the older one is dropped.
 #[derive(Default)]
 struct Confirmed {
     newer: HashMap<Fingerprint, Arc<Cid>>,
@@ -79,13 +80,14 @@ impl Confirmed {
     }
 }
 
-/// Returns whether a pin stands for a whole DAG. The root of sharded content has the depth 0, but its shards hold the DAG.
+/// Returns whether a pin stands for a whole DAG. The root of sharded content has the depth 0, but
+/// its shards hold the DAG.
 fn covers_dag(pin: &Pin) -> bool {
     pin.max_depth != 0 || pin.pin_type == PinType::Meta
 }
 
-/// Returns the CIDv1s under which a requested block may be known. Another codec is tried only for a raw request, because
-/// the same bytes have other links under another codec.
+/// Returns the CIDv1s under which a requested block may be known. Another codec is tried only for a
+/// raw request, because the same bytes have other links under another codec.
 fn aliases(cid: &Cid) -> Vec<Cid> {
     match cid.codec() {
         ipld::RAW => CODECS.map(|codec| Cid::new_v1(codec, *cid.hash())).to_vec(),
@@ -105,7 +107,8 @@ impl Content {
         }))
     }
 
-    /// Starts the task that indexes the local pins. Unless `is_eager` is set, it waits for the first search.
+    /// Starts the task that indexes the local pins. Unless `is_eager` is set, it waits for the
+    /// first search.
     pub(super) fn start(&self, is_eager: bool, tasks: &Tasks) {
         tasks.spawn_until_stopped(
             "pin index",
@@ -113,7 +116,8 @@ impl Content {
         );
     }
 
-    /// Finds the pin that contains a block. If `is_offline` is set, the other members are not asked.
+    /// Finds the pin that contains a block. If `is_offline` is set, the other members are not
+    /// asked.
     pub(crate) async fn owner(&self, cid: Cid, is_offline: bool) -> Result<Ownership, Error> {
         if !self.0.cluster.is_ready() {
             return Ok(Ownership::Unknown);
@@ -212,7 +216,8 @@ impl Inner {
         Ok(self.pins(root)?.into_iter().find(covers_dag))
     }
 
-    /// Returns a pin that contains a block and is known without a search. A direct pin is the last choice.
+    /// Returns a pin that contains a block and is known without a search. A direct pin is the last
+    /// choice.
     fn known_pin(&self, cid: &Cid) -> Result<Option<Pin>, Error> {
         let mut direct = None;
         for cid in aliases(cid) {

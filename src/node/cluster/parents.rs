@@ -1,10 +1,11 @@
 //! A reverse index of the node's recursive pins: for each block, the DAG nodes that link to it.
 //!
-//! A link is part of a block's content, so a row never becomes wrong. Unpinning changes nothing here: a search follows
-//! the parents upwards and asks the pinset about each. DAGs that share blocks share their rows.
+//! A link is part of a block's content, so a row never becomes wrong. Unpinning changes nothing
+//! here: a search follows the parents upwards and asks the pinset about each. DAGs that share
+//! blocks share their rows.
 //!
-//! The index is a temporary table that spills to disk. It is built at each start, extended with each new pin, and built
-//! again if unpinned DAGs may have doubled its size.
+//! The index is a temporary table that spills to disk. It is built at each start, extended with
+//! each new pin, and built again if unpinned DAGs may have doubled its size.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -35,9 +36,11 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before a failed build is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// Key prefix of a block's newest parent. The block's CID follows. The value is the parent's number and CID.
+/// Key prefix of a block's newest parent. The block's CID follows. The value is the parent's number
+/// and CID.
 const NEWEST: u8 = b'n';
-/// Key prefix of a block's other parents. The block's CID and the parent's number follow. The value is as for `NEWEST`.
+/// Key prefix of a block's other parents. The block's CID and the parent's number follow. The value
+/// is as for `NEWEST`.
 const OLDER: u8 = b'o';
 
 /// The rows of the index. All CIDs are stored as CIDv1.
@@ -65,7 +68,8 @@ impl Table {
         }
     }
 
-    /// Returns a parent of a block with its number. Parents are numbered from 0, and `None` selects the newest.
+    /// Returns a parent of a block with its number. Parents are numbered from 0, and `None` selects
+    /// the newest.
     fn parent(&self, cid: &Cid, number: Option<u64>) -> Result<Option<(u64, Cid)>, Error> {
         let key = number.map_or_else(
             || key(NEWEST, cid, &[]),
@@ -103,7 +107,8 @@ impl Table {
         Ok(())
     }
 
-    /// Adds the links of a stored DAG without reading its leaves, and returns their number. Performs blocking I/O.
+    /// Adds the links of a stored DAG without reading its leaves, and returns their number.
+    /// Performs blocking I/O.
     fn add_dag(&self, repo: &Repo, root: Cid) -> Result<u64, Error> {
         let mut n_links = Ok(0);
         let add = |cid: &Cid, parent: &Option<Cid>, _| {
@@ -118,8 +123,8 @@ impl Table {
         n_links
     }
 
-    /// Returns the first result of `select` for the ancestors of a block. Newer parents are tried first, because they
-    /// are more likely to be pinned still. Performs blocking I/O.
+    /// Returns the first result of `select` for the ancestors of a block. Newer parents are tried
+    /// first, because they are more likely to be pinned still. Performs blocking I/O.
     pub(super) fn find_ancestor<R>(
         &self,
         cid: &Cid,
@@ -146,7 +151,8 @@ impl Table {
     }
 }
 
-/// Returns the links of a verified block. If it cannot be decoded, nobody can follow its further links either.
+/// Returns the links of a verified block. If it cannot be decoded, nobody can follow its further
+/// links either.
 pub(super) fn links(cid: &Cid, block: &[u8]) -> Vec<Cid> {
     let mut links = Vec::new();
     let _ = ipld::each_link(cid, block, &mut |link| {
@@ -168,7 +174,8 @@ pub(super) struct ParentIndex {
 }
 
 impl ParentIndex {
-    /// Returns the table, after waiting briefly for the pins made so far. Returns `None` during the first build.
+    /// Returns the table, after waiting briefly for the pins made so far. Returns `None` during the
+    /// first build.
     pub(super) async fn current(&self) -> Option<Arc<Table>> {
         let number = {
             let mut requested = self.requested.lock();
@@ -182,7 +189,8 @@ impl ParentIndex {
         self.table.lock().clone()
     }
 
-    /// Maintains the index. Unless `is_eager` is set, it does nothing until the index is first used.
+    /// Maintains the index. Unless `is_eager` is set, it does nothing until the index is first
+    /// used.
     pub(super) async fn run(self: Arc<Self>, repo: Repo, is_eager: bool) {
         if !is_eager {
             self.wake.notified().await;
@@ -246,7 +254,8 @@ fn drain(new_pins: &mut broadcast::Receiver<Cid>, mut roots: Option<Vec<Cid>>) -
     roots
 }
 
-/// Adds the DAGs at `roots`, or else those of all recursive pins. Returns the numbers of DAGs and of new links.
+/// Adds the DAGs at `roots`, or else those of all recursive pins. Returns the numbers of DAGs and
+/// of new links.
 async fn add_pins(
     table: &Arc<Table>,
     repo: &Repo,

@@ -1,7 +1,8 @@
 //! The libp2p protocol between the embedded nodes of a cluster, and its client.
 //!
-//! A stream carries one request and one response. Each is a big-endian 16-bit length, a byte for the kind, and the
-//! payload. Kubo and earlier releases do not announce the protocol, and are not asked.
+//! A stream carries one request and one response. Each is a big-endian 16-bit length, a byte for
+//! the kind, and the payload. Kubo and earlier releases do not announce the protocol, and are not
+//! asked.
 
 use std::io;
 use std::time::Duration;
@@ -28,12 +29,13 @@ const MAX_CONCURRENT: usize = 32;
 /// A request or a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Message {
-    /// Asks for a recursive pin that contains a block. The response is `Pin`, `Indexing` or `Nothing`.
+    /// Asks for a recursive pin that contains a block. The response is `Pin`, `Indexing` or
+    /// `Nothing`.
     FindPin(Cid),
     /// Asks for the IPNS record of a name. The response is `Record` or `Nothing`.
     GetRecord(PeerId),
-    /// An IPNS record. As a request it is to be stored, and the response is `Nothing`. `is_guest` is set if the record
-    /// came from a client of `/routing/v1`, and not from a member's operator.
+    /// An IPNS record. As a request it is to be stored, and the response is `Nothing`. `is_guest`
+    /// is set if the record came from a client of `/routing/v1`, and not from a member's operator.
     Record {
         name: PeerId,
         bytes: Vec<u8>,
@@ -106,7 +108,8 @@ impl Message {
         }
         let mut bytes = vec![0; length];
         stream.read_exact(&mut bytes).await?;
-        // Reading to the end of the stream lets it close without a reset, which could discard the response.
+        // Reading to the end of the stream lets it close without a reset, which could discard the
+        // response.
         if stream.read(&mut [0]).await? > 0 {
             return Err(io::Error::other("the stream continues after the message"));
         }

@@ -1,7 +1,8 @@
 //! Confines one request of the cluster-only gateway to the cluster's content.
 //!
-//! A request reads only the root of its path and blocks below that root. If the root is part of a recursive pin, no
-//! further check is needed. Until that is established, and below a direct pin, each block is checked.
+//! A request reads only the root of its path and blocks below that root. If the root is part of a
+//! recursive pin, no further check is needed. Until that is established, and below a direct pin,
+//! each block is checked.
 
 use std::sync::OnceLock;
 
@@ -26,7 +27,8 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    /// Creates the scope of a request. If `is_offline` is set, other members are not asked about blocks.
+    /// Creates the scope of a request. If `is_offline` is set, other members are not asked about
+    /// blocks.
     pub(crate) const fn new(content: Content, is_offline: bool) -> Self {
         Self {
             content,
@@ -57,7 +59,8 @@ impl Scope {
         match self.content.owner(cid, self.is_offline).await? {
             Ownership::Dag(_) | Ownership::Block(_) => Ok(()),
             Ownership::Foreign | Ownership::Unknown => Err(Error::message(format!(
-                "{REFUSED}, and no pin covers the block {cid}: a direct pin covers only its own block"
+                "{REFUSED}, and no pin covers the block {cid}: a direct pin covers only its own \
+                 block"
             ))),
         }
     }
@@ -67,8 +70,8 @@ impl Scope {
         matches!(error, Error::Message(message) if message.starts_with(REFUSED))
     }
 
-    /// Remembers the links of a block that the request has read, because a trustless client asks for them next. This
-    /// also finds the blocks of pins that only Kubo daemons hold.
+    /// Remembers the links of a block that the request has read, because a trustless client asks
+    /// for them next. This also finds the blocks of pins that only Kubo daemons hold.
     pub(crate) async fn confirm_links(&self, cid: Cid, block: &Bytes) -> Result<(), Error> {
         let Some(pin) = self.pin.get().copied().filter(|_| cid.codec() != ipld::RAW) else {
             return Ok(());

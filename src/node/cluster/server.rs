@@ -23,7 +23,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// Maximum number of members that are dialled, or sent records, concurrently.
 const MAX_CONCURRENT_MEMBERS: usize = 16;
 
-/// Starts the background tasks. A node that serves nothing to the public only responds and shares its records.
+/// Starts the background tasks. A node that serves nothing to the public only responds and shares
+/// its records.
 pub(crate) fn start(core: &Arc<Core>) -> Result<(), Error> {
     let is_public = core.network.cluster_only_gateway || core.network.routing_api;
     core.content.start(is_public, &core.tasks);
@@ -127,7 +128,8 @@ async fn stay_connected(core: Arc<Core>) {
     }
 }
 
-/// Sends the records of this node's keys to each member that connects, because it may have missed their publication.
+/// Sends the records of this node's keys to each member that connects, because it may have missed
+/// their publication.
 async fn share_records(core: Arc<Core>) {
     let mut informed = HashSet::<PeerId>::new();
     loop {

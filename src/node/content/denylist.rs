@@ -6,9 +6,10 @@
 //! ```
 //!
 //! Invariants:
-//! - Pins are kept and replicated whatever the lists say. Fetching, Bitswap to members and the RPC's block commands
-//!   are not filtered.
-//! - The rules are replaced only if all lists can be read. An invalid line is reported, and affects no other line.
+//! - Pins are kept and replicated whatever the lists say. Fetching, Bitswap to members and the
+//!   RPC's block commands are not filtered.
+//! - The rules are replaced only if all lists can be read. An invalid line is reported, and affects
+//!   no other line.
 
 mod files;
 mod filter;
@@ -44,7 +45,8 @@ pub(crate) struct Denylist {
 }
 
 impl Denylist {
-    /// Loads the lists at `paths`, which are relative to `config_dir`. Returns `None` if there are no paths.
+    /// Loads the lists at `paths`, which are relative to `config_dir`. Returns `None` if there are
+    /// no paths.
     pub(crate) async fn open(
         config_dir: &Path,
         paths: &[String],
@@ -81,7 +83,8 @@ impl Denylist {
         tasks.spawn_until_stopped("denylist", watching);
     }
 
-    /// Sets the function that names the IPFS nodes which still get denied blocks. Only the first call has an effect.
+    /// Sets the function that names the IPFS nodes which still get denied blocks. Only the first
+    /// call has an effect.
     pub(crate) fn set_members(&self, members: Members) {
         let _ = self.members.set(members);
     }
@@ -108,7 +111,8 @@ impl Denylist {
     }
 }
 
-/// Fails if the denylists at `paths`, which are relative to `config_dir`, cannot be read or have an invalid line.
+/// Fails if the denylists at `paths`, which are relative to `config_dir`, cannot be read or have an
+/// invalid line.
 pub async fn check_denylists(config_dir: &Path, paths: &[String]) -> Result<(), Error> {
     let fault = Denylist::open(config_dir, paths)
         .await?
@@ -144,12 +148,14 @@ impl net::Blocks for ServedBlocks {
         self.repo.get(cid).ok().flatten().map(Vec::from)
     }
 
-    /// Does not wait for an incomplete index, because other nodes mostly ask for blocks that this one lacks.
+    /// Does not wait for an incomplete index, because other nodes mostly ask for blocks that this
+    /// one lacks.
     fn size(&self, cid: &Cid) -> Option<usize> {
         self.repo.peek_size(cid).map(|n_bytes| n_bytes as usize)
     }
 
-    /// The rules are not searched for a block that the node lacks, because most wants are for such blocks.
+    /// The rules are not searched for a block that the node lacks, because most wants are for such
+    /// blocks.
     fn is_withheld(&self, cid: &Cid, peer: &PeerId) -> bool {
         self.denylist.as_ref().is_some_and(|denylist| {
             self.size(cid).is_none()

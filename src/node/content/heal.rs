@@ -1,15 +1,16 @@
-//! Repairs what the block store has lost: finds the pins that lack blocks, publishes them, and fetches the blocks again.
+//! Repairs what the block store has lost: finds the pins that lack blocks, publishes them, and
+//! fetches the blocks again.
 //!
-//! The index does not know which pins use a block, so each loss starts a traversal of all pins. It reads no leaves, and
-//! the losses that are found meanwhile share the next one.
+//! The index does not know which pins use a block, so each loss starts a traversal of all pins. It
+//! reads no leaves, and the losses that are found meanwhile share the next one.
 //!
-//! A repair is the download of a new pin: the same traversal, and the same queue of the fetcher, in which a stalled
-//! session gives way. Two rules are added:
+//! A repair is the download of a new pin: the same traversal, and the same queue of the fetcher, in
+//! which a stalled session gives way. Two rules are added:
 //!
-//! - A repair asks for few blocks until one arrives, and its attempt ends when it stalls. So thousands of pins without a
-//!   source neither fill the queue nor hold up the others.
-//! - Each round fetches the DAG nodes of all pins before any leaf, into reserved space. While a DAG node is missing, a
-//!   collection must keep all older garbage, and the leaves might not fit.
+//! - A repair asks for few blocks until one arrives, and its attempt ends when it stalls. So
+//!   thousands of pins without a source neither fill the queue nor hold up the others.
+//! - Each round fetches the DAG nodes of all pins before any leaf, into reserved space. While a DAG
+//!   node is missing, a collection must keep all older garbage, and the leaves might not fit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,14 +29,16 @@ use super::pins::{self, Leaves, Progress};
 use super::source::Source;
 use crate::{Core, Error, blocking};
 
-/// Maximum number of damaged pins that are listed and repaired after one traversal. The others are only counted.
+/// Maximum number of damaged pins that are listed and repaired after one traversal. The others are
+/// only counted.
 const MAX_LISTED: usize = 100_000;
 /// Maximum number of lost MFS blocks that are fetched after one traversal.
 const MAX_MFS_BLOCKS: usize = 1024;
-/// Maximum number of attempts at a time, and of the first blocks that they ask for together. That is half of the fetcher's
-/// budget.
+/// Maximum number of attempts at a time, and of the first blocks that they ask for together. That
+/// is half of the fetcher's budget.
 const MAX_ATTEMPTS: usize = 128;
-/// How long an attempt may stall in successive rounds. The first suits a connected source, and the later ones a search.
+/// How long an attempt may stall in successive rounds. The first suits a connected source, and the
+/// later ones a search.
 const STALL_TIMEOUTS: [Duration; 4] = [
     Duration::from_millis(500),
     Duration::from_secs(2),
@@ -208,8 +211,8 @@ fn each_missing(
     Ok(walk.add(root, ()).and_then(|()| walk.finish())?)
 }
 
-/// Returns once the pins are complete or unpinned. It returns earlier once the MFS blocks have arrived or the MFS has
-/// changed, because only another traversal finds what is missing below them.
+/// Returns once the pins are complete or unpinned. It returns earlier once the MFS blocks have
+/// arrived or the MFS has changed, because only another traversal finds what is missing below them.
 async fn repair_all(core: &Core, damage: &Damage, mut repairs: Vec<Repair>) {
     let had_mfs_blocks = has_mfs_blocks(&repairs);
     let mut round = 0;
@@ -219,7 +222,8 @@ async fn repair_all(core: &Core, damage: &Damage, mut repairs: Vec<Repair>) {
             &STALL_TIMEOUTS[..STALL_TIMEOUTS.len() - usize::from(repairs.len() > MAX_ATTEMPTS)];
         let at = round % timeouts.len();
         for fetches in [Lack::Nodes, Lack::Leaves] {
-            // A DAG node may be lost for good, so the rest of its pin gets a short attempt in some later rounds.
+            // A DAG node may be lost for good, so the rest of its pin gets a short attempt in some
+            // later rounds.
             let takes_all = fetches == Lack::Leaves && at == 0 && round > 0;
             let due = repairs.iter().copied().enumerate();
             let due: Vec<_> = due
@@ -249,12 +253,14 @@ struct Pass<'a> {
     fetches: Lack,
     timeout: Duration,
     max_wants: usize,
-    /// Whether an attempt has succeeded. A source is then connected, which the waiting repairs should get to soon.
+    /// Whether an attempt has succeeded. A source is then connected, which the waiting repairs
+    /// should get to soon.
     has_source: AtomicBool,
 }
 
 impl Pass<'_> {
-    /// Runs the repairs that are `due`, each given with its index in `repairs`, and publishes their results.
+    /// Runs the repairs that are `due`, each given with its index in `repairs`, and publishes their
+    /// results.
     async fn run(&self, due: Vec<(usize, Repair)>, repairs: &mut [Repair]) {
         let attempts =
             stream::iter(due).map(|(i, repair)| async move { (i, self.attempt(repair).await) });
@@ -326,7 +332,8 @@ impl Pass<'_> {
         Ok(Lack::Nothing)
     }
 
-    /// Waits until an attempt has stalled or its pin has been removed, and returns what is still lacking.
+    /// Waits until an attempt has stalled or its pin has been removed, and returns what is still
+    /// lacking.
     async fn watch(&self, repair: Repair, progress: &Progress) -> Lack {
         let mut seen = progress.get();
         let mut stalled_for = Duration::ZERO;
@@ -353,7 +360,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Returns how much of the repair's DAG is needed, or `None` if its pin has been removed or the MFS has changed.
+    /// Returns how much of the repair's DAG is needed, or `None` if its pin has been removed or the
+    /// MFS has changed.
     async fn needed_kind(&self, repair: Repair) -> Result<Option<PinKind>, Error> {
         let repo = self.core.repo.clone();
         blocking(move || match repair.mfs_root {

@@ -1,8 +1,9 @@
-//! The mutable file system (MFS) behind the `files/*` RPC: a UnixFS directory tree whose root is in the repository.
+//! The mutable file system (MFS) behind the `files/*` RPC: a UnixFS directory tree whose root is in
+//! the repository.
 //!
-//! An edit is copy-on-write: it rewrites each directory from the changed entry up to the root, and then stores the new
-//! root CID. Edits are serialized and durable before they return. Garbage collection keeps the blocks that the tree
-//! reaches. Error messages match boxo's `mfs` package.
+//! An edit is copy-on-write: it rewrites each directory from the changed entry up to the root, and
+//! then stores the new root CID. Edits are serialized and durable before they return. Garbage
+//! collection keeps the blocks that the tree reaches. Error messages match boxo's `mfs` package.
 
 mod sharded;
 mod splice;
@@ -94,7 +95,8 @@ impl MemoryBudget {
         self.n_bytes += n_bytes;
         if self.n_bytes > MAX_ENTRY_BYTES {
             return Err(Error::message(format!(
-                "the directories on this path are too large to change: their entries exceed the limit of {} MiB",
+                "the directories on this path are too large to change: their entries exceed the \
+                 limit of {} MiB",
                 MAX_ENTRY_BYTES >> 20
             )));
         }
@@ -109,7 +111,8 @@ pub(crate) struct Mfs {
     sizes: SizeCache,
 }
 
-/// An exclusive edit of the MFS tree. The blocks that it writes are protected from garbage collection until it ends.
+/// An exclusive edit of the MFS tree. The blocks that it writes are protected from garbage
+/// collection until it ends.
 pub(crate) struct Edit {
     source: Source,
     sizes: SizeCache,
@@ -125,8 +128,8 @@ impl Mfs {
         }
     }
 
-    /// Waits for earlier MFS edits to finish and starts a new one. `protected` is an existing DAG that the edit will
-    /// link into the tree, and that must not be garbage collected meanwhile.
+    /// Waits for earlier MFS edits to finish and starts a new one. `protected` is an existing DAG
+    /// that the edit will link into the tree, and that must not be garbage collected meanwhile.
     pub(crate) async fn edit(&self, source: Source, protected: Option<Cid>) -> Result<Edit, Error> {
         let edit_lock = Arc::clone(&self.edit_lock)
             .acquire_owned()
@@ -284,8 +287,8 @@ impl Directory {
     }
 }
 
-/// Appends the new blocks of a directory to `out`, and adds the metadata to the last one, which is the root. Each block
-/// is given with its cumulative size.
+/// Appends the new blocks of a directory to `out`, and adds the metadata to the last one, which is
+/// the root. Each block is given with its cumulative size.
 fn push_directory(
     mut nodes: Vec<(Block, u64)>,
     mode: Option<u32>,
@@ -342,7 +345,8 @@ impl Edit {
         &self.source
     }
 
-    /// Creates or replaces the entry at `path`, or removes it if `item` is `None`. The parent directory must exist.
+    /// Creates or replaces the entry at `path`, or removes it if `item` is `None`. The parent
+    /// directory must exist.
     pub(crate) async fn set(&self, path: &str, item: Option<Item>) -> Result<(), Error> {
         self.put(path, item, Vec::new()).await
     }
@@ -381,7 +385,8 @@ impl Edit {
         self.write(blocks, root.cid).await
     }
 
-    /// Sets or removes one entry of a directory. Appends the new blocks to `out`, and returns the new directory.
+    /// Sets or removes one entry of a directory. Appends the new blocks to `out`, and returns the
+    /// new directory.
     async fn set_entry(
         &self,
         cid: Cid,
@@ -450,7 +455,8 @@ impl Edit {
         Ok(cid)
     }
 
-    /// Creates a directory. The CID format defaults to that of the MFS root. Go: boxo `mfs`, `Mkdir`.
+    /// Creates a directory. The CID format defaults to that of the MFS root. Go: boxo `mfs`,
+    /// `Mkdir`.
     pub(crate) async fn mkdir(
         &self,
         path: &str,
@@ -549,7 +555,8 @@ impl Edit {
         let mut mtime = None;
         let block = if cid.codec() == RAW {
             change(&mut mode, &mut mtime);
-            // A raw block cannot hold metadata, so its content is wrapped in a CIDv0 dag-pb node, as in Kubo.
+            // A raw block cannot hold metadata, so its content is wrapped in a CIDv0 dag-pb node,
+            // as in Kubo.
             let like = empty_directory();
             let node = Node {
                 links: Vec::new(),

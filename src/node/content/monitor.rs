@@ -33,7 +33,8 @@ pub struct StoreStatus {
     pub scrubbed_bytes: u64,
     /// Bytes of blocks that are still in the LMDB file of an earlier release.
     pub unconverted_bytes: u64,
-    /// Current faults, such as an offline directory. Each consists of complete sentences and includes a remedy.
+    /// Current faults, such as an offline directory. Each consists of complete sentences and
+    /// includes a remedy.
     pub faults: Vec<String>,
 }
 
@@ -68,18 +69,19 @@ impl StoreMonitor {
         let conditions = [
             (
                 health.coverage() < Coverage::Packs,
-                "The block index is being built from the pack files, so some blocks cannot be read yet. The log shows the \
-                 progress.",
+                "The block index is being built from the pack files, so some blocks cannot be \
+                 read yet. The log shows the progress.",
             ),
             (
                 repo.has_lost_pins(),
-                "The IPFS node's list of pins was damaged, so automatic garbage collection is suspended. The cluster pins \
-                 its content again. Restore any pins of your own and the MFS, and then run \"ipfs-cluster-ctl ipfs gc\".",
+                "The IPFS node's list of pins was damaged, so automatic garbage collection is \
+                 suspended. The cluster pins its content again. Restore any pins of your own and \
+                 the MFS, and then run \"ipfs-cluster-ctl ipfs gc\".",
             ),
             (
                 damage.is_mfs_damaged.load(Relaxed),
-                "The MFS has lost blocks, which are being fetched. If no other node has them, add the content again or \
-                 remove it with \"ipfs files rm\".",
+                "The MFS has lost blocks, which are being fetched. If no other node has them, \
+                 add the content again or remove it with \"ipfs files rm\".",
             ),
         ];
         let mut faults = blocks.faults();
@@ -109,15 +111,15 @@ impl StoreMonitor {
         }
     }
 
-    /// Subscribes to the roots of the node's pins that lack blocks. The node fetches the missing blocks itself, and then
-    /// publishes a shorter list.
+    /// Subscribes to the roots of the node's pins that lack blocks. The node fetches the missing
+    /// blocks itself, and then publishes a shorter list.
     pub fn damaged_pins(&self) -> watch::Receiver<Arc<[Cid]>> {
         self.damage.pins.subscribe()
     }
 }
 
-/// Rebuilds the index of a stopped node's block store, and returns the number of blocks and their size in bytes.
-/// `folder` is the configuration directory. Performs blocking I/O.
+/// Rebuilds the index of a stopped node's block store, and returns the number of blocks and their
+/// size in bytes. `folder` is the configuration directory. Performs blocking I/O.
 pub fn rebuild_index(
     config: &Embedded,
     blockstore: &Blockstore,

@@ -19,11 +19,14 @@ use crate::{Error, blocking};
 
 /// Maximum number of blocks looked up in the repository in one batch.
 const CHUNK: usize = 64;
-/// Maximum number of bytes read for one batch of local block lookups. The batch's remaining blocks are queued again.
+/// Maximum number of bytes read for one batch of local block lookups. The batch's remaining blocks
+/// are queued again.
 const MAX_CHUNK_BYTES: usize = 4 << 20;
-/// Maximum number of concurrent fetches for one pin. The fetcher separately limits the bytes of all fetches.
+/// Maximum number of concurrent fetches for one pin. The fetcher separately limits the bytes of all
+/// fetches.
 const MAX_WANTS: usize = 512;
-/// Time after a write during which a new pin does not read the block again, so that an upload is hashed only once.
+/// Time after a write during which a new pin does not read the block again, so that an upload is
+/// hashed only once.
 const TRUST_LEAVES_FOR: Duration = Duration::from_secs(3600);
 
 /// Whether a traversal reads the stored blocks that have no links.
@@ -64,7 +67,8 @@ enum BlockLookup {
     /// The block is stored locally, with this size and these links.
     Block(u64, LinkList<()>),
     Missing,
-    /// The block must be looked up again later, because its batch of repository reads had reached the byte limit.
+    /// The block must be looked up again later, because its batch of repository reads had reached
+    /// the byte limit.
     Postponed,
 }
 
@@ -77,16 +81,17 @@ impl BlockLookup {
     }
 }
 
-/// Result of looking up a batch of blocks in the repository, or of fetching one block from the network.
+/// Result of looking up a batch of blocks in the repository, or of fetching one block from the
+/// network.
 struct Step {
     blocks: Vec<(Cid, BlockLookup)>,
     /// True for a repository lookup, and false for a network fetch.
     was_local: bool,
 }
 
-/// Fetches all missing blocks of the DAG at `root`. The traversal is depth first, which keeps the frontier small.
-/// Fetches run concurrently with local lookups, so a slow block delays only its own descendants. Until the first
-/// fetch has succeeded, at most `max_wants` run at a time.
+/// Fetches all missing blocks of the DAG at `root`. The traversal is depth first, which keeps the
+/// frontier small. Fetches run concurrently with local lookups, so a slow block delays only its own
+/// descendants. Until the first fetch has succeeded, at most `max_wants` run at a time.
 pub(crate) async fn walk(
     source: &Source,
     root: Cid,
@@ -108,7 +113,8 @@ pub(crate) async fn walk(
         {
             steps.push(Box::pin(fetch(source, cid)));
         }
-        // Only one batch of repository lookups runs at a time, so that unvisited links accumulate into larger batches.
+        // Only one batch of repository lookups runs at a time, so that unvisited links accumulate
+        // into larger batches.
         if !has_lookup && !todo.is_empty() && steps.len() + missing.len() + CHUNK <= MAX_WANTS {
             let mut chunk = Vec::new();
             while chunk.len() < CHUNK
@@ -162,7 +168,8 @@ async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
     })
 }
 
-/// Looks up blocks in the repository, after marking them as live for any running garbage collection.
+/// Looks up blocks in the repository, after marking them as live for any running garbage
+/// collection.
 async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result<Step, Error> {
     let repo = source.repo().clone();
     blocking(move || {
@@ -198,7 +205,8 @@ async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result
                     data: block.clone(),
                     is_spare: false,
                 };
-                // A DAG node that was uploaded as a raw block came without the blocks that its long CIDs contain.
+                // A DAG node that was uploaded as a raw block came without the blocks that its long
+                // CIDs contain.
                 for inner in ipld::stored_apart(&stored) {
                     if !matches!(repo.lookup(&inner.cid)?, Lookup::Present(_)) {
                         to_write.push(inner);
@@ -247,7 +255,8 @@ pub(crate) async fn pin(
         .map_err(|cause| Error::message(format!("pin: {cause}")))
 }
 
-/// Pins `to` recursively, using the same pin name as `from`. If `unpins` is set, also unpins `from`.
+/// Pins `to` recursively, using the same pin name as `from`. If `unpins` is set, also unpins
+/// `from`.
 pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
     let repo = source.repo().clone();
     let (is_from, is_to) =
@@ -281,7 +290,8 @@ pub(crate) fn all(repo: Repo) -> BoxStream<'static, Result<(Cid, Pin), Error>> {
     pages.try_flatten().boxed()
 }
 
-/// Visits each block below the recursive pins once, using only local blocks. A missing DAG node is an error.
+/// Visits each block below the recursive pins once, using only local blocks. A missing DAG node is
+/// an error.
 pub(crate) struct IndirectPins {
     pins: BoxStream<'static, Result<(Cid, Pin), Error>>,
     walk: Distinct,

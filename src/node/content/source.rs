@@ -1,4 +1,5 @@
-//! Supplies the blocks of a request from the local repository, falling back to the network, and resolves its names.
+//! Supplies the blocks of a request from the local repository, falling back to the network, and
+//! resolves its names.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ pub(crate) async fn compute<R: Send + 'static>(
     read::compute(n_bytes, move || Ok(job())).await?
 }
 
-/// A [`read::Source`] over the node's repository, with what a request needs to write blocks and resolve names.
+/// A [`read::Source`] over the node's repository, with what a request needs to write blocks and
+/// resolve names.
 #[derive(Clone)]
 pub(crate) struct Source {
     reader: read::Source,
@@ -91,7 +93,8 @@ impl Source {
         })
     }
 
-    /// Confines the source to the cluster's content. Other blocks are not found, even if they are stored.
+    /// Confines the source to the cluster's content. Other blocks are not found, even if they are
+    /// stored.
     pub(crate) fn within(self, scope: Scope) -> Self {
         self.reading_from(Blocks {
             scope: Some(Arc::new(scope)),
@@ -137,7 +140,8 @@ impl Source {
         })
     }
 
-    /// Like [`Self::resolve`], for the content that a request reads. The filter sees every path that leads to it.
+    /// Like [`Self::resolve`], for the content that a request reads. The filter sees every path
+    /// that leads to it.
     pub(crate) async fn open(&self, path: &Path) -> Result<Resolved, Error> {
         let (path, max_age) = self.follow(path.clone()).await?;
         self.enter(&path)?;
@@ -149,7 +153,8 @@ impl Source {
         })
     }
 
-    /// Resolves the name at the start of a mutable path. Returns the immutable path and how long it may be cached.
+    /// Resolves the name at the start of a mutable path. Returns the immutable path and how long it
+    /// may be cached.
     pub(crate) async fn follow(&self, path: Path) -> Result<(Path, Option<Duration>), Error> {
         let Path::Mutable { name, segments } = path else {
             return Ok((path, None));

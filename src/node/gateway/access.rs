@@ -1,11 +1,12 @@
-//! Protects the gateway from the web pages of strangers: `gateway_allowed_hosts` and `gateway_allowed_origins`.
+//! Protects the gateway from the web pages of strangers: `gateway_allowed_hosts` and
+//! `gateway_allowed_origins`.
 //!
 //! A page has three ways to read what a gateway on the user's machine serves:
 //!
 //! - It fetches it across origins. Only allowed origins get CORS headers.
 //! - It points its own domain at the machine (DNS rebinding). Only allowed hosts are served.
-//! - It links to an identity CID that contains its script, which then runs in the gateway's own origin. If origins are
-//!   restricted, such content is sandboxed.
+//! - It links to an identity CID that contains its script, which then runs in the gateway's own
+//!   origin. If origins are restricted, such content is sandboxed.
 
 use std::sync::Arc;
 
@@ -24,7 +25,8 @@ use super::host::Hosts;
 use super::response::text_response;
 use crate::names::published::PublishedHosts;
 
-/// A response extension for content that is part of its own URL, and is served in the gateway's shared origin.
+/// A response extension for content that is part of its own URL, and is served in the gateway's
+/// shared origin.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Inlined;
 
@@ -86,8 +88,8 @@ impl Access {
         })
     }
 
-    /// Returns a host of the request that is not allowed. `X-Forwarded-Host` cannot replace the check of `Host`,
-    /// because a rebound page can set it.
+    /// Returns a host of the request that is not allowed. `X-Forwarded-Host` cannot replace the
+    /// check of `Host`, because a rebound page can set it.
     fn refused_host(&self, request: &Request) -> Option<String> {
         if self.hosts.is_empty() {
             return None;

@@ -1,5 +1,6 @@
-//! Serves single blocks, either raw (`?format=raw`) or as JSON and CBOR documents. Blocks are never converted to
-//! another codec, because the client could not verify the result. See <https://specs.ipfs.tech/ipips/ipip-0524/>.
+//! Serves single blocks, either raw (`?format=raw`) or as JSON and CBOR documents. Blocks are never
+//! converted to another codec, because the client could not verify the result. See
+//! <https://specs.ipfs.tech/ipips/ipip-0524/>.
 
 use cluster_compat::http::respond::{Body, Response};
 use http::StatusCode;
@@ -24,7 +25,8 @@ pub(super) async fn raw(
     serve(source, resolved, request, Format::Raw).await
 }
 
-/// Returns the format in which a document is served. Fails if the client requests a codec other than the block's.
+/// Returns the format in which a document is served. Fails if the client requests a codec other
+/// than the block's.
 pub(super) fn document_format(
     native_format: Option<Format>,
     request: &ContentRequest<'_>,
@@ -42,14 +44,15 @@ pub(super) fn document_format(
     }
     let has = native_format.map_or("another codec", Format::query_value);
     let message = format!(
-        "format {:?} requested but the block has {has}: codec conversion is not supported, fetch the raw block with \
-         ?format=raw and convert it",
+        "format {:?} requested but the block has {has}: codec conversion is not supported, fetch \
+         the raw block with ?format=raw and convert it",
         wanted.query_value()
     );
     Err(GatewayError::new(StatusCode::NOT_ACCEPTABLE, message))
 }
 
-/// Returns whether a document is rendered as an HTML preview. Browsers cannot display DAG-JSON or DAG-CBOR.
+/// Returns whether a document is rendered as an HTML preview. Browsers cannot display DAG-JSON or
+/// DAG-CBOR.
 pub(super) fn is_previewed(native_format: Option<Format>, request: &ContentRequest<'_>) -> bool {
     request.format.is_none()
         && matches!(native_format, Some(Format::DagJson | Format::DagCbor))
@@ -65,7 +68,8 @@ pub(super) async fn document(
 ) -> Result<Response, GatewayError> {
     if !resolved.remainder.is_empty() {
         let message = format!(
-            "{:?} is inside of the block {}: only links can be followed; read the whole block, /ipfs/{1}",
+            "{:?} is inside of the block {}: only links can be followed; read the whole block, \
+             /ipfs/{1}",
             resolved.remainder.join("/"),
             resolved.cid
         );
@@ -128,7 +132,8 @@ async fn serve(
     Ok(response)
 }
 
-/// Sets the `Content-Type` and `Content-Disposition` of a response. The `filename` parameter overrides `name`.
+/// Sets the `Content-Type` and `Content-Disposition` of a response. The `filename` parameter
+/// overrides `name`.
 pub(super) fn set_content_headers(
     response: &mut Response,
     format: Format,

@@ -1,11 +1,11 @@
 //! The memory budget of the gateway's responses, on top of [`admission`].
 //!
-//! - A response reserves its memory before it reads content, but after the root of the content has been found. Requests
-//!   for absent content therefore hold none.
+//! - A response reserves its memory before it reads content, but after the root of the content has
+//!   been found. Requests for absent content therefore hold none.
 //! - Short responses have a pool of their own, so that pages never queue behind long downloads.
 //! - Only a few downloads of files read far ahead, so that many slow ones fit.
-//! - A share lasts until the last byte of its response has left the process. A request that waits for one closes the
-//!   connections of stalled readers.
+//! - A share lasts until the last byte of its response has left the process. A request that waits
+//!   for one closes the connections of stalled readers.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::pin::Pin;
@@ -38,7 +38,8 @@ const SHORT_DIVISOR: u64 = 4;
 const FREE_BYTES: u64 = 32 << 10;
 /// The largest short response, which is also the largest block.
 pub(super) const SHORT_BYTES: u64 = 2 << 20;
-/// Number of blocks that a long response holds: those that are read ahead, and those that are being sent.
+/// Number of blocks that a long response holds: those that are read ahead, and those that are being
+/// sent.
 const HELD_BLOCKS: u64 = 10;
 /// The share of a long response until the size of its blocks is known.
 pub(super) const LONG_BYTES: u64 = HELD_BLOCKS << 20;
@@ -50,7 +51,8 @@ const NARROW_HELD_BLOCKS: u64 = 3;
 /// The smallest block size that is assumed. It is the default chunk size of files.
 const MIN_BLOCK_BYTES: u64 = 256 << 10;
 
-/// How long a request waits for memory. It is below the timeout of the request, whose message blames the content.
+/// How long a request waits for memory. It is below the timeout of the request, whose message
+/// blames the content.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The memory that the responses of all gateway listeners share.
@@ -64,7 +66,8 @@ pub(crate) struct Budget {
 /// The memory of one response.
 pub(super) struct Reservation {
     share: Share,
-    /// The number of blocks that the share is for, if it is an estimate that follows the size of the blocks that are sent.
+    /// The number of blocks that the share is for, if it is an estimate that follows the size of
+    /// the blocks that are sent.
     n_blocks: Option<u64>,
     _far_ahead: Option<OwnedSemaphorePermit>,
 }
@@ -100,12 +103,14 @@ impl Budget {
         }
     }
 
-    /// Waits for the memory of a response that reads up to `n_bytes`. Returns `None` if it needs none.
+    /// Waits for the memory of a response that reads up to `n_bytes`. Returns `None` if it needs
+    /// none.
     pub(super) async fn reserve(&self, n_bytes: u64) -> Result<Option<Reservation>, GatewayError> {
         self.take(n_bytes, HELD_BLOCKS, None).await
     }
 
-    /// Like [`Self::reserve`] for a file. Also returns how many of its blocks may be read at a time.
+    /// Like [`Self::reserve`] for a file. Also returns how many of its blocks may be read at a
+    /// time.
     pub(super) async fn reserve_file(
         &self,
         n_bytes: u64,
@@ -157,8 +162,8 @@ impl Reservation {
         if let Some(length) = body.size_hint().exact() {
             head.headers.entry(CONTENT_LENGTH).or_insert(length.into());
         }
-        // The first pieces of an archive may be headers, so they say little about the rest. A file has a length, and only
-        // its first piece can be less than a block.
+        // The first pieces of an archive may be headers, so they say little about the rest. A file
+        // has a length, and only its first piece can be less than a block.
         let sample_bytes = if head.headers.contains_key(CONTENT_LENGTH) {
             1
         } else {
@@ -204,8 +209,8 @@ pub(super) fn layer(handler: Handler) -> Handler {
     })
 }
 
-/// Returns the address by which memory is shared. A reverse proxy on this machine appends its client to
-/// `X-Forwarded-For`. An IPv6 client has a whole /64 network.
+/// Returns the address by which memory is shared. A reverse proxy on this machine appends its
+/// client to `X-Forwarded-For`. An IPv6 client has a whole /64 network.
 fn client_of(request: &Request, peer: PeerAddr) -> PeerAddr {
     let PeerAddr::Ip(direct) = peer else {
         return peer;

@@ -12,7 +12,8 @@ use super::host::Origin;
 use super::response::{GatewayError, redirect};
 use crate::names::{self, ipns};
 
-/// Converts `?uri=ipfs://…` to a gateway path. Browsers send this query if the gateway is their protocol handler.
+/// Converts `?uri=ipfs://…` to a gateway path. Browsers send this query if the gateway is their
+/// protocol handler.
 pub(super) fn protocol_handler_path(
     url_path: &str,
     query: &Query,
@@ -37,7 +38,8 @@ pub(super) fn protocol_handler_path(
     )))
 }
 
-/// Redirects a non-canonical content path, and rejects the registration of a service worker for a whole namespace.
+/// Redirects a non-canonical content path, and rejects the registration of a service worker for a
+/// whole namespace.
 pub(super) fn canonical_redirect(
     text: &str,
     origin: &Origin,
@@ -67,7 +69,8 @@ pub(super) fn canonical_redirect(
         let location = format!("/{root}{}{query}", headers::escape(&rest));
         return redirect(StatusCode::MOVED_PERMANENTLY, &location).map(Some);
     }
-    // An IPNS name has one canonical URL, in lower-case base 36, because subdomains are case-insensitive.
+    // An IPNS name has one canonical URL, in lower-case base 36, because subdomains are
+    // case-insensitive.
     let peer = names::parse_ipns_name(root).filter(|_| namespace == "ipns");
     let name =
         peer.map(|peer| multibase::encode(Base::Base36Lower, ipns::name_cid(&peer).to_bytes()));

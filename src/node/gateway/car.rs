@@ -20,18 +20,21 @@ use super::{IMMUTABLE, X_IPFS_ROOTS, block, listing};
 use crate::Error;
 use crate::content::source::Source;
 
-/// The empty identity CID, used as the root of a CAR whose path does not exist. Go: boxo `gateway`, `emptyRoot`.
+/// The empty identity CID, used as the root of a CAR whose path does not exist. Go: boxo `gateway`,
+/// `emptyRoot`.
 const EMPTY_ROOT: &str = "bafkqaaa";
 
-/// Maximum number of distinct blocks in a CAR without duplicates: 850 GiB in chunks of the default size.
+/// Maximum number of distinct blocks in a CAR without duplicates: 850 GiB in chunks of the default
+/// size.
 const MAX_BLOCKS: usize = 3_500_000;
 
-/// Parameters of a CAR request. The response's `ETag` is a hash of this struct's `Debug` output, so renaming a field
-/// changes the `ETag`.
+/// Parameters of a CAR request. The response's `ETag` is a hash of this struct's `Debug` output, so
+/// renaming a field changes the `ETag`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Options {
     scope: Scope,
-    /// The `entity-bytes` range: offsets of the first and last byte. Negative offsets count from the end of the file.
+    /// The `entity-bytes` range: offsets of the first and last byte. Negative offsets count from
+    /// the end of the file.
     bytes: (i64, Option<i64>),
     /// Whether the client requested duplicate blocks with `dups=y`.
     repeats: bool,
@@ -64,8 +67,8 @@ impl Options {
         .wanted(Vec::new(), cid, u64::MAX)
     }
 
-    /// Parses CAR parameters from the query, falling back to the `Accept` header. The error is a message for the
-    /// client.
+    /// Parses CAR parameters from the query, falling back to the `Accept` header. The error is a
+    /// message for the client.
     pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Self, String> {
         let accept = headers
             .get(ACCEPT)
@@ -126,8 +129,8 @@ impl Options {
         })
     }
 
-    /// Returns the specification for exporting the blocks along a path and the DAG at its target `end`. `size` is the
-    /// target's file size.
+    /// Returns the specification for exporting the blocks along a path and the DAG at its target
+    /// `end`. `size` is the target's file size.
     pub(super) fn wanted(&self, path_blocks: Vec<Cid>, end: Cid, size: u64) -> ExportSpec {
         let reach = match self.scope {
             Scope::All => ExportScope::All,
@@ -146,7 +149,8 @@ impl Options {
         }
     }
 
-    /// Returns whether the byte range has a negative offset, which requires the file size to resolve.
+    /// Returns whether the byte range has a negative offset, which requires the file size to
+    /// resolve.
     pub(super) fn needs_size(&self) -> bool {
         self.scope == Scope::Entity && (self.bytes.0 < 0 || self.bytes.1.is_some_and(|to| to < 0))
     }
@@ -243,7 +247,8 @@ async fn respond(
         "" => root.to_string(),
         last => format!("{root}_{last}"),
     };
-    // The first chunk is only the CAR header, so a second chunk is awaited to detect a missing first block.
+    // The first chunk is only the CAR header, so a second chunk is awaited to detect a missing
+    // first block.
     let mut response = Response::new(prefetched_body(write(source.reader(), wanted), 2).await?);
     block::set_content_headers(
         &mut response,
@@ -270,8 +275,8 @@ fn range(text: &str) -> Option<(i64, Option<i64>)> {
     } else {
         Some(to.parse().ok()?)
     };
-    // The file size is not known yet, so the offsets can be compared only if both count from the start or both from the
-    // end.
+    // The file size is not known yet, so the offsets can be compared only if both count from the
+    // start or both from the end.
     let is_backwards = to.is_some_and(|to| (from >= 0) == (to >= 0) && from > to);
     (!is_backwards).then_some((from, to))
 }

@@ -1,4 +1,5 @@
-//! The gateway's `cluster_only_gateway` mode, in which it serves only the cluster's content and asks only members.
+//! The gateway's `cluster_only_gateway` mode, in which it serves only the cluster's content and
+//! asks only members.
 
 use http::StatusCode;
 use ipld::read::path::Path;
@@ -36,7 +37,8 @@ pub(super) fn source(core: &Core, is_offline: bool) -> Source {
         .within(Scope::new(core.content.clone(), is_offline))
 }
 
-/// Fails if the source is confined to the cluster's content, and the root of a path is not part of it.
+/// Fails if the source is confined to the cluster's content, and the root of a path is not part of
+/// it.
 pub(super) async fn check_root(source: &Source, path: &Path) -> Result<(), GatewayError> {
     let (Some(scope), Path::Immutable { root, .. }) = (source.scope(), path) else {
         return Ok(());

@@ -10,8 +10,8 @@ use super::format::Format;
 use super::response::GatewayError;
 use super::{ContentRequest, IMMUTABLE, block, headers, listing, preview};
 
-/// Returns the possible `ETag` values of the response. The first is the default, and the second, if any, applies to a
-/// directory listing.
+/// Returns the possible `ETag` values of the response. The first is the default, and the second, if
+/// any, applies to a directory listing.
 pub(super) fn etags(
     resolved: &Resolved,
     native_format: Option<Format>,

@@ -1,5 +1,5 @@
-//! Looks for denied content before a response starts, so that the client gets status 410 instead of a 304 or a body that
-//! breaks off. The request's `Source` refuses every denied block anyway.
+//! Looks for denied content before a response starts, so that the client gets status 410 instead of
+//! a 304 or a body that breaks off. The request's `Source` refuses every denied block anyway.
 
 use ipld::read::car::Export;
 use ipld::read::path::{Namespace, Path, Resolved};
@@ -50,7 +50,8 @@ pub(super) async fn check(
     }
 }
 
-/// Fails if the target of a `_redirects` rule is denied, either below the website's CID or below its name.
+/// Fails if the target of a `_redirects` rule is denied, either below the website's CID or below
+/// its name.
 pub(super) fn enter_target(
     source: &Source,
     target: &Path,

@@ -12,8 +12,9 @@ use super::response::{GatewayError, prefetched_body};
 use super::{ContentRequest, media_type, sniff};
 use crate::content::source::Source;
 
-/// Serves a file. The extension of `name` determines the media type, unless the `filename` parameter overrides it.
-/// It cannot on a site, where a link could otherwise turn any file into a page of that origin.
+/// Serves a file. The extension of `name` determines the media type, unless the `filename`
+/// parameter overrides it. It cannot on a site, where a link could otherwise turn any file into a
+/// page of that origin.
 pub(super) async fn serve(
     source: &Source,
     entry: &Entry,
@@ -38,7 +39,8 @@ pub(super) async fn serve(
     let prefetch = request.reserve_file(n_bytes).await?;
     let kind = match media_type::by_name(name) {
         Some(kind) => Some(kind),
-        // The start of the file is not fetched just to sniff its type, because it may be unavailable on the network.
+        // The start of the file is not fetched just to sniff its type, because it may be
+        // unavailable on the network.
         None if part.range.start > 0 => None,
         None => Some(type_of(source, entry).await?),
     };

@@ -37,7 +37,8 @@ const ALL: [(Format, &str, &str); 8] = [
 ];
 
 impl Format {
-    /// Returns the requested format. The query takes precedence over the first supported media type in `Accept`.
+    /// Returns the requested format. The query takes precedence over the first supported media type
+    /// in `Accept`.
     pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Option<Self>, GatewayError> {
         let wanted = query.get("format");
         if !wanted.is_empty() {

@@ -30,8 +30,8 @@ pub(super) fn etag(cid: &Cid, format: Option<Format>) -> String {
     }
 }
 
-/// Builds a `Cache-Control` value with `max-age` and optionally `stale-while-revalidate`. Returns `None` if the maximum
-/// age is unknown or zero.
+/// Builds a `Cache-Control` value with `max-age` and optionally `stale-while-revalidate`. Returns
+/// `None` if the maximum age is unknown or zero.
 pub(super) fn cache_control(
     max_age: Option<Duration>,
     stale: Option<Duration>,
@@ -47,8 +47,8 @@ pub(super) fn cache_control(
     .ok()
 }
 
-/// Makes caches revalidate a response by its `ETag` before each use. Browsers would otherwise keep a redirect for ever.
-/// `Last-Modified` is removed, because a rollback makes it go backwards.
+/// Makes caches revalidate a response by its `ETag` before each use. Browsers would otherwise keep
+/// a redirect for ever. `Last-Modified` is removed, because a rollback makes it go backwards.
 pub(super) fn require_revalidation(headers: &mut HeaderMap) {
     headers.remove(LAST_MODIFIED);
     if headers
@@ -95,7 +95,8 @@ impl Disposition {
     }
 }
 
-/// Returns the file name of a content path, or an empty string if the path ends at its root CID or domain.
+/// Returns the file name of a content path, or an empty string if the path ends at its root CID or
+/// domain.
 pub(super) fn file_name(path: &str) -> &str {
     path.split('/')
         .filter(|segment| !segment.is_empty())

@@ -30,7 +30,8 @@ use crate::names::{ipns, parse_ipns_name};
 
 /// Maximum length of a DNS label. See RFC 1034, section 3.1.
 const MAX_LABEL: usize = 63;
-/// Maximum length of the `Host` header. A domain has at most 253 bytes, and generated pages repeat the host in links.
+/// Maximum length of the `Host` header. A domain has at most 253 bytes, and generated pages repeat
+/// the host in links.
 const MAX_HOST_BYTES: usize = 512;
 /// Namespaces allowed in subdomains. `p2p` and `ipld` are accepted because Kubo accepts them.
 const NAMESPACES: [&str; 4] = ["ipfs", "ipns", "p2p", "ipld"];
@@ -53,7 +54,8 @@ pub(super) enum Route {
         /// The content path, such as `/ipfs/CID/a`.
         path: String,
         origin: Origin,
-        /// Whether deserialized responses such as files are allowed. If false, only trustless requests are served.
+        /// Whether deserialized responses such as files are allowed. If false, only trustless
+        /// requests are served.
         allows_deserialized: bool,
     },
     /// Redirect to this URL, which serves the same content in an isolated origin.
@@ -135,14 +137,15 @@ impl Hosts {
         check_host(host).is_ok() && (self.find(host).is_some() || self.subdomain(host).is_some())
     }
 
-    /// Returns whether a request is for a content subdomain, all of whose paths belong to the content.
+    /// Returns whether a request is for a content subdomain, all of whose paths belong to the
+    /// content.
     pub(super) fn is_subdomain(&self, head: &Parts) -> bool {
         let host = host_of(head);
         check_host(&host).is_ok() && self.find(&host).is_none() && self.subdomain(&host).is_some()
     }
 
-    /// Finds the gateway settings for a host, with or without its port. In a pattern, `*` matches all or part of a
-    /// label.
+    /// Finds the gateway settings for a host, with or without its port. In a pattern, `*` matches
+    /// all or part of a label.
     fn find(&self, host: &str) -> Option<&PublicGateway> {
         let host = host.to_ascii_lowercase();
         let name = without_port(&host);
@@ -161,7 +164,8 @@ impl Hosts {
     /// Splits a host of the form `ROOT.NAMESPACE.GATEWAY` into its parts.
     fn subdomain<'a>(&'a self, host: &'a str) -> Option<Subdomain<'a>> {
         let dots: Vec<usize> = host.match_indices('.').map(|(at, _)| at).collect();
-        // The shortest gateway suffix is tried first, because `ROOT` in `ROOT.NAMESPACE.GATEWAY` may contain dots too.
+        // The shortest gateway suffix is tried first, because `ROOT` in `ROOT.NAMESPACE.GATEWAY`
+        // may contain dots too.
         dots.windows(2).rev().find_map(|pair| {
             let namespace = &host[pair[0] + 1..pair[1]];
             let gateway_host = &host[pair[1] + 1..];
@@ -206,7 +210,8 @@ impl Subdomain<'_> {
         let mut root = root.to_owned();
         if let Ok(cid) = parse_cid(&root) {
             let is_key = matches!(namespace, "ipns" | "p2p");
-            // A non-canonical CID is redirected, so that each piece of content has exactly one origin.
+            // A non-canonical CID is redirected, so that each piece of content has exactly one
+            // origin.
             if label(&root, &cid)? != root || (is_key && cid.codec() != LIBP2P_KEY) {
                 let path = format!("/{namespace}/{root}{path}");
                 let location =
@@ -215,8 +220,8 @@ impl Subdomain<'_> {
             }
         } else if namespace == "ipns" && is_inlined(&root) {
             let domain = uninline_domain(&root);
-            // The subdomain label may be a domain whose dots are encoded as dashes. Use the decoded domain, unless only
-            // the literal label has a DNSLink record.
+            // The subdomain label may be a domain whose dots are encoded as dashes. Use the decoded
+            // domain, unless only the literal label has a DNSLink record.
             if links.has(&domain).await || !links.has(&root).await {
                 root = domain;
             }
@@ -234,7 +239,8 @@ pub(super) fn is_published(links: &DnsLinks, head: &Parts) -> bool {
     links.is_published(without_port(&host_of(head)))
 }
 
-/// Resolves the `..` segments of a URL path, so that they cannot leave a website or a gateway's configured paths.
+/// Resolves the `..` segments of a URL path, so that they cannot leave a website or a gateway's
+/// configured paths.
 fn without_parents(path: &str) -> Cow<'_, str> {
     if path.split('/').all(|segment| segment != "..") {
         return path.into();
@@ -255,7 +261,8 @@ fn without_parents(path: &str) -> Cow<'_, str> {
     format!("/{}{slash}", kept.join("/")).into()
 }
 
-/// Returns the host that the client requested, preferring the `X-Forwarded-Host` header of a reverse proxy.
+/// Returns the host that the client requested, preferring the `X-Forwarded-Host` header of a
+/// reverse proxy.
 fn host_of(head: &Parts) -> String {
     let text = |name: &str| {
         let value = head.headers.get(name).and_then(|value| value.to_str().ok());
@@ -274,7 +281,8 @@ fn host_of(head: &Parts) -> String {
         .unwrap_or_default()
 }
 
-/// Rejects a request that names a malformed host anywhere. Every request must pass this before it is routed.
+/// Rejects a request that names a malformed host anywhere. Every request must pass this before it
+/// is routed.
 pub(super) fn check_request(head: &Parts) -> Result<(), GatewayError> {
     let headers = ["host", "x-forwarded-host"]
         .into_iter()
@@ -341,7 +349,8 @@ fn is_https(headers: &HeaderMap) -> bool {
         .is_some_and(|proto| proto.as_bytes().eq_ignore_ascii_case(b"https"))
 }
 
-/// Returns the subdomain URL for a content path, or `None` if the path cannot be served from a subdomain.
+/// Returns the subdomain URL for a content path, or `None` if the path cannot be served from a
+/// subdomain.
 async fn subdomain_url(
     links: &DnsLinks,
     head: &Parts,
@@ -374,7 +383,8 @@ async fn subdomain_url(
             let cid = Cid::new_v1(cid.codec(), *cid.hash());
             label(&cid.to_string(), &cid)?
         }
-        // An invalid CID is not redirected to a subdomain, so that the client gets the path parser's precise error.
+        // An invalid CID is not redirected to a subdomain, so that the client gets the path
+        // parser's precise error.
         None if namespace != "ipns" => return Ok(None),
         None => {
             let domain = if is_inlined(root) {
@@ -427,7 +437,8 @@ fn is_inlined(root: &str) -> bool {
     !root.contains('.') && root.contains('-')
 }
 
-/// Encodes `my.v-long.example.com` as `my-v--long-example-com`, because a wildcard certificate covers only one label.
+/// Encodes `my.v-long.example.com` as `my-v--long-example-com`, because a wildcard certificate
+/// covers only one label.
 fn inline_domain(domain: &str) -> Result<String, GatewayError> {
     let label = domain.replace('-', "--").replace('.', "-");
     if label.len() <= MAX_LABEL {

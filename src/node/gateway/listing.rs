@@ -22,7 +22,8 @@ use crate::content::source::Source;
 const MAX_LISTED: usize = 10_000;
 /// Maximum total size of the HTML rows of a listing. Each row repeats the path of the directory.
 const MAX_ROWS_BYTES: usize = 8 << 20;
-/// `max-age` of a directory listing. Listings are not immutable, because their layout can change between versions.
+/// `max-age` of a directory listing. Listings are not immutable, because their layout can change
+/// between versions.
 const LISTING_AGE: Duration = Duration::from_secs(604_800);
 /// `stale-while-revalidate` period of a directory listing.
 const STALE_AGE: Duration = Duration::from_secs(2_678_400);
@@ -71,7 +72,8 @@ pub(super) async fn serve(
                 let message = "index.html could not be read: not a file";
                 return Err(GatewayError::new(StatusCode::UNPROCESSABLE_ENTITY, message));
             }
-            // The directory's CID is a valid entity tag for `index.html`, because it changes whenever the file does.
+            // The directory's CID is a valid entity tag for `index.html`, because it changes
+            // whenever the file does.
             let etag = headers::etag(&entry.cid, None);
             return file::serve(source, &index, request, "index.html", &etag).await;
         }
@@ -122,7 +124,8 @@ async fn page(
             if has_more {
                 break;
             }
-            // Names longer than the path limit are truncated, because no request can reach them anyway.
+            // Names longer than the path limit are truncated, because no request can reach them
+            // anyway.
             if link.name.len() > path::MAX_PATH_BYTES {
                 link.name = [&link.name[..path::MAX_PATH_BYTES], "\u{2026}".as_bytes()].concat();
             }
@@ -162,7 +165,8 @@ async fn page(
     Ok(pages::page(&request.text, &body))
 }
 
-/// Renders the table row of a directory entry. `directory_url` is the directory's URL, escaped for HTML.
+/// Renders the table row of a directory entry. `directory_url` is the directory's URL, escaped for
+/// HTML.
 fn row(link: &PbLink, directory_url: &str, request: &ContentRequest<'_>) -> String {
     let cid = link.long_cid.as_deref().map_or_else(
         || link.cid.to_string(),

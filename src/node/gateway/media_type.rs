@@ -1,7 +1,9 @@
-//! Chooses a file's media type by its extension. Go: `mime.TypeByExtension`, which Kubo's gateway uses.
+//! Chooses a file's media type by its extension. Go: `mime.TypeByExtension`, which Kubo's gateway
+//! uses.
 //!
-//! A built-in table has the types that browsers know. The operating system's database adds others, so the node and a
-//! Kubo on the same machine agree. If neither knows an extension, `sniff` inspects the file's content.
+//! A built-in table has the types that browsers know. The operating system's database adds others,
+//! so the node and a Kubo on the same machine agree. If neither knows an extension, `sniff`
+//! inspects the file's content.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -1,7 +1,7 @@
 //! Shared parts of the HTML pages that the gateway generates.
 //!
-//! Names and messages are untrusted, so they are escaped on output. The content security policy also prevents a page
-//! from loading resources or running scripts.
+//! Names and messages are untrusted, so they are escaped on output. The content security policy
+//! also prevents a page from loading resources or running scripts.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -16,8 +16,8 @@ use sha2::{Digest as _, Sha256};
 use super::ContentRequest;
 
 const STYLE: &str = include_str!("page.css");
-/// Size limit for the links in a page's breadcrumbs; later path segments are plain text. Each link repeats the
-/// preceding path, so the size grows quadratically.
+/// Size limit for the links in a page's breadcrumbs; later path segments are plain text. Each link
+/// repeats the preceding path, so the size grows quadratically.
 const MAX_LINKED_BYTES: usize = 1 << 20;
 /// The source files that determine the appearance of generated pages.
 const SOURCES: [&str; 4] = [
@@ -27,7 +27,8 @@ const SOURCES: [&str; 4] = [
     include_str!("preview.rs"),
 ];
 
-/// Hash of [`SOURCES`] for entity tags, so that a new version of the page layout invalidates cached pages.
+/// Hash of [`SOURCES`] for entity tags, so that a new version of the page layout invalidates cached
+/// pages.
 pub(super) static LAYOUT_VERSION: LazyLock<String> =
     LazyLock::new(|| hex::encode(&Sha256::digest(SOURCES.concat())[..6]));
 
@@ -41,7 +42,8 @@ pub(super) fn escape(text: &str) -> String {
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&#34;"),
             '\'' => out.push_str("&#39;"),
-            // Control characters are invisible and bidirectional overrides can spoof a name, so both are replaced.
+            // Control characters are invisible and bidirectional overrides can spoof a name, so
+            // both are replaced.
             '\0'..='\x08'
             | '\x0b'..='\x1f'
             | '\x7f'
@@ -118,14 +120,14 @@ pub(super) fn breadcrumbs(request: &ContentRequest<'_>) -> String {
     out
 }
 
-/// Renders a link to a CID with `query` appended. A DNSLink website serves no other CIDs, so it links to
-/// `cid.ipfs.tech`.
+/// Renders a link to a CID with `query` appended. A DNSLink website serves no other CIDs, so it
+/// links to `cid.ipfs.tech`.
 pub(super) fn link(request: &ContentRequest<'_>, cid: &str, query: &str, text: &str) -> String {
     let text = escape(text);
     if request.is_website() {
         return format!(
-            "<a class=\"ipfs-hash\" translate=\"no\" href=\"https://cid.ipfs.tech/#{cid}\" target=\"_blank\" \
-             rel=\"noreferrer noopener\">{text}</a>"
+            "<a class=\"ipfs-hash\" translate=\"no\" href=\"https://cid.ipfs.tech/#{cid}\" \
+             target=\"_blank\" rel=\"noreferrer noopener\">{text}</a>"
         );
     }
     let gateway = escape(&request.link_prefix());

@@ -59,7 +59,8 @@ pub(super) fn page(
     pages::page(&request.text, &body)
 }
 
-/// Renders an IPLD value recursively. The decoders limit the nesting depth, which bounds the recursion.
+/// Renders an IPLD value recursively. The decoders limit the nesting depth, which bounds the
+/// recursion.
 fn render_value(out: &mut String, value: &Value, budget: &mut usize, request: &ContentRequest<'_>) {
     let Some(rest) = budget.checked_sub(1) else {
         return;

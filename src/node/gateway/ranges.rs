@@ -17,8 +17,8 @@ pub(super) fn not_satisfiable(size: u64) -> Response {
     })
 }
 
-/// Fails with 412 if the request has an `If-Match` header that names none of the strong `etags`. A client that resumes
-/// a download sends it, so that it does not join two versions of a file.
+/// Fails with 412 if the request has an `If-Match` header that names none of the strong `etags`. A
+/// client that resumes a download sends it, so that it does not join two versions of a file.
 pub(super) fn check_if_match(headers: &HeaderMap, etags: &[String]) -> Result<(), GatewayError> {
     let lines = headers
         .get_all(IF_MATCH)
@@ -54,7 +54,8 @@ pub(super) fn matching_etag<'a>(headers: &HeaderMap, etags: &'a [String]) -> Opt
     })
 }
 
-/// Evaluates `If-Modified-Since` against `mtime` in Unix seconds. Returns false if the request has `If-None-Match`.
+/// Evaluates `If-Modified-Since` against `mtime` in Unix seconds. Returns false if the request has
+/// `If-None-Match`.
 pub(super) fn is_unchanged(headers: &HeaderMap, mtime: Option<i64>) -> bool {
     let since = headers
         .get(IF_MODIFIED_SINCE)
@@ -66,7 +67,8 @@ pub(super) fn is_unchanged(headers: &HeaderMap, mtime: Option<i64>) -> bool {
     }
 }
 
-/// Formats a modification time as an HTTP date. Returns `None` for times up to the Unix epoch or after the year 9999.
+/// Formats a modification time as an HTTP date. Returns `None` for times up to the Unix epoch or
+/// after the year 9999.
 pub(super) fn date(mtime: Option<i64>) -> Option<HeaderValue> {
     time_of(mtime).and_then(|time| HeaderValue::try_from(httpdate::fmt_http_date(time)).ok())
 }

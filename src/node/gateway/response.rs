@@ -1,4 +1,5 @@
-//! Building blocks of gateway responses: errors, redirects, CORS headers, and streaming bodies with a timeout.
+//! Building blocks of gateway responses: errors, redirects, CORS headers, and streaming bodies with
+//! a timeout.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use crate::Error;
 use crate::cluster::Scope;
 use crate::names::published::is_unknown_version;
 
-/// Timeout for the start of a response, and then for each further chunk. Go: Kubo `Gateway.RetrievalTimeout`.
+/// Timeout for the start of a response, and then for each further chunk. Go: Kubo
+/// `Gateway.RetrievalTimeout`.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// CORS headers of every gateway response. Go: boxo `gateway/headers.go`.
@@ -34,7 +36,8 @@ const CORS_HEADERS: [(HeaderName, &str); 4] = [
     (ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
     (
         ACCESS_CONTROL_EXPOSE_HEADERS,
-        "Content-Length, Content-Range, Ipfs-Uri, X-Chunked-Output, X-Ipfs-Path, X-Ipfs-Roots, X-Stream-Output",
+        "Content-Length, Content-Range, Ipfs-Uri, X-Chunked-Output, X-Ipfs-Path, X-Ipfs-Roots, \
+         X-Stream-Output",
     ),
 ];
 
@@ -68,7 +71,8 @@ impl GatewayError {
         }
     }
 
-    /// Renders the error as an HTML page for browsers, or as a line of plain text for other clients.
+    /// Renders the error as an HTML page for browsers, or as a line of plain text for other
+    /// clients.
     pub(super) fn into_response(self, accepts_html: bool) -> Response {
         let status = self.status;
         let message = cluster_compat::byte_text::printable(&self.message);
@@ -141,7 +145,8 @@ pub(super) fn redirect(status: StatusCode, location: &str) -> Result<Response, G
     Ok(response)
 }
 
-/// Strips the body from a response to a `HEAD` request, and keeps the body's length in `Content-Length`.
+/// Strips the body from a response to a `HEAD` request, and keeps the body's length in
+/// `Content-Length`.
 pub(super) fn without_body(response: Response) -> Response {
     let (mut head, body) = response.into_parts();
     if let Some(length) = body.size_hint().exact()
@@ -159,7 +164,8 @@ pub(super) fn add_cors_headers(headers: &mut HeaderMap) {
     }
 }
 
-/// Awaits the first `n_pieces` chunks before building a body, so that an early failure gets an error status.
+/// Awaits the first `n_pieces` chunks before building a body, so that an early failure gets an
+/// error status.
 pub(super) async fn prefetched_body(
     pieces: impl Stream<Item = Result<Bytes, read::Error>> + Send + 'static,
     n_pieces: usize,
@@ -174,8 +180,8 @@ pub(super) async fn prefetched_body(
     Ok(body(stream::iter(first).chain(pieces).boxed()))
 }
 
-/// Builds a response body that aborts if producing the next chunk times out. Time spent waiting for a slow client does
-/// not count.
+/// Builds a response body that aborts if producing the next chunk times out. Time spent waiting for
+/// a slow client does not count.
 fn body(pieces: BoxStream<'static, Result<Bytes, read::Error>>) -> Body {
     Body::frames(stream::try_unfold(pieces, |mut pieces| async move {
         let piece = tokio::time::timeout(TIMEOUT, pieces.next()).await;

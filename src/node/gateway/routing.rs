@@ -1,8 +1,9 @@
-//! The delegated routing API, `/routing/v1`. See <https://specs.ipfs.tech/routing/http-routing-v1/>.
+//! The delegated routing API, `/routing/v1`. See
+//! <https://specs.ipfs.tech/routing/http-routing-v1/>.
 //!
-//! The cluster's content and members are described from the pinset and the members' pings. Everything else is searched
-//! for in the DHTs, unless the gateway is cluster-only. Delegated routers are never asked, so members can use each other
-//! as routers without a loop.
+//! The cluster's content and members are described from the pinset and the members' pings.
+//! Everything else is searched for in the DHTs, unless the gateway is cluster-only. Delegated
+//! routers are never asked, so members can use each other as routers without a loop.
 
 mod names;
 mod records;
@@ -38,7 +39,8 @@ const PREFIX: &str = "/routing/v1/";
 /// Maximum number of concurrent requests.
 const MAX_REQUESTS: usize = 512;
 
-/// Maximum number of concurrent DHT operations, so that clients cannot starve the node's own searches.
+/// Maximum number of concurrent DHT operations, so that clients cannot starve the node's own
+/// searches.
 const MAX_SEARCHES: usize = 16;
 
 /// Time after which a DHT operation ends with what it has found.
@@ -153,7 +155,8 @@ impl Router {
             }
             _ => Err(GatewayError::new(
                 StatusCode::BAD_REQUEST,
-                "unknown path; use /routing/v1/providers/CID, /routing/v1/peers/ID or /routing/v1/ipns/NAME",
+                "unknown path; use /routing/v1/providers/CID, /routing/v1/peers/ID or \
+                 /routing/v1/ipns/NAME",
             )),
         }
     }
@@ -238,7 +241,8 @@ impl Router {
         }
         if !swarm.is_connected(&peer) {
             let _permit = self.start_search().await?;
-            // A failed dial is ignored, because the DHT lookup may have found the peer's addresses anyway.
+            // A failed dial is ignored, because the DHT lookup may have found the peer's addresses
+            // anyway.
             let addr = Multiaddr::empty().with(Protocol::P2p(peer));
             let _ = tokio::time::timeout(SEARCH_TIMEOUT, swarm.connect(&addr)).await;
         }

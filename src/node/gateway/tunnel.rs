@@ -1,5 +1,5 @@
-//! `CONNECT` tunnels for browsers that use the gateway as an HTTP proxy. Whichever host the browser requests, the
-//! tunnel ends at the gateway itself. Go: Kubo `core/corehttp/corehttp.go`.
+//! `CONNECT` tunnels for browsers that use the gateway as an HTTP proxy. Whichever host the browser
+//! requests, the tunnel ends at the gateway itself. Go: Kubo `core/corehttp/corehttp.go`.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

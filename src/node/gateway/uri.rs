@@ -1,4 +1,5 @@
-//! The `Ipfs-Uri` response header of IPIP-548: the requested content path as an `ipfs://` or `ipns://` URI.
+//! The `Ipfs-Uri` response header of IPIP-548: the requested content path as an `ipfs://` or
+//! `ipns://` URI.
 
 use cluster_compat::byte_text;
 use cluster_compat::types::Cid;

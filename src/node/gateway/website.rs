@@ -1,5 +1,5 @@
-//! Applies `_redirects` rules to paths that do not exist. The rules apply only to websites, meaning content that is
-//! served on its own subdomain or DNSLink domain.
+//! Applies `_redirects` rules to paths that do not exist. The rules apply only to websites, meaning
+//! content that is served on its own subdomain or DNSLink domain.
 
 use cluster_compat::byte_text;
 use cluster_compat::go::query::Query;
@@ -27,8 +27,8 @@ pub(super) enum Fallback {
     Response(Response),
 }
 
-/// Applies the website's `_redirects` file to a `path` that does not exist. If no rule matches, a published site may
-/// still have a `404.html`.
+/// Applies the website's `_redirects` file to a `path` that does not exist. If no rule matches, a
+/// published site may still have a `404.html`.
 pub(super) async fn fallback(
     source: &Source,
     path: &Path,

@@ -1,4 +1,5 @@
-//! Caches IPNS records for their TTL, and lets concurrent requests for a name share one lookup. Go: boxo `namesys`.
+//! Caches IPNS records for their TTL, and lets concurrent requests for a name share one lookup. Go:
+//! boxo `namesys`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use tokio::time::Instant;
 use super::ipns::SignedRecord;
 use crate::Error;
 
-/// Maximum number of cached records. Clients choose the names, so the least recently used record is evicted.
+/// Maximum number of cached records. Clients choose the names, so the least recently used record is
+/// evicted.
 const MAX_CACHED: usize = 1024;
 
 /// The result of a shared lookup, which is `None` while the lookup runs.
@@ -50,8 +52,8 @@ impl RecordCache {
             .map(|entry| entry.signed.clone())
     }
 
-    /// Caches a record and returns it. A valid record with a higher sequence number is renewed and returned instead, so
-    /// that neither a slow lookup nor an outdated server undoes a publication.
+    /// Caches a record and returns it. A valid record with a higher sequence number is renewed and
+    /// returned instead, so that neither a slow lookup nor an outdated server undoes a publication.
     pub(super) fn insert(&self, name: PeerId, signed: SignedRecord) -> SignedRecord {
         let now = Instant::now();
         let mut records = self.records.lock();
@@ -80,7 +82,8 @@ impl RecordCache {
         signed
     }
 
-    /// Waits for the running lookup of a name. If there is none, `start` must start one that sends its result.
+    /// Waits for the running lookup of a name. If there is none, `start` must start one that sends
+    /// its result.
     pub(super) async fn share_lookup(
         &self,
         name: PeerId,

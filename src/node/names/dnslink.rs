@@ -1,8 +1,9 @@
-//! DNSLink: resolves domains to content paths. See <https://dnslink.org>. Go: boxo `namesys/dns_resolver.go`, also for
-//! the error messages.
+//! DNSLink: resolves domains to content paths. See <https://dnslink.org>. Go: boxo
+//! `namesys/dns_resolver.go`, also for the error messages.
 //!
-//! Domains listed in the configuration are resolved without DNS. DNS responses are cached for their TTL. Failed lookups
-//! are cached for [`NEGATIVE_TTL`], because the gateway looks up the `Host` of every request.
+//! Domains listed in the configuration are resolved without DNS. DNS responses are cached for their
+//! TTL. Failed lookups are cached for [`NEGATIVE_TTL`], because the gateway looks up the `Host` of
+//! every request.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -169,7 +170,8 @@ fn normalize(domain: &str) -> String {
     domain.trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// Returns whether a host name could be in the public DNS: it has several valid labels and is not an IP address.
+/// Returns whether a host name could be in the public DNS: it has several valid labels and is not
+/// an IP address.
 fn may_be_public(domain: &str) -> bool {
     let is_label = |label: &str| {
         (1..=MAX_LABEL_BYTES).contains(&label.len())
@@ -229,8 +231,8 @@ async fn query_dns(domain: &str) -> Result<Resolution, Error> {
             (Some(path), None) => return Ok(Resolution { path, max_age }),
             (Some(_), Some(_)) => {
                 return Err(failed(
-                    "DNSLink lookup returned more than one IPFS content path; ask domain owner to remove duplicate TXT \
-                     records",
+                    "DNSLink lookup returned more than one IPFS content path; ask domain owner \
+                     to remove duplicate TXT records",
                 ));
             }
             _ => {}

@@ -1,8 +1,9 @@
 //! IPNS records, in which a key signs the path that its name resolves to. See
 //! <https://specs.ipfs.tech/ipns/ipns-record/>.
 //!
-//! A record is valid if its V2 signature was made by the name's key, its unsigned fields match the signed data, and it
-//! has not expired. Records are untrusted input: their size is bounded, and no field is used before verification.
+//! A record is valid if its V2 signature was made by the name's key, its unsigned fields match the
+//! signed data, and it has not expired. Records are untrusted input: their size is bounded, and no
+//! field is used before verification.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -50,7 +51,8 @@ struct Entry {
 /// The decoded content of an IPNS record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// The content path that the name resolves to. A valid record may hold any other text, and then does not resolve.
+    /// The content path that the name resolves to. A valid record may hold any other text, and then
+    /// does not resolve.
     pub(crate) value: String,
     pub(crate) sequence: u64,
     /// Expiry time of the record, in the RFC 3339 text that was signed.
@@ -67,7 +69,8 @@ impl Record {
         end.saturating_sub(now.duration_since(UNIX_EPOCH).unwrap_or_default())
     }
 
-    /// Returns the record's TTL, capped by its remaining lifetime. Go: boxo `namesys`, `calculateBestTTL`.
+    /// Returns the record's TTL, capped by its remaining lifetime. Go: boxo `namesys`,
+    /// `calculateBestTTL`.
     pub(crate) fn cache_ttl(&self, now: SystemTime) -> Duration {
         self.ttl.min(self.remaining_lifetime(now))
     }
@@ -89,8 +92,8 @@ impl SignedRecord {
         })
     }
 
-    /// Returns whether this record supersedes `other`, comparing the sequence number, the expiry time and then the
-    /// bytes. Go: boxo `ipns`, `selectRecord`.
+    /// Returns whether this record supersedes `other`, comparing the sequence number, the expiry
+    /// time and then the bytes. Go: boxo `ipns`, `selectRecord`.
     pub(crate) fn supersedes(&self, other: &Self) -> bool {
         let rank = |record: &Record| {
             (
@@ -102,7 +105,8 @@ impl SignedRecord {
     }
 }
 
-/// DHT validator: returns whether `value` is a valid IPNS record for `key` and supersedes the stored record.
+/// DHT validator: returns whether `value` is a valid IPNS record for `key` and supersedes the
+/// stored record.
 pub(crate) fn is_better(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool {
     let name = key
         .strip_prefix(DHT_KEY_PREFIX)
@@ -137,8 +141,8 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
         (b"TTL".to_vec(), Value::Int(i128::from(ttl))),
     ]));
     let failed = |cause: libp2p::identity::SigningError| cause.to_string();
-    // Like Kubo, the node also writes a V1 signature for clients from before 2021. It covers the name of the
-    // validity type, not its number.
+    // Like Kubo, the node also writes a V1 signature for clients from before 2021. It covers the
+    // name of the validity type, not its number.
     let old = [
         record.value.as_bytes(),
         record.expires_at.as_bytes(),
@@ -174,8 +178,8 @@ fn check_size(bytes: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Verifies that an encoded IPNS record is valid for `name` at `now`, and returns its content. Go: boxo `ipns`,
-/// `ValidateWithName`.
+/// Verifies that an encoded IPNS record is valid for `name` at `now`, and returns its content. Go:
+/// boxo `ipns`, `ValidateWithName`.
 pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Record, String> {
     check_size(bytes)?;
     let entry = Entry::decode(bytes).map_err(|cause| format!("record is malformed: {cause}"))?;
@@ -206,7 +210,8 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
     let sequence = number_of("Sequence");
     let ttl = number_of("TTL");
     let validity_type = number_of("ValidityType");
-    // The V1 fields are not covered by the V2 signature. If the record has a V1 part, it must match the signed data.
+    // The V1 fields are not covered by the V2 signature. If the record has a V1 part, it must match
+    // the signed data.
     let has_v1 = !entry.signature_v1().is_empty() || !entry.value().is_empty();
     let is_consistent = value == Some(entry.value())
         && validity == Some(entry.validity())
@@ -242,7 +247,8 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
     })
 }
 
-/// Converts a record's value to text. Besides a path, it may be empty or a binary CID. Go: boxo `ipns`, `Record.Value`.
+/// Converts a record's value to text. Besides a path, it may be empty or a binary CID. Go: boxo
+/// `ipns`, `Record.Value`.
 fn value_text(value: &[u8]) -> String {
     match Cid::try_from(value) {
         Ok(cid) if cid.encoded_len() == value.len() => format!("/ipfs/{cid}"),
@@ -251,7 +257,8 @@ fn value_text(value: &[u8]) -> String {
     }
 }
 
-/// Returns the key of a name: the one in the record if there is one, or else the one that the name contains.
+/// Returns the key of a name: the one in the record if there is one, or else the one that the name
+/// contains.
 fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
     let bytes = match (name.as_ref().code(), embedded) {
         (IDENTITY, []) => name.as_ref().digest(),
@@ -266,8 +273,8 @@ fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
     }
 }
 
-/// Stores a record that another node has published, even an expired one, unless the repository has a later one. Performs
-/// blocking I/O.
+/// Stores a record that another node has published, even an expired one, unless the repository has
+/// a later one. Performs blocking I/O.
 pub fn adopt_record(repo: &blockstore::Repo, name: &PeerId, bytes: &[u8]) -> Result<(), String> {
     let record = verify(name, bytes, SystemTime::UNIX_EPOCH)?;
     let row = name.to_bytes();
@@ -321,7 +328,8 @@ mod tests {
         for at in 0..bytes.len() {
             let mut bad = bytes.clone();
             bad[at] ^= 1;
-            // The V1 signature is not verified, so a record that is corrupted there is still accepted.
+            // The V1 signature is not verified, so a record that is corrupted there is still
+            // accepted.
             if let Ok(read) = verify(&name, &bad, now()) {
                 assert_eq!(read, record(), "byte {at}");
             }
@@ -448,7 +456,8 @@ mod tests {
         entry.encode_to_vec()
     }
 
-    /// Returns a record without a V1 part, in whose signed data one field is replaced, added or removed.
+    /// Returns a record without a V1 part, in whose signed data one field is replaced, added or
+    /// removed.
     fn with_data(field: &str, value: Option<Value>) -> Vec<u8> {
         with_fields(|entry| {
             let Ok(Value::Map(mut fields)) = ipld::decode_cbor(entry.data(), true) else {

@@ -1,7 +1,8 @@
 //! The private keys of IPNS names, and the file formats in which Kubo exports them.
 //!
-//! Keys are stored in `keystore` in the node's directory. As in Kubo, each key is a file named `key_` plus the key's
-//! name in base32. The node reads a key whenever it needs it, so another process may add keys while the node runs.
+//! Keys are stored in `keystore` in the node's directory. As in Kubo, each key is a file named
+//! `key_` plus the key's name in base32. The node reads a key whenever it needs it, so another
+//! process may add keys while the node runs.
 
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -19,12 +20,14 @@ use crate::Error;
 
 /// Maximum size of an imported key file.
 pub const MAX_KEY_BYTES: usize = 16 << 10;
-/// Maximum length of a key's name in bytes, which keeps the encoded file name within file system limits.
+/// Maximum length of a key's name in bytes, which keeps the encoded file name within file system
+/// limits.
 pub(super) const MAX_KEY_NAME: usize = 120;
 
 const PEM_BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
 const PEM_END: &str = "-----END PRIVATE KEY-----";
-/// DER tags, and the contents of the PKCS #8 algorithm identifiers of RFC 8410, RFC 8017 and RFC 5480.
+/// DER tags, and the contents of the PKCS #8 algorithm identifiers of RFC 8410, RFC 8017 and
+/// RFC 5480.
 const INTEGER: u8 = 0x02;
 const OCTET_STRING: u8 = 0x04;
 const SEQUENCE: u8 = 0x30;
@@ -175,7 +178,8 @@ fn der(tag: u8, content: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Splits DER into the content of its first value, which must have the given tag, and the bytes after that value.
+/// Splits DER into the content of its first value, which must have the given tag, and the bytes
+/// after that value.
 fn split_der(tag: u8, bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     match bytes.strip_prefix(&[tag])? {
         [len @ 0..=0x7f, rest @ ..] | [0x81, len, rest @ ..] => {
@@ -336,8 +340,8 @@ impl Keystore {
             .map_err(|cause| failed(&path, cause))
     }
 
-    /// Creates the directory if it is missing, and excludes other threads and processes from taking a name until the
-    /// returned file is closed.
+    /// Creates the directory if it is missing, and excludes other threads and processes from taking
+    /// a name until the returned file is closed.
     fn lock(&self) -> io::Result<std::fs::File> {
         std::fs::DirBuilder::new()
             .recursive(true)

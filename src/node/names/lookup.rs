@@ -50,7 +50,8 @@ impl Lookup {
         }
     }
 
-    /// Returns the newest record as soon as a quorum of servers has returned it, or else when the lookup ends.
+    /// Returns the newest record as soon as a quorum of servers has returned it, or else when the
+    /// lookup ends.
     pub(super) async fn provisional(&mut self) -> Option<SignedRecord> {
         let mut confirmed_at = None;
         while self.read(confirmed_at.unwrap_or(self.deadline)).await {
@@ -99,7 +100,8 @@ mod tests {
     use super::*;
     use crate::names::ipns::{Record, sign};
 
-    /// Starts a lookup. Returns it with a function that delivers a record with the given sequence number.
+    /// Starts a lookup. Returns it with a function that delivers a record with the given sequence
+    /// number.
     fn start() -> (Lookup, impl Fn(u64)) {
         let key = Keypair::generate_ed25519();
         let (servers, found) = mpsc::channel(16);

@@ -1,7 +1,8 @@
-//! Host names that stand for the cluster's published names. Each acts like a DNSLink domain whose path is the name's
-//! current version.
+//! Host names that stand for the cluster's published names. Each acts like a DNSLink domain whose
+//! path is the name's current version.
 //!
-//! The version is looked up on every resolution and never cached, so a switch applies to the next request.
+//! The version is looked up on every resolution and never cached, so a switch applies to the next
+//! request.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -16,7 +17,8 @@ const UNKNOWN: &str = "the current version is not known";
 
 /// Tells the node the current version of a published name.
 pub trait CurrentVersions: Send + Sync {
-    /// Returns the CID of the current version, or `None` if the name has none. An error says why it is not known.
+    /// Returns the CID of the current version, or `None` if the name has none. An error says why it
+    /// is not known.
     fn current<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Cid>, String>>;
 }
 

@@ -1,8 +1,10 @@
-//! Replicates IPNS records among the members, so that a name resolves on each of them without its publisher or a DHT.
+//! Replicates IPNS records among the members, so that a name resolves on each of them without its
+//! publisher or a DHT.
 //!
-//! A node sends each record that it publishes to the trusted members, and asks them when it resolves a name. Only a
-//! node that serves the public keeps the records of others. It stores those of members in its repository. Guest records,
-//! which clients of `/routing/v1` have sent for other names, are kept in bounded memory, because anyone can create keys.
+//! A node sends each record that it publishes to the trusted members, and asks them when it
+//! resolves a name. Only a node that serves the public keeps the records of others. It stores those
+//! of members in its repository. Guest records, which clients of `/routing/v1` have sent for other
+//! names, are kept in bounded memory, because anyone can create keys.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,10 +23,12 @@ use crate::cluster::Cluster;
 use crate::cluster::protocol::Message;
 use crate::{Error, blocking};
 
-/// Maximum number of guest records, which have at most 10 KiB each. The least recently used is evicted.
+/// Maximum number of guest records, which have at most 10 KiB each. The least recently used is
+/// evicted.
 const MAX_GUESTS: usize = 2048;
 
-/// Maximum number of concurrent DHT lookups for newer records of names that have been resolved within the cluster.
+/// Maximum number of concurrent DHT lookups for newer records of names that have been resolved
+/// within the cluster.
 const MAX_REVALIDATIONS: usize = 8;
 
 /// The state of replication. Clones share it.
@@ -109,7 +113,8 @@ impl Names {
         }
     }
 
-    /// Returns the newest record that this node or a trusted member has, without searching the DHTs.
+    /// Returns the newest record that this node or a trusted member has, without searching the
+    /// DHTs.
     pub(super) async fn cluster_record(
         &self,
         name: &PeerId,
@@ -132,8 +137,8 @@ impl Names {
         })
     }
 
-    /// Stores the newest record that the trusted members have, and then caches and returns the local record. Returns
-    /// `None` if this node keeps no replicas.
+    /// Stores the newest record that the trusted members have, and then caches and returns the
+    /// local record. Returns `None` if this node keeps no replicas.
     pub(super) async fn refresh_from_members(
         &self,
         name: &PeerId,
@@ -157,7 +162,8 @@ impl Names {
             .map(|local| self.cache.insert(*name, local)))
     }
 
-    /// Caches a newer record of a name if the DHTs have one. Does nothing if too many such lookups are running.
+    /// Caches a newer record of a name if the DHTs have one. Does nothing if too many such lookups
+    /// are running.
     pub(super) async fn revalidate(&self, name: PeerId, known: &SignedRecord) {
         let Ok(_permit) = self.replicas.revalidations.try_acquire() else {
             return;
@@ -189,7 +195,8 @@ impl Names {
         Ok(())
     }
 
-    /// Stores a record from a client of `/routing/v1` and sends it to the members. Returns false if a newer one is known.
+    /// Stores a record from a client of `/routing/v1` and sends it to the members. Returns false if
+    /// a newer one is known.
     pub(crate) async fn accept_record(
         &self,
         name: PeerId,
@@ -203,14 +210,16 @@ impl Names {
         Ok(true)
     }
 
-    /// Publishes a record to the DHTs. A failure is only logged, because the members have the record.
+    /// Publishes a record to the DHTs. A failure is only logged, because the members have the
+    /// record.
     pub(crate) async fn forward_to_dhts(&self, name: PeerId, bytes: Vec<u8>) {
         if let Err(cause) = self.swarm.put_value(ipns::routing_key(&name), bytes).await {
             debug!(target: "namesys", %name, "no DHT server took the record: {cause}");
         }
     }
 
-    /// Returns false if a newer record is known. A guest record goes to the repository only if its name is there already.
+    /// Returns false if a newer record is known. A guest record goes to the repository only if its
+    /// name is there already.
     async fn store_if_newest(
         &self,
         name: PeerId,

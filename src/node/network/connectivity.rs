@@ -1,12 +1,15 @@
 //! The node's connection to the public DHT: observes it, restores it, and reports it.
 //!
-//! The node is connected while it has a connection to a server of the public DHT that is not a member's node. Without
-//! one, it dials its bootstrap nodes, then the servers in `saved` and those that the members name through `exchange`.
-//! `assess` derives the state, and `status` publishes it. `visitor` examines a node from the outside.
+//! The node is connected while it has a connection to a server of the public DHT that is not a
+//! member's node. Without one, it dials its bootstrap nodes, then the servers in `saved` and those
+//! that the members name through `exchange`. `assess` derives the state, and `status` publishes it.
+//! `visitor` examines a node from the outside.
 //!
 //! Invariants:
-//! - A node with a `swarm.key` or an empty bootstrap list neither saves, dials nor shares any server.
-//! - Only servers that have responded to this node are saved, and only such servers replace saved ones.
+//! - A node with a `swarm.key` or an empty bootstrap list neither saves, dials nor shares any
+//!   server.
+//! - Only servers that have responded to this node are saved, and only such servers replace saved
+//!   ones.
 
 mod addresses;
 mod assess;
@@ -40,7 +43,8 @@ use crate::Core;
 /// Interval between observations of the connections.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Time for which the node may lack a DHT server before it counts as cut off. It covers a dial that times out.
+/// Time for which the node may lack a DHT server before it counts as cut off. It covers a dial that
+/// times out.
 const GRACE: Duration = Duration::from_secs(20);
 
 /// Time that the bootstrap nodes get before other servers are dialled.
@@ -93,7 +97,8 @@ pub(crate) fn start(
     monitor
 }
 
-/// The nodes that are or were those of members. A member's Kubo daemon keeps running while its peer is offline.
+/// The nodes that are or were those of members. A member's Kubo daemon keeps running while its peer
+/// is offline.
 type MemberNodes = Arc<Mutex<HashSet<PeerId>>>;
 
 /// The task that observes the connections and starts the attempts to rejoin.
@@ -135,7 +140,8 @@ impl Supervisor {
         }
     }
 
-    /// Updates the saved servers and the published state. Returns whether the node should try to rejoin.
+    /// Updates the saved servers and the published state. Returns whether the node should try to
+    /// rejoin.
     fn observe(&mut self) -> bool {
         let swarm = &self.core.swarm;
         let mut bootstrap = self.core.peer_lists.get().bootstrap;
@@ -238,7 +244,8 @@ impl Attempt {
         // A server enters the routing table only after it has identified itself.
         sleep(CHECK_EVERY).await;
         if self.has_server() {
-            // A lookup of the node's own ID refills the routing table. Without servers, the next attempt follows.
+            // A lookup of the node's own ID refills the routing table. Without servers, the next
+            // attempt follows.
             let swarm = &self.core.swarm;
             let key = swarm.local_peer().to_bytes();
             let _ = timeout(GRACE / 2, swarm.network().closest_servers(Scope::Wan, &key)).await;
@@ -264,8 +271,8 @@ impl Attempt {
         dials.await;
     }
 
-    /// Dials the servers that some members name. A node whose bootstrap nodes are all in a private network does not
-    /// ask, because its operator may be keeping it there.
+    /// Dials the servers that some members name. A node whose bootstrap nodes are all in a private
+    /// network does not ask, because its operator may be keeping it there.
     async fn ask_members(&self) {
         use rand::seq::SliceRandom as _;
 

@@ -8,11 +8,15 @@
 //!
 //! Invariants:
 //! - A block is returned only after it has been verified against its CID and stored.
-//! - A session uses the transport that delivered its last block. It adds the other one only if that fails or stalls.
-//! - Requests in flight are bounded by their estimated size, so thousands of small blocks or dozens of large blocks are
-//!   fetched concurrently. A stalled session takes nothing from the other sessions' budget.
-//! - The gateway's sessions have their own budget and their own searches, so strangers cannot delay replication.
-//! - A session that is limited to certain peers uses only Bitswap, asks no other peer, and does not search.
+//! - A session uses the transport that delivered its last block. It adds the other one only if that
+//!   fails or stalls.
+//! - Requests in flight are bounded by their estimated size, so thousands of small blocks or dozens
+//!   of large blocks are fetched concurrently. A stalled session takes nothing from the other
+//!   sessions' budget.
+//! - The gateway's sessions have their own budget and their own searches, so strangers cannot delay
+//!   replication.
+//! - A session that is limited to certain peers uses only Bitswap, asks no other peer, and does not
+//!   search.
 //! - Dropping a fetch future cancels its requests.
 //! - Fetches have no timeout. The caller must apply one.
 
@@ -42,23 +46,27 @@ use self::writer::{Put, WriteQueue};
 use super::swarm::Swarm;
 use crate::Error;
 
-/// Budget for the estimated size of the requested blocks. It applies to each session, and to all active sessions
-/// together.
+/// Budget for the estimated size of the requested blocks. It applies to each session, and to all
+/// active sessions together.
 const MAX_IN_FLIGHT_KIB: usize = 64 << 10;
 
-/// Maximum number of blocks that the gateway waits for. It is half of the wants that a Bitswap peer accepts.
+/// Maximum number of blocks that the gateway waits for. It is half of the wants that a Bitswap peer
+/// accepts.
 const MAX_GATEWAY_WANTS: usize = 512;
 
-/// The block size that is assumed until the first block of a session arrives. It is the default chunk size of files.
+/// The block size that is assumed until the first block of a session arrives. It is the default
+/// chunk size of files.
 const INITIAL_ESTIMATE_KIB: u32 = 256;
 
-/// Lower bound of the block size estimate. It accounts for the overhead of a Bitswap request on both peers.
+/// Lower bound of the block size estimate. It accounts for the overhead of a Bitswap request on
+/// both peers.
 const MIN_ESTIMATE_KIB: u32 = 8;
 
 /// Upper bound of the block size estimate: the largest block that Bitswap transfers.
 const MAX_ESTIMATE_KIB: u32 = (net::MAX_BLOCK_BYTES >> 10) as u32;
 
-/// Time without a received block after which a session counts as stalled. Go: boxo `ProviderSearchDelay`.
+/// Time without a received block after which a session counts as stalled. Go: boxo
+/// `ProviderSearchDelay`.
 const STALL_AFTER: Duration = Duration::from_secs(1);
 
 /// Initial and maximum backoff between two searches for the providers of a block.
@@ -101,7 +109,8 @@ pub(crate) struct Session {
 }
 
 struct SessionState {
-    /// The root of the DAG that is being fetched. By default it is the first block that was requested.
+    /// The root of the DAG that is being fetched. By default it is the first block that was
+    /// requested.
     root: Option<Cid>,
     /// The Bitswap peers that have sent blocks of this DAG, most recent first.
     recent_senders: VecDeque<PeerId>,
@@ -164,8 +173,8 @@ impl SessionState {
         self.active_at = Instant::now();
         let kib = u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB);
         let old = self.expected_kib;
-        // The block size estimate limits the number of concurrent requests. It rises immediately and decays slowly, so
-        // that thousands of large blocks are never requested at once.
+        // The block size estimate limits the number of concurrent requests. It rises immediately
+        // and decays slowly, so that thousands of large blocks are never requested at once.
         let new = if kib > old {
             kib
         } else {
@@ -185,7 +194,8 @@ impl SessionState {
 }
 
 impl Session {
-    /// Says that the following blocks belong to the DAG at `root`, whose providers probably have them too.
+    /// Says that the following blocks belong to the DAG at `root`, whose providers probably have
+    /// them too.
     pub(crate) fn set_root(&self, root: Cid) {
         self.state.lock().root = Some(root);
     }
@@ -282,7 +292,8 @@ impl Session {
         }
     }
 
-    /// Lets a new session return blocks that the node cannot store, so that a file may be larger than the node.
+    /// Lets a new session return blocks that the node cannot store, so that a file may be larger
+    /// than the node.
     pub(crate) fn for_reading(self) -> Self {
         Self {
             is_for_reading: true,
@@ -356,8 +367,8 @@ impl Session {
         gateways.ask_recent(cid, own).await
     }
 
-    /// Searches for providers of a block, with backoff, while the session is stalled. Returns only if a search gets the
-    /// block over HTTP.
+    /// Searches for providers of a block, with backoff, while the session is stalled. Returns only
+    /// if a search gets the block over HTTP.
     async fn search(&self, cid: Cid, root: Cid) -> (Bytes, Arc<Gateway>) {
         let mut backoff = INITIAL_BACKOFF;
         loop {

@@ -1,6 +1,6 @@
-//! Chooses the node's listen addresses. If another program such as Kubo uses a configured port, the swarm and the
-//! gateway move to the next free port and log it. The RPC and the listener for sites fail instead, because their
-//! clients have the configured address.
+//! Chooses the node's listen addresses. If another program such as Kubo uses a configured port, the
+//! swarm and the gateway move to the next free port and log it. The RPC and the listener for sites
+//! fail instead, because their clients have the configured address.
 
 use cluster_compat::http::Error as HttpError;
 use cluster_compat::http::listen::Listener;
@@ -10,8 +10,8 @@ use tracing::info;
 
 use crate::Error;
 
-/// Maximum number of attempts to bind the gateway to a free port. An attempt can fail if another program takes the
-/// chosen port first.
+/// Maximum number of attempts to bind the gateway to a free port. An attempt can fail if another
+/// program takes the chosen port first.
 const MAX_BIND_ATTEMPTS: usize = 20;
 
 /// Returns the swarm's listen addresses, with ports that are in use replaced by free ports.

@@ -1,7 +1,9 @@
-//! The settings that RPC clients may change: the bootstrap list, and the peers to stay connected to from the start.
+//! The settings that RPC clients may change: the bootstrap list, and the peers to stay connected to
+//! from the start.
 //!
-//! The node never writes `service.json`, so it stores these changes in its own directory. If the bootstrap list in
-//! `service.json` changes afterwards, that list applies again: the later edit wins.
+//! The node never writes `service.json`, so it stores these changes in its own directory. If the
+//! bootstrap list in `service.json` changes afterwards, that list applies again: the later edit
+//! wins.
 
 use std::path::{Path, PathBuf};
 
@@ -35,7 +37,8 @@ pub(crate) struct Lists {
 /// The lists and their file.
 pub(crate) struct PeerLists {
     path: PathBuf,
-    /// An edit holds the lock until the file is written, so that the file has the result of the last edit.
+    /// An edit holds the lock until the file is written, so that the file has the result of the
+    /// last edit.
     lists: Mutex<Lists>,
 }
 

@@ -1,4 +1,5 @@
-//! Keeps the node connected to chosen peers, and redials them with exponential backoff. Go: boxo `peering`.
+//! Keeps the node connected to chosen peers, and redials them with exponential backoff. Go: boxo
+//! `peering`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Selects the blocks that the node announces to the DHTs. Go: Kubo `config/provide.go`, `Provide.Strategy`.
+//! Selects the blocks that the node announces to the DHTs. Go: Kubo `config/provide.go`,
+//! `Provide.Strategy`.
 
 use std::cell::RefCell;
 use std::collections::HashSet;

@@ -1,11 +1,13 @@
-//! Publishes provider records to the DHTs: for new content promptly, and for all content before the records expire.
+//! Publishes provider records to the DHTs: for new content promptly, and for all content before the
+//! records expire.
 //!
 //! ```text
 //!   schedule (queues, rounds, saved progress) ─▶ sort (by keyspace position) ─▶ sweep (regions) ─▶ DHT servers
 //! ```
 //!
-//! The WAN and the LAN DHT each have a provider of their own, which is idle while no server of its DHT responds. The
-//! three modules know the network only through the trait `sweep::Dht`, so `sim` can run them against a simulated DHT.
+//! The WAN and the LAN DHT each have a provider of their own, which is idle while no server of its
+//! DHT responds. The three modules know the network only through the trait `sweep::Dht`, so `sim`
+//! can run them against a simulated DHT.
 
 mod members;
 mod schedule;
@@ -68,13 +70,15 @@ impl Announcer {
         self.lan.add(roots);
     }
 
-    /// Requests that all provided content be announced again, after the running round if there is one.
+    /// Requests that all provided content be announced again, after the running round if there is
+    /// one.
     pub(crate) fn reprovide(&self) {
         self.wan.request_round();
         self.lan.request_round();
     }
 
-    /// Empties the queues of new roots. Returns the larger of the two DHTs' counts, because both queue the same roots.
+    /// Empties the queues of new roots. Returns the larger of the two DHTs' counts, because both
+    /// queue the same roots.
     pub(crate) fn clear(&self) -> usize {
         self.wan.clear().max(self.lan.clear())
     }
@@ -99,7 +103,8 @@ impl Dht for NetworkDht {
     type Server = Contact;
 
     async fn closest(&self, key: &[u8]) -> Vec<(u64, Contact)> {
-        // The sweep repeats a lookup without results, which also suits an empty routing table and a busy network.
+        // The sweep repeats a lookup without results, which also suits an empty routing table and a
+        // busy network.
         let servers = self
             .network
             .closest_servers(self.scope, key)

@@ -1,4 +1,5 @@
-//! The node's libp2p swarm: a `net` instance that is open to all IPFS peers, and the operations that the node uses.
+//! The node's libp2p swarm: a `net` instance that is open to all IPFS peers, and the operations
+//! that the node uses.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -18,7 +19,8 @@ use crate::names::ipns;
 /// Protocol ID of libp2p ping. Go: `go-libp2p/p2p/protocol/ping`.
 const PING: &str = "/ipfs/ping/1.0.0";
 
-/// Protocols that the node reports. The WAN DHT is omitted, because only a publicly reachable node serves it.
+/// Protocols that the node reports. The WAN DHT is omitted, because only a publicly reachable node
+/// serves it.
 const PROTOCOLS: &[&str] = &[
     "/ipfs/bitswap",
     "/ipfs/bitswap/1.0.0",
@@ -40,7 +42,8 @@ const PING_BYTES: usize = 32;
 /// Timeout of one ping. Go: Kubo `ping.go`, `kPingTimeout`.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the IPFS nodes of the cluster's other trusted members that are online. It must not block.
+/// Returns the IPFS nodes of the cluster's other trusted members that are online. It must not
+/// block.
 pub(crate) type Members = Box<dyn Fn() -> Vec<Contact> + Send + Sync>;
 
 /// Returns the members' IPFS nodes, or none if the cluster peer has not started yet.
@@ -140,7 +143,8 @@ impl Swarm {
         let _ = self.members.set(members);
     }
 
-    /// Returns the IPFS nodes of the cluster's other online members. A node without a cluster peer has none.
+    /// Returns the IPFS nodes of the cluster's other online members. A node without a cluster peer
+    /// has none.
     pub(crate) fn members(&self) -> Vec<Contact> {
         list_members(&self.members)
     }
@@ -196,12 +200,14 @@ impl Swarm {
         self.network.connect(addr).await
     }
 
-    /// Protects the connections to an explicitly requested peer from being closed when there are too many.
+    /// Protects the connections to an explicitly requested peer from being closed when there are
+    /// too many.
     pub(crate) fn protect(&self, peer: PeerId) {
         self.network.protect([peer]);
     }
 
-    /// Replaces the bootstrap addresses in the peerstore, from which the swarm dials when it has few connections.
+    /// Replaces the bootstrap addresses in the peerstore, from which the swarm dials when it has
+    /// few connections.
     pub(crate) fn replace_bootstrap(&self, old: &[Multiaddr], new: &[Multiaddr]) {
         for (peer, _) in old
             .iter()
@@ -221,7 +227,8 @@ impl Swarm {
         self.network.dial_at(contact).await
     }
 
-    /// Closes all connections to a peer, or only those at `addr`. Returns the number of closed connections.
+    /// Closes all connections to a peer, or only those at `addr`. Returns the number of closed
+    /// connections.
     pub(crate) async fn disconnect(
         &self,
         peer: PeerId,
@@ -236,8 +243,8 @@ impl Swarm {
         Ok(Pinger { stream })
     }
 
-    /// Searches the DHTs for providers of a block. The channel yields them as they are found and closes when the search
-    /// ends.
+    /// Searches the DHTs for providers of a block. The channel yields them as they are found and
+    /// closes when the search ends.
     pub(crate) async fn find_providers(
         &self,
         cid: &Cid,
@@ -288,7 +295,8 @@ impl Swarm {
         self.network.blocks_stored(cids);
     }
 
-    /// Fails if the hash of a CID is too short or unknown, so that a fetched block could not be verified.
+    /// Fails if the hash of a CID is too short or unknown, so that a fetched block could not be
+    /// verified.
     pub(crate) fn check_verifiable(&self, cid: &Cid) -> Result<(), net::Error> {
         self.network.check_verifiable(cid)
     }

@@ -1,5 +1,5 @@
-//! Loads the pre-shared key of a private IPFS network from `swarm.key` in the node's directory or the configuration
-//! directory. The format is Kubo's. Go: go-libp2p `core/pnet/codec.go`.
+//! Loads the pre-shared key of a private IPFS network from `swarm.key` in the node's directory or
+//! the configuration directory. The format is Kubo's. Go: go-libp2p `core/pnet/codec.go`.
 
 use std::path::Path;
 
@@ -25,7 +25,8 @@ pub fn find(config: &Embedded, config_dir: &Path) -> Result<Option<[u8; 32]>, Er
     read(&[&config.path(config_dir), config_dir])
 }
 
-/// Derives a key from a cluster secret. The key does not reveal the secret, so it can be given to other IPFS nodes.
+/// Derives a key from a cluster secret. The key does not reveal the secret, so it can be given to
+/// other IPFS nodes.
 pub fn derive(secret: &[u8; 32]) -> [u8; 32] {
     let hash = Code::Sha2_256
         .digest(&[b"ipfs-cluster swarm key\n".as_slice(), secret.as_slice()].concat());
@@ -60,7 +61,8 @@ pub(crate) fn load(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
     Ok(key)
 }
 
-/// Reads `swarm.key` from the first directory that has it. `None` means that the node joins the public network.
+/// Reads `swarm.key` from the first directory that has it. `None` means that the node joins the
+/// public network.
 fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
     for path in dirs.iter().map(|dir| dir.join(FILE)) {
         let failed = |cause: &str| {
@@ -82,15 +84,16 @@ fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
         .find(|marker| marker.exists())
     {
         Some(marker) => Err(Error::Start(format!(
-            "the IPFS node is private, but its {FILE} is missing. Copy it from a member, or delete {} to publish \
-             the node's content on the public IPFS network",
+            "the IPFS node is private, but its {FILE} is missing. Copy it from a member, or \
+             delete {} to publish the node's content on the public IPFS network",
             marker.display()
         ))),
         None => Ok(None),
     }
 }
 
-/// Splits off the first line, and returns it without its terminator, together with the remaining bytes.
+/// Splits off the first line, and returns it without its terminator, together with the remaining
+/// bytes.
 fn split_line(bytes: &[u8], terminator: u8) -> Result<(&[u8], &[u8]), String> {
     let end = bytes
         .iter()

@@ -10,7 +10,8 @@ use net::{AddressFilter, Certificate, OpenOptions};
 
 use crate::Error;
 
-/// Returns the swarm's options. Fails if the certificate cannot be loaded, or if no listener would use it.
+/// Returns the swarm's options. Fails if the certificate cannot be loaded, or if no listener would
+/// use it.
 pub(crate) async fn load(
     config: &Embedded,
     network: &NodeNetwork,

@@ -28,7 +28,8 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let waits = announcement.waits && !import.only_hash;
     let host = NodeHost::new(Arc::clone(&core), pin_name.unwrap_or_default());
     let target = to_files.map(|path| (core.source(call.is_offline()), path));
-    // The names and CIDs of the roots, for `to-files` and `fast-provide-wait`. The lock is never held across an await.
+    // The names and CIDs of the roots, for `to-files` and `fast-provide-wait`. The lock is never
+    // held across an await.
     let roots = Arc::new(Mutex::new(Vec::new()));
     let added = (target.is_some() || waits).then(|| Arc::clone(&roots));
     let events = import_with(params, import, Box::new(call.files()?), Arc::new(host));

@@ -1,4 +1,5 @@
-//! Traffic statistics: the `bitswap/*` and `stats/*` endpoints. Go: Kubo `core/commands/{bitswap,stat}.go`.
+//! Traffic statistics: the `bitswap/*` and `stats/*` endpoints. Go: Kubo
+//! `core/commands/{bitswap,stat}.go`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -19,13 +19,16 @@ use crate::content::pins::{self, Progress};
 use crate::content::source::{Source, compute};
 use crate::{Core, Error, blocking};
 
-/// Size of the largest block that every Bitswap implementation must exchange. Go: Kubo `cmdutils.SoftBlockLimit`.
+/// Size of the largest block that every Bitswap implementation must exchange. Go: Kubo
+/// `cmdutils.SoftBlockLimit`.
 const SOFT_LIMIT: usize = 2 << 20;
-/// Size of the largest block accepted even with `allow-big-block`. Clients must split larger data into chunks.
+/// Size of the largest block accepted even with `allow-big-block`. Clients must split larger data
+/// into chunks.
 pub(super) const HARD_LIMIT: usize = 64 << 20;
 /// Error message for a block above [`SOFT_LIMIT`]. Go: Kubo `cmdutils.CheckBlockSize`.
-const TOO_BIG: &str = "produced block is over 2MiB: big blocks can't be exchanged with other peers. consider using \
-                       UnixFS for automatic chunking of bigger files, or pass --allow-big-block to override";
+const TOO_BIG: &str = "produced block is over 2MiB: big blocks can't be exchanged with other \
+    peers. consider using UnixFS for automatic chunking of bigger files, or pass \
+    --allow-big-block to override";
 /// Maximum number of blocks that one `block/put` call writes concurrently.
 const MAX_WRITING: usize = 4;
 
@@ -56,8 +59,8 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     ))
 }
 
-/// Handles the `block/stat` endpoint. Like Kubo, it reads the block, so a corrupt one is noticed. The cluster verifies
-/// direct pins with it.
+/// Handles the `block/stat` endpoint. Like Kubo, it reads the block, so a corrupt one is noticed.
+/// The cluster verifies direct pins with it.
 pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
@@ -166,11 +169,12 @@ pub(super) fn check_size(call_allows: bool, size: usize) -> Result<(), Error> {
     }
 }
 
-/// Handles `block/put`. Each block is acknowledged once it is durable, and concurrent writes share a disk sync.
+/// Handles `block/put`. Each block is acknowledged once it is durable, and concurrent writes share
+/// a disk sync.
 pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let pins = call.flag("pin");
-    // If the call pins its blocks, they are written one at a time, because pinning a block requires that the blocks it
-    // links to are already stored.
+    // If the call pins its blocks, they are written one at a time, because pinning a block requires
+    // that the blocks it links to are already stored.
     let n_writing = if pins { 1 } else { MAX_WRITING };
     let put = Arc::new(Put {
         cid_options: CidOptions::of(&call)?,

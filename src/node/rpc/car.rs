@@ -34,7 +34,8 @@ const BATCH_BYTES: usize = 8 << 20;
 const BLOCK_OVERHEAD_BYTES: usize = 256;
 /// Maximum number of roots across all CAR files of one import.
 const MAX_ROOTS: usize = 100_000;
-/// Sections up to this size are copied, because a slice would keep the whole read buffer alive until its block is written.
+/// Sections up to this size are copied, because a slice would keep the whole read buffer alive
+/// until its block is written.
 const MAX_COPIED_BYTES: usize = 64 << 10;
 
 /// Handles the `dag/export` endpoint.
@@ -42,7 +43,8 @@ pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let is_local = call.flag("local-only");
     if is_local && call.optional_flag("offline") == Some(false) {
         return Err(Failure::new(
-            "--local-only implies --offline and cannot be combined with --offline=false; please drop one of them",
+            "--local-only implies --offline and cannot be combined with --offline=false; please \
+             drop one of them",
         ));
     }
     let source = core.reading_source(call.is_offline() || is_local);
@@ -94,8 +96,8 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let is_local = call.flag("local-only");
     if is_local && pins_roots == Some(true) {
         return Err(Failure::new(
-            "--local-only implies --pin-roots=false and cannot be combined with --pin-roots=true; please drop one of \
-             them",
+            "--local-only implies --pin-roots=false and cannot be combined with \
+             --pin-roots=true; please drop one of them",
         ));
     }
     let pins_roots = pins_roots.unwrap_or(true) && !is_local;

@@ -1,6 +1,7 @@
 //! The `config` endpoints, which show the node's settings in the structure of Kubo's configuration.
 //!
-//! The node is configured in `service.json`. Only `Bootstrap` and `Peering.Peers` can be changed here.
+//! The node is configured in `service.json`. Only `Bootstrap` and `Peering.Peers` can be changed
+//! here.
 
 use std::sync::Arc;
 
@@ -21,25 +22,27 @@ use crate::{Core, Error};
 /// Maximum size of the document that `config/replace` reads.
 const MAX_DOCUMENT_BYTES: usize = 1 << 20;
 
-/// The keys of a new Kubo configuration that the node has no setting for, by the JSON value that says so.
+/// The keys of a new Kubo configuration that the node has no setting for, by the JSON value that
+/// says so.
 const UNSET: [(&str, &str); 6] = [
     (
         "null",
         "Datastore.BlockKeyCacheSize Gateway.AllowCodecConversion Gateway.DeserializedResponses \
-         Gateway.DisableHTMLErrors Gateway.ExposeRoutingAPI Import.BatchMaxNodes Import.BatchMaxSize \
-         Import.CidVersion Import.FastProvideDAG Import.FastProvideRoot Import.FastProvideWait \
-         Import.HashFunction Import.UnixFSChunker Import.UnixFSDAGLayout Import.UnixFSDirectoryMaxLinks \
-         Import.UnixFSFileMaxLinks Import.UnixFSHAMTDirectoryMaxFanout Import.UnixFSHAMTDirectorySizeEstimation \
+         Gateway.DisableHTMLErrors Gateway.ExposeRoutingAPI Import.BatchMaxNodes \
+         Import.BatchMaxSize Import.CidVersion Import.FastProvideDAG Import.FastProvideRoot \
+         Import.FastProvideWait Import.HashFunction Import.UnixFSChunker Import.UnixFSDAGLayout \
+         Import.UnixFSDirectoryMaxLinks Import.UnixFSFileMaxLinks \
+         Import.UnixFSHAMTDirectoryMaxFanout Import.UnixFSHAMTDirectorySizeEstimation \
          Import.UnixFSHAMTDirectorySizeThreshold Import.UnixFSRawLeaves Ipns.ResolveCacheSize \
-         Mounts.FuseAllowOther Mounts.IPFS Mounts.IPNS Mounts.MFS Mounts.StoreMode Mounts.StoreMtime \
-         Plugins.Plugins Swarm.AddrFilters",
+         Mounts.FuseAllowOther Mounts.IPFS Mounts.IPNS Mounts.MFS Mounts.StoreMode \
+         Mounts.StoreMtime Plugins.Plugins Swarm.AddrFilters",
     ),
     (
         "{}",
         "API.HTTPHeaders AutoNAT Bitswap DNS.Resolvers Gateway.HTTPHeaders Internal Migration \
          Pinning.RemoteServices Provide.DHT Provider Reprovider Swarm.ConnMgr Swarm.RelayClient \
-         Swarm.RelayService Swarm.ResourceMgr Swarm.Transports.Multiplexers Swarm.Transports.Network \
-         Swarm.Transports.Security Version",
+         Swarm.RelayService Swarm.ResourceMgr Swarm.Transports.Multiplexers \
+         Swarm.Transports.Network Swarm.Transports.Security Version",
     ),
     (
         "[]",
@@ -48,8 +51,9 @@ const UNSET: [(&str, &str); 6] = [
     (
         "false",
         "AutoConf.Enabled AutoTLS.Enabled Datastore.HashOnRead Experimental.FilestoreEnabled \
-         Experimental.Libp2pStreamMounting Experimental.OptimisticProvide Experimental.P2pHttpProxy \
-         Experimental.UrlstoreEnabled Pubsub.DisableSigning Swarm.DisableBandwidthMetrics Swarm.DisableNatPortMap",
+         Experimental.Libp2pStreamMounting Experimental.OptimisticProvide \
+         Experimental.P2pHttpProxy Experimental.UrlstoreEnabled Pubsub.DisableSigning \
+         Swarm.DisableBandwidthMetrics Swarm.DisableNatPortMap",
     ),
     (
         "0",
@@ -143,14 +147,16 @@ fn configuration(core: &Core, lists: &Lists) -> Value {
     });
     let mut all = Value::Null;
     for (key, value) in unset.chain(settings) {
-        // Indexing creates the sections. No key in these tables leads through a value that is not a section.
+        // Indexing creates the sections. No key in these tables leads through a value that is not a
+        // section.
         *key.split('.')
             .fold(&mut all, |section, name| &mut section[name]) = value;
     }
     all
 }
 
-/// Formats a size for Kubo's `StorageMax` setting, in the largest decimal unit that divides it exactly.
+/// Formats a size for Kubo's `StorageMax` setting, in the largest decimal unit that divides it
+/// exactly.
 fn storage_max(bytes: u64) -> String {
     for (unit, size) in [("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1_000)] {
         if bytes >= size && bytes.is_multiple_of(size) {
@@ -313,8 +319,8 @@ fn first_difference<'a>(current: &'a Value, wanted: &'a Value) -> Option<Vec<&'a
 
 fn read_only(key: &str) -> Error {
     Error::message(format!(
-        "cannot change {}: this node is configured in service.json, section ipfs_connector.embedded; only Bootstrap \
-         and Peering.Peers can be changed through its API",
+        "cannot change {}: this node is configured in service.json, section \
+         ipfs_connector.embedded; only Bootstrap and Peering.Peers can be changed through its API",
         quote(key)
     ))
 }

@@ -212,7 +212,8 @@ fn write_ratio<S: serde::Serializer>(ratio: &f32, out: S) -> Result<S::Ok, S::Er
     }
 }
 
-/// Number of blocks between two progress lines of `dag/stat`. A line per block would cost more than the traversal.
+/// Number of blocks between two progress lines of `dag/stat`. A line per block would cost more than
+/// the traversal.
 const PROGRESS_BLOCKS: u64 = 256;
 
 /// Handles the `dag/stat` endpoint.

@@ -74,8 +74,8 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         let len = (entry.size - start).min(left);
         left -= len;
         length += len;
-        // The target of a symbolic link can be as large as a block, so it is read again later instead of kept in
-        // memory.
+        // The target of a symbolic link can be as large as a block, so it is read again later
+        // instead of kept in memory.
         files.push((entry.cid, entry.kind == EntryKind::File, start..start + len));
     }
     let pieces = stream::iter(files)

@@ -95,7 +95,8 @@ impl Host for NodeHost {
             .is_some())
     }
 
-    /// Does nothing. Only sharded imports create pins that may need a rollback, and the node never shards.
+    /// Does nothing. Only sharded imports create pins that may need a rollback, and the node never
+    /// shards.
     fn take_back(&self, _cids: Vec<Cid>) -> oneshot::Receiver<()> {
         let (done, end) = oneshot::channel();
         let _ = done.send(());

@@ -1,6 +1,7 @@
 //! The `log/*` endpoints. Go: Kubo `core/commands/log.go`.
 //!
-//! They reach only the node's facilities, so a client of the node can neither read nor silence the cluster peer's log.
+//! They reach only the node's facilities, so a client of the node can neither read nor silence the
+//! cluster peer's log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +33,8 @@ const SUBSYSTEMS: &[&str] = &[
     "swarm2",
 ];
 
-/// Kubo's name for the default level. It is stored like a facility's level, which leaves the process's default alone.
+/// Kubo's name for the default level. It is stored like a facility's level, which leaves the
+/// process's default alone.
 const DEFAULT: &str = "(default)";
 
 fn control() -> Result<&'static Control, Failure> {

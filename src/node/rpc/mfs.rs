@@ -1,5 +1,6 @@
-//! The `files/*` endpoints of the mutable file system (MFS). Every change is durable before its response, regardless of
-//! the `flush` option. Go: Kubo `core/commands/files.go`, also for the error messages.
+//! The `files/*` endpoints of the mutable file system (MFS). Every change is durable before its
+//! response, regardless of the `flush` option. Go: Kubo `core/commands/files.go`, also for the
+//! error messages.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -27,7 +28,8 @@ use crate::content::mfs::{self, CidFormat, Edit, WriteArgs, parent_dir};
 use crate::content::source::Source;
 use crate::{Core, Error};
 
-/// The `format` that Kubo's command line sends with every `files/stat` unless the user gives another.
+/// The `format` that Kubo's command line sends with every `files/stat` unless the user gives
+/// another.
 const DEFAULT_STAT_FORMAT: &str = "<hash>\nSize: <size>\nCumulativeSize: <cumulsize>\nChildBlocks: <childs>\n\
                                    Type: <type>\nMode: <mode> (<mode-octal>)\nMtime: <mtime>";
 
@@ -89,7 +91,8 @@ fn cid_format(call: &Call) -> Result<Option<CidFormat>, Failure> {
     Ok(Some(CidFormat { version, hash }))
 }
 
-/// Resolves a content path or an MFS path to a CID. Below `/ipns` and `/ipld`, an entry of MFS takes precedence.
+/// Resolves a content path or an MFS path to a CID. Below `/ipns` and `/ipld`, an entry of MFS
+/// takes precedence.
 async fn node_at(source: &Source, text: &str) -> Result<Cid, Error> {
     if !text.starts_with("/ipfs/") {
         let is_content_path = text.starts_with("/ipns/") || text.starts_with("/ipld/");
@@ -142,7 +145,8 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     let formats = [call.flag("hash"), call.flag("size"), has_format];
     if formats.into_iter().filter(|is_on| *is_on).count() > 1 {
         return Err(Failure::client(
-            "invalid parameters: format was set by multiple options. Only one format option is allowed",
+            "invalid parameters: format was set by multiple options. Only one format option is \
+             allowed",
         ));
     }
     let source = core.source(call.is_offline());
@@ -190,14 +194,16 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     Ok(Reply::one(&stat))
 }
 
-/// Returns whether all blocks of a DAG are stored locally, and the total size of those that are. A block counts once
-/// for each link to it.
+/// Returns whether all blocks of a DAG are stored locally, and the total size of those that are. A
+/// block counts once for each link to it.
 async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
     let source = source.local();
-    // The size of each finished sub-DAG is memoized, so that it is traversed once however often it is linked.
+    // The size of each finished sub-DAG is memoized, so that it is traversed once however often it
+    // is linked.
     let mut sizes = Visited::<u64>::with_limit(MAX_VISITED);
-    // Each block is popped from the stack twice. The first visit records the running total of bytes and pushes the
-    // children. On the second visit, the growth of the total is the size of the block's sub-DAG.
+    // Each block is popped from the stack twice. The first visit records the running total of bytes
+    // and pushes the children. On the second visit, the growth of the total is the size of the
+    // block's sub-DAG.
     let mut walk = Walk::<Option<u64>>::new(source.reader());
     walk.push(&root, None)?;
     let mut is_complete = true;
@@ -372,7 +378,8 @@ async fn unlink_file(edit: &Edit, path: &str) -> Result<(), Error> {
     edit.set(path, None).await
 }
 
-/// Links the roots imported by `add --to-files` into MFS. Go: Kubo `commands/add.go`, also for the error messages.
+/// Links the roots imported by `add --to-files` into MFS. Go: Kubo `commands/add.go`, also for the
+/// error messages.
 pub(super) async fn put_added(
     core: &Core,
     source: Source,
@@ -437,7 +444,8 @@ pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 /// Handles the `files/rm` endpoint.
 pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     if call.optional_flag("flush") == Some(false) {
-        let message = "files rm always flushes for safety. The --flush flag cannot be set to false for this command";
+        let message = "files rm always flushes for safety. The --flush flag cannot be set to false \
+            for this command";
         return Err(Failure::new(message));
     }
     let edit = core
@@ -490,7 +498,8 @@ struct Flushed {
     cid: String,
 }
 
-/// Handles `files/flush`. It only returns the CID of the path, because every MFS change is already durable.
+/// Handles `files/flush`. It only returns the CID of the path, because every MFS change is already
+/// durable.
 pub(super) async fn flush(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let cid = mfs::lookup(&source, call.args.first().map_or("/", String::as_str)).await?;
@@ -504,8 +513,8 @@ pub(super) async fn chcid(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     let path = call.args[0].as_str();
     if path == "/" {
         return Err(Failure::new(
-            "cannot change CID format of the MFS root; use 'ipfs config Import.CidVersion' and 'ipfs config \
-             Import.HashFunction' instead",
+            "cannot change CID format of the MFS root; use 'ipfs config Import.CidVersion' and \
+             'ipfs config Import.HashFunction' instead",
         ));
     }
     let edit = core
@@ -609,7 +618,8 @@ async fn first_file(mut files: Files) -> Result<Files, Error> {
     }
 }
 
-/// Streams the first `count` bytes of the current file of a multipart body. The rest is read and discarded.
+/// Streams the first `count` bytes of the current file of a multipart body. The rest is read and
+/// discarded.
 fn content(files: Files, count: u64) -> impl Stream<Item = Result<Bytes, Error>> {
     stream::try_unfold((files, count), |(mut files, n_left)| async move {
         let piece = files

@@ -158,7 +158,8 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
         .await
 }
 
-/// Returns an early response for an `OPTIONS` request, a method other than `POST`, or a forbidden web origin.
+/// Returns an early response for an `OPTIONS` request, a method other than `POST`, or a forbidden
+/// web origin.
 fn check_access(access: &Access, method: &Method, headers: &HeaderMap) -> Option<Response> {
     if *method == Method::OPTIONS {
         let mut response = cluster_compat::http::respond::empty(StatusCode::NO_CONTENT);
@@ -237,7 +238,8 @@ fn version_mismatch(headers: &HeaderMap) -> Option<Response> {
     })
 }
 
-/// Returns a redirect to the normalized path if the request path has repeated slashes or dot segments.
+/// Returns a redirect to the normalized path if the request path has repeated slashes or dot
+/// segments.
 fn clean_path_redirect(request: &Request) -> Option<Response> {
     let path = request.uri().path();
     if !path.contains("//") && !path.contains("/.") {

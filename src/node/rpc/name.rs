@@ -1,4 +1,5 @@
-//! The `key/*` and `name/*` endpoints. Go: Kubo `core/commands/{keystore.go,name}`, also for the error messages.
+//! The `key/*` and `name/*` endpoints. Go: Kubo `core/commands/{keystore.go,name}`, also for the
+//! error messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +47,8 @@ struct Renamed {
     overwrite: bool,
 }
 
-/// Formats an IPNS name as `b58mh` or in a multibase encoding, by default base 36. Go: Kubo `keyencode`.
+/// Formats an IPNS name as `b58mh` or in a multibase encoding, by default base 36. Go: Kubo
+/// `keyencode`.
 pub(super) fn encode_name(encoding: &str, peer: &PeerId) -> Result<String, Failure> {
     let cid = ipns::name_cid(peer);
     Ok(match encoding {
@@ -291,7 +293,8 @@ pub(super) async fn resolve(core: Arc<Core>, call: Call) -> Result<Reply, Failur
     )))
 }
 
-/// Resolves the name at the start of `NAME/PATH`, and returns the result with the rest of the path appended.
+/// Resolves the name at the start of `NAME/PATH`, and returns the result with the rest of the path
+/// appended.
 pub(super) async fn resolve_name(
     names: &Names,
     text: &str,
@@ -313,7 +316,8 @@ struct PubsubState {
     enabled: bool,
 }
 
-/// Handles `name/pubsub/state`. IPNS over pubsub is not supported, so it is always reported as disabled.
+/// Handles `name/pubsub/state`. IPNS over pubsub is not supported, so it is always reported as
+/// disabled.
 pub(super) async fn pubsub_state(_: Arc<Core>, _: Call) -> Result<Reply, Failure> {
     Ok(Reply::one(&PubsubState { enabled: false }))
 }

@@ -50,7 +50,8 @@ pub(super) fn resolver(core: &Core, call: &Call) -> Result<Names, Failure> {
     Ok(core.names.with_search(search))
 }
 
-/// How a call announces the roots that it pins. The blocks below a root follow as the provide strategy says.
+/// How a call announces the roots that it pins. The blocks below a root follow as the provide
+/// strategy says.
 #[derive(Clone, Copy)]
 pub(super) struct Announcement {
     /// Whether the call waits until its roots are announced.
@@ -62,7 +63,8 @@ impl Announcement {
         let waits = call.flag("fast-provide-wait");
         if waits && call.flag("fast-provide-dag") {
             return Err(Failure::request(
-                "option \"fast-provide-wait\" is not supported together with \"fast-provide-dag\"; leave out one of them",
+                "option \"fast-provide-wait\" is not supported together with \
+                 \"fast-provide-dag\"; leave out one of them",
             ));
         }
         Ok(Self {
@@ -70,7 +72,8 @@ impl Announcement {
         })
     }
 
-    /// Queues a root for announcement to the DHTs, and waits for the announcement if the call asks for that.
+    /// Queues a root for announcement to the DHTs, and waits for the announcement if the call asks
+    /// for that.
     pub(super) async fn announce(self, core: &Core, root: Cid) -> Result<(), Failure> {
         core.provide(&[root]);
         if !self.waits {

@@ -1,4 +1,5 @@
-//! The `bootstrap/*` and `swarm/peering/*` endpoints. Go: Kubo `core/commands/{bootstrap,swarm}.go`.
+//! The `bootstrap/*` and `swarm/peering/*` endpoints. Go: Kubo
+//! `core/commands/{bootstrap,swarm}.go`.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -27,7 +27,8 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 const MAX_NAME_BYTES: usize = 255;
 /// Number of output rows buffered before a slow client applies backpressure.
 const MAX_QUEUED: usize = 256;
-/// Maximum number of keys sorted together in non-streaming `pin/ls`. Longer output consists of several sorted runs.
+/// Maximum number of keys sorted together in non-streaming `pin/ls`. Longer output consists of
+/// several sorted runs.
 const MAX_SORTED_KEYS: usize = 100_000;
 
 #[derive(Serialize, Default)]
@@ -373,7 +374,8 @@ fn list(
     })
 }
 
-/// Passes the recursive and then the direct pins of the requested type to `send`, until it returns false.
+/// Passes the recursive and then the direct pins of the requested type to `send`, until it returns
+/// false.
 fn visit(
     repo: &Repo,
     wanted: PinFilter,

@@ -33,7 +33,8 @@ pub(super) async fn clear(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     Ok(Reply::many(stream::iter(output.map(Ok::<usize, Failure>))))
 }
 
-/// Returns those of Kubo's statistics that the node measures, and under `Round` the progress, which Kubo lacks.
+/// Returns those of Kubo's statistics that the node measures, and under `Round` the progress, which
+/// Kubo lacks.
 fn report(progress: &Progress) -> Value {
     let round = progress.round.as_ref();
     let started_at = round.map(|round| round.started_at);

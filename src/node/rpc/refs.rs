@@ -19,12 +19,13 @@ use super::pin::root_of;
 use crate::content::source::Source;
 use crate::{Core, Error, blocking};
 
-/// Number of buffered output rows. It is small, because one task both produces and consumes the rows, and a row can be
-/// as large as a block.
+/// Number of buffered output rows. It is small, because one task both produces and consumes the
+/// rows, and a row can be as large as a block.
 const MAX_QUEUED: usize = 4;
 /// Maximum length of the `format` option of `refs`.
 const MAX_FORMAT_BYTES: usize = 4096;
-/// Maximum total size of the link names that replace the `<linkname>` placeholders in one output row of `refs`.
+/// Maximum total size of the link names that replace the `<linkname>` placeholders in one output
+/// row of `refs`.
 const MAX_NAME_BYTES: usize = 4 << 20;
 
 #[derive(Serialize)]
@@ -89,7 +90,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Loads a DAG node, and visits its links next if `goes_deeper`. Fails if the call's deadline passes first.
+    /// Loads a DAG node, and visits its links next if `goes_deeper`. Fails if the call's deadline
+    /// passes first.
     async fn open(
         &self,
         walk: &mut Walk<Parent>,
@@ -126,7 +128,8 @@ impl Writer {
             .map_err(late)??)
     }
 
-    /// Returns whether to descend into a CID, and whether to list it. Go: Kubo `commands/refs.go`, `visit`.
+    /// Returns whether to descend into a CID, and whether to list it. Go: Kubo `commands/refs.go`,
+    /// `visit`.
     fn visit(&mut self, cid: &Cid, depth: i64) -> Result<(bool, bool), Error> {
         let is_bounded = self.max_depth >= 0;
         if is_bounded && depth > self.max_depth {
@@ -204,7 +207,8 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
     }
     let rows = async_rows(move |rows| async move {
         for root in roots {
-            // A traversal error is sent as a row, and the call itself succeeds. Go: Kubo `WriteRefs`.
+            // A traversal error is sent as a row, and the call itself succeeds. Go: Kubo
+            // `WriteRefs`.
             if let Err(cause) = writer.write(root, &rows).await
                 && rows
                     .send(Ok(Ref {
@@ -222,8 +226,8 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
     Ok(Reply::many(rows))
 }
 
-/// Turns a future that sends rows into a stream. Polling the stream drives the future, and dropping it cancels the
-/// future.
+/// Turns a future that sends rows into a stream. Polling the stream drives the future, and dropping
+/// it cancels the future.
 pub(super) fn async_rows<T, F, W>(
     work: W,
 ) -> impl futures::Stream<Item = Result<T, Failure>> + Send + 'static
@@ -239,7 +243,8 @@ where
         |(mut work, mut received, mut failure)| async move {
             loop {
                 let Some(running) = &mut work else {
-                    // The producer has finished, so its buffered rows are drained before its failure is reported.
+                    // The producer has finished, so its buffered rows are drained before its
+                    // failure is reported.
                     if let Some(row) = received.recv().await {
                         return Some((row, (work, received, failure)));
                     }

@@ -1,4 +1,5 @@
-//! The `pin/remote/*` endpoints. The node is not a client of pinning services, so it responds like a Kubo that has none.
+//! The `pin/remote/*` endpoints. The node is not a client of pinning services, so it responds like
+//! a Kubo that has none.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ pub(super) async fn list_services(_core: Arc<Core>, _call: Call) -> Result<Reply
     Ok(Reply::one(&json!({"RemoteServices": []})))
 }
 
-/// Refuses `pin/remote/service/add`. The message leaves out the other arguments, because one is a secret.
+/// Refuses `pin/remote/service/add`. The message leaves out the other arguments, because one is a
+/// secret.
 pub(super) async fn add_service(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let name = &call.args[0];
     Err(Failure::new(format!(

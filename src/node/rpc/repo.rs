@@ -104,8 +104,8 @@ struct Verified {
     progress: u64,
 }
 
-/// Handles `repo/verify`, which rehashes every stored block. A corrupt block is dropped even without `drop`, as by every
-/// read.
+/// Handles `repo/verify`, which rehashes every stored block. A corrupt block is dropped even
+/// without `drop`, as by every read.
 pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let heals = call.flag("heal");
     let heal_timeout = time_limit(&call, "heal-timeout")?;

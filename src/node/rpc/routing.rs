@@ -1,4 +1,5 @@
-//! The `routing/*` endpoints for providers, peer addresses and IPNS records. Go: Kubo `core/commands/routing.go`.
+//! The `routing/*` endpoints for providers, peer addresses and IPNS records. Go: Kubo
+//! `core/commands/routing.go`.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -62,8 +63,8 @@ impl Event {
     }
 }
 
-/// Output of `routing/get` and `routing/put`. Its JSON keys follow the field order of the Go struct, unlike those of
-/// the other DHT query events.
+/// Output of `routing/get` and `routing/put`. Its JSON keys follow the field order of the Go
+/// struct, unlike those of the other DHT query events.
 #[derive(Serialize)]
 struct Value {
     #[serde(rename = "ID")]
@@ -146,7 +147,8 @@ pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Reply, 
             .filter(|addrs| !addrs.is_empty())
     };
     if !core.swarm.is_connected(&peer) {
-        // A failed dial is ignored, because the DHT lookup may have found the peer's addresses anyway.
+        // A failed dial is ignored, because the DHT lookup may have found the peer's addresses
+        // anyway.
         let _ = core
             .swarm
             .connect(&Multiaddr::empty().with(Protocol::P2p(peer)))

@@ -1,4 +1,5 @@
-//! The `swarm/*` and `ping` endpoints, and `id` for remote peers. Go: Kubo `core/commands/{swarm,ping,id}.go`.
+//! The `swarm/*` and `ping` endpoints, and `id` for remote peers. Go: Kubo
+//! `core/commands/{swarm,ping,id}.go`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,7 +74,8 @@ impl PeerInfo {
         Self { id, ..self }
     }
 
-    /// Describes a remote peer. `identity` is `None` if the peer has not completed the identify exchange.
+    /// Describes a remote peer. `identity` is `None` if the peer has not completed the identify
+    /// exchange.
     fn of(peer: PeerId, identity: Option<&Identity>, addrs: &[Multiaddr]) -> Self {
         match identity {
             Some(identity) => Self::new(
@@ -222,7 +224,8 @@ pub(super) async fn addrs_listen(core: Arc<Core>, _call: Call) -> Result<Reply, 
     )))
 }
 
-/// Maximum length of a multiaddress. The peer IDs in it are in base 58, which takes quadratic time to decode.
+/// Maximum length of a multiaddress. The peer IDs in it are in base 58, which takes quadratic time
+/// to decode.
 const MAX_ADDR_BYTES: usize = 4096;
 
 /// Parses a multiaddress that ends in `/p2p/ID`, and returns the peer ID and the full address.

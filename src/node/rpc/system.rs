@@ -53,7 +53,8 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Reply, Failu
         "text" if call.flag("all") => Reply::Text(
             "text/plain",
             format!(
-                "Kubo version: {KUBO_VERSION}\nRepo version: {REPO_VERSION}\nSystem version: {}\nGolang version: {}\n",
+                "Kubo version: {KUBO_VERSION}\nRepo version: {REPO_VERSION}\nSystem version: \
+                 {}\nGolang version: {}\n",
                 version.system, version.golang
             ),
         ),
@@ -63,8 +64,7 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Reply, Failu
         "xml" => Reply::Text(
             "application/xml",
             format!(
-                "<VersionInfo><Version>{}</Version><Commit></Commit><Repo>{}</Repo><System>{}</System><Golang>{}\
-                 </Golang></VersionInfo>",
+                "<VersionInfo><Version>{}</Version><Commit></Commit><Repo>{}</Repo><System>{}</System><Golang>{}</Golang></VersionInfo>",
                 version.version, version.repo, version.system, version.golang
             ),
         ),

@@ -1,4 +1,5 @@
-//! The table of RPC endpoints with their arguments, options and handlers. Dispatch and `commands` both use it.
+//! The table of RPC endpoints with their arguments, options and handlers. Dispatch and `commands`
+//! both use it.
 
 use std::sync::Arc;
 
@@ -28,8 +29,8 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns whether the output is always JSON. The other endpoints send bytes or nothing, whatever the `encoding`
-    /// option says, or they read that option themselves.
+    /// Returns whether the output is always JSON. The other endpoints send bytes or nothing,
+    /// whatever the `encoding` option says, or they read that option themselves.
     pub(super) fn is_json_only(&self) -> bool {
         match self.signature.path {
             "files/flush" | "files/ls" | "files/rm" | "files/stat" => true,
@@ -51,7 +52,8 @@ const DHT_RECORD_COUNT: Opt = uint(&["dht-record-count", "dhtrc"]);
 const DHT_TIMEOUT: Opt = text(&["dht-timeout", "dhtt"], "");
 
 const VERBOSE: Opt = bool(&["verbose", "v"]).client_side();
-/// These two give the type of a single new configuration value. The subcommands of `config` only inherit them.
+/// These two give the type of a single new configuration value. The subcommands of `config` only
+/// inherit them.
 const AS_BOOL: Opt = bool(&["bool"]);
 const AS_JSON: Opt = bool(&["json"]);
 /// The node's configuration has no `auto` values to expand.
@@ -621,7 +623,8 @@ pub fn rpc_signatures() -> impl Iterator<Item = &'static Signature> {
     ENDPOINTS.iter().map(|endpoint| &endpoint.signature)
 }
 
-/// Finds the endpoint for a URL path. An extra last segment is returned as the endpoint's first argument.
+/// Finds the endpoint for a URL path. An extra last segment is returned as the endpoint's first
+/// argument.
 pub(super) fn find(path: &str) -> Option<(&'static Endpoint, Option<&str>)> {
     let exact = |path: &str| {
         ENDPOINTS

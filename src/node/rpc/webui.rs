@@ -1,6 +1,8 @@
-//! Serves the IPFS WebUI at `/webui` on the RPC's port, as Kubo does. The node fetches it from IPFS on first use.
+//! Serves the IPFS WebUI at `/webui` on the RPC's port, as Kubo does. The node fetches it from IPFS
+//! on first use.
 //!
-//! A page from this port may call every RPC command, so nothing but the WebUI's own files is ever served here.
+//! A page from this port may call every RPC command, so nothing but the WebUI's own files is ever
+//! served here.
 
 use cluster_compat::http::conn::{Handler, PeerAddr, Request};
 use cluster_compat::http::respond::{self, Response};
@@ -18,7 +20,8 @@ pub(super) fn is_requested(request: &Request) -> bool {
         && (path == "/webui" || path.starts_with("/webui/") || is_file(path))
 }
 
-/// Returns whether a URL path is inside the WebUI. Escapes and dot segments could lead out of it, and are refused.
+/// Returns whether a URL path is inside the WebUI. Escapes and dot segments could lead out of it,
+/// and are refused.
 fn is_file(path: &str) -> bool {
     path.strip_prefix(ROOT).is_some_and(|rest| {
         (rest.is_empty() || rest.starts_with('/'))
@@ -41,7 +44,8 @@ pub(super) fn serve(
             .insert(LOCATION, HeaderValue::from_static(ROOT));
         return Box::pin(std::future::ready(response));
     };
-    // The gateway sees neither the query nor the client's host name, which can select other content.
+    // The gateway sees neither the query nor the client's host name, which can select other
+    // content.
     *request.uri_mut() = uri;
     let sent = std::mem::take(request.headers_mut());
     let headers = request.headers_mut();

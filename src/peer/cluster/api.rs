@@ -36,7 +36,8 @@ use super::{Cluster, LIST_BYTES, VERSION, internal_error, refuse_follower, with_
 const LISTED_PIN_BYTES: u64 = 4;
 
 impl Cluster {
-    /// Returns the party of a request. An upper cluster that has not identified itself is named after this peer.
+    /// Returns the party of a request. An upper cluster that has not identified itself is named
+    /// after this peer.
     fn party_of(&self, requester: Requester) -> Party {
         match requester {
             Requester::UpperCluster if self.party == Party::users() => {
@@ -62,7 +63,8 @@ impl Cluster {
         .await
     }
 
-    /// Applies a change that ends claims. MFS may link to their content, so its recent writes are replicated first.
+    /// Applies a change that ends claims. MFS may link to their content, so its recent writes are
+    /// replicated first.
     async fn end_claims(&self, cid: Cid, requester: Requester, change: Change) -> Result<Pin> {
         let has_successor = matches!(change, Change::Supersede { .. });
         Box::pin(self.inner.mfs.before_unpin()).await;
@@ -95,7 +97,8 @@ impl Cluster {
         self.list_of_size(LIST_BYTES, make)
     }
 
-    /// Builds a list response once `n_bytes` of memory and streams to the other members are available for it.
+    /// Builds a list response once `n_bytes` of memory and streams to the other members are
+    /// available for it.
     fn list_of_size<T: Send + 'static>(
         &self,
         n_bytes: u64,
@@ -388,8 +391,8 @@ impl ClusterApi for Cluster {
     }
 
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
-        // Memory is reserved per pin, because a pin that the IPFS daemon lists is buffered until the scan of the pinset
-        // reaches it.
+        // Memory is reserved per pin, because a pin that the IPFS daemon lists is buffered until
+        // the scan of the pinset reaches it.
         let n_pins = self.inner.consensus.pinset().len().unwrap_or(0);
         let n_bytes = LIST_BYTES + n_pins * LISTED_PIN_BYTES;
         self.list_of_size(n_bytes, move |cluster| {
@@ -645,8 +648,8 @@ impl ClusterApi for Cluster {
     async fn authenticate(&self, secret: &str) -> Result<Session> {
         let mut token = self.token_registry()?.verify(secret).await?;
         if self.inner.config.follower_mode {
-            // A follower peer is run by a volunteer, so tokens issued by the cluster's operators grant only read access
-            // to its API.
+            // A follower peer is run by a volunteer, so tokens issued by the cluster's operators
+            // grant only read access to its API.
             token.scope = Scope::Read;
         }
         let cluster = Self {

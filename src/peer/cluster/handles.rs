@@ -38,12 +38,13 @@ pub(crate) struct Handles {
     pub(super) sync: Arc<PinsetSync>,
     pub(super) feed: Feed,
     pub(super) pending: Arc<PendingWrites>,
-    /// Notified when the local daemon should be connected to the members' daemons now, because content must move.
+    /// Notified when the local daemon should be connected to the members' daemons now, because
+    /// content must move.
     pub(super) connect_daemons: Arc<Notify>,
     pub(super) daemon_seen: DaemonSeen,
     pub(super) memory: Memory,
-    /// The memory budget for list responses: the peer's general budget if that is limited, and otherwise a separate
-    /// fixed one.
+    /// The memory budget for list responses: the peer's general budget if that is limited, and
+    /// otherwise a separate fixed one.
     pub(super) list_memory: Memory,
     pub(super) transfers: Arc<Transfers>,
     pub(super) tasks: Tasks,

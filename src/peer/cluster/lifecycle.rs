@@ -1,6 +1,7 @@
 //! Startup and self-initiated shutdown of a peer.
 //!
-//! The peer waits for its consensus and its IPFS daemon, and then starts the periodic jobs. Each job is a named task.
+//! The peer waits for its consensus and its IPFS daemon, and then starts the periodic jobs. Each
+//! job is a named task.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,8 @@ use crate::placement::Placement;
 /// Number of known peers to connect to at startup. Go: `cluster.go`, `bootstrapCount`.
 const BOOTSTRAP_PEERS: usize = 3;
 
-/// Interval at which a peer with too few connections dials known peers. Go: `cluster.go`, `reBootstrapInterval`.
+/// Interval at which a peer with too few connections dials known peers. Go: `cluster.go`,
+/// `reBootstrapInterval`.
 const RECONNECT_EVERY: Duration = Duration::from_secs(30);
 
 /// Troubleshooting advice that is logged if the peer fails to join its cluster. Go: `cluster.go`.
@@ -103,7 +105,8 @@ impl Lifecycle {
         self.end.subscribe()
     }
 
-    /// Starts the task that waits for the consensus and the IPFS daemon and then starts the periodic jobs.
+    /// Starts the task that waits for the consensus and the IPFS daemon and then starts the
+    /// periodic jobs.
     pub(super) fn spawn_ready(self: &Arc<Self>) {
         let this = Arc::clone(self);
         self.tasks
@@ -146,7 +149,8 @@ impl Lifecycle {
         self.spawn_loops();
     }
 
-    /// Waits until the consensus is ready. If that fails, logs the reason, requests a shutdown and returns `false`.
+    /// Waits until the consensus is ready. If that fails, logs the reason, requests a shutdown and
+    /// returns `false`.
     async fn wait_for_consensus(&self) -> bool {
         if self.consensus.ready().await {
             return true;

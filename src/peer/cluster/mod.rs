@@ -1,10 +1,11 @@
 //! The cluster peer: a facade over the components that serve requests and run background jobs.
 //!
-//! [`Cluster`] implements `ClusterApi` for the HTTP APIs and the other clients in this process. It stores no pins
-//! itself: the consensus owns the pinset, the tracker owns the pin operations, and the monitor owns the metrics.
+//! [`Cluster`] implements `ClusterApi` for the HTTP APIs and the other clients in this process. It
+//! stores no pins itself: the consensus owns the pinset, the tracker owns the pin operations, and
+//! the monitor owns the metrics.
 //!
-//! `wiring.rs` builds the components in dependency order. Each holds only the handles that it needs, and none refers
-//! back to [`Cluster`].
+//! `wiring.rs` builds the components in dependency order. Each holds only the handles that it
+//! needs, and none refers back to [`Cluster`].
 //!
 //! | Module | Subject |
 //! | --- | --- |
@@ -31,9 +32,11 @@
 //! ```
 //!
 //! Invariants:
-//! - No blocking lock is held across an await. The asynchronous lock of a CID is held for a whole write.
-//! - A slow, offline or malicious member affects only its own row of a response. The data collected from other members
-//!   is bounded, and a response does not wait for a member whose pings have stopped.
+//! - No blocking lock is held across an await. The asynchronous lock of a CID is held for a whole
+//!   write.
+//! - A slow, offline or malicious member affects only its own row of a response. The data collected
+//!   from other members is bounded, and a response does not wait for a member whose pings have
+//!   stopped.
 //! - Error messages that a client can see match those of the Go implementation.
 
 mod api;
@@ -79,7 +82,8 @@ use crate::informer::Informer;
 pub use crate::pinset_sync::Contacts;
 use crate::tokens::Tokens;
 
-/// The version reported by `/version`, `id` and the `Server` header. Clients and other peers compare it with their own.
+/// The version reported by `/version`, `id` and the `Server` header. Clients and other peers
+/// compare it with their own.
 pub const VERSION: &str = "1.1.6";
 
 /// The error that a follower returns for every write. Go: `cluster.go`.
@@ -112,7 +116,8 @@ pub enum Stage {
     Ready,
 }
 
-/// The arguments of a peer with any kind of database and network, whose RPC streams have the type `S`.
+/// The arguments of a peer with any kind of database and network, whose RPC streams have the type
+/// `S`.
 pub type PeerArgs<S> = ClusterArgs<Arc<dyn Storage>, SharedNetwork, S>;
 
 /// The configuration and dependencies of a peer.
@@ -121,7 +126,8 @@ pub struct ClusterArgs<D = Db, N = Network, S = net::Stream> {
     pub config: config::Cluster,
     /// Names of the metrics used for allocation, from `allocator.balanced.allocate_by`.
     pub allocate_by: Vec<String>,
-    /// Delay after startup before the IPFS daemon is connected to the members' daemons. Zero disables this.
+    /// Delay after startup before the IPFS daemon is connected to the members' daemons. Zero
+    /// disables this.
     pub connect_swarms_delay: std::time::Duration,
     /// The peer's database, which stores the known members and the event log.
     pub db: D,
@@ -141,28 +147,32 @@ pub struct ClusterArgs<D = Db, N = Network, S = net::Stream> {
     pub alerts: mpsc::Receiver<Alert>,
     /// The sources of the metrics that this peer publishes.
     pub informers: Vec<Informer>,
-    /// The last known identity of the IPFS daemon, which is refreshed whenever this peer sends a ping.
+    /// The last known identity of the IPFS daemon, which is refreshed whenever this peer sends a
+    /// ping.
     pub daemon_seen: DaemonSeen,
     /// The memory budget for uploads and list responses.
     pub memory: Memory,
     /// Incoming RPC streams from other peers.
     pub calls: mpsc::Receiver<(PeerId, S)>,
-    /// RPC methods that no other peer may call, even a trusted one, in addition to the methods that are never served.
+    /// RPC methods that no other peer may call, even a trusted one, in addition to the methods that
+    /// are never served.
     pub closed: &'static [rpc::Call],
     /// The task group in which the peer's background tasks run.
     pub tasks: Tasks,
 }
 
-/// The last known identity of this peer's IPFS daemon. It is shared with the tracker, which includes it in pin
-/// statuses.
+/// The last known identity of this peer's IPFS daemon. It is shared with the tracker, which
+/// includes it in pin statuses.
 #[derive(Clone, Default)]
 pub struct DaemonSeen {
-    /// The daemon's id and addresses. The ping job writes them, and the lock is held only to copy them.
+    /// The daemon's id and addresses. The ping job writes them, and the lock is held only to copy
+    /// them.
     seen: Arc<Mutex<(Option<PeerId>, Vec<Multiaddr>)>>,
 }
 
 impl DaemonSeen {
-    /// Returns the daemon's id and announced addresses. Both are empty until the daemon has responded once.
+    /// Returns the daemon's id and announced addresses. Both are empty until the daemon has
+    /// responded once.
     pub fn get(&self) -> (Option<PeerId>, Vec<Multiaddr>) {
         self.seen.lock().clone()
     }
@@ -226,8 +236,8 @@ impl Cluster {
         }
     }
 
-    /// Joins a cluster through each of the addresses in turn, in the background. Failures are logged. They are retried
-    /// only while this peer is not a member of any cluster.
+    /// Joins a cluster through each of the addresses in turn, in the background. Failures are
+    /// logged. They are retried only while this peer is not a member of any cluster.
     pub fn join_in_background(&self, addrs: Vec<Multiaddr>) {
         self.inner.joiner.join_in_background(addrs);
     }
@@ -272,7 +282,8 @@ impl Cluster {
         let _ = self.inner.admission.set(Arc::new(admission));
     }
 
-    /// Gives the REST API the stored blocks and the denylists of the embedded IPFS node. Only the first call has an effect.
+    /// Gives the REST API the stored blocks and the denylists of the embedded IPFS node. Only the
+    /// first call has an effect.
     pub fn set_embedded_content(
         &self,
         blocks: Box<dyn ipld::read::BlockSource>,
@@ -281,12 +292,14 @@ impl Cluster {
         self.inner.content.set_embedded_node(blocks, denylist);
     }
 
-    /// Sets the settings of this peer's configuration that an archive names. Only the first call has an effect.
+    /// Sets the settings of this peer's configuration that an archive names. Only the first call
+    /// has an effect.
     pub fn set_settings(&self, settings: cluster_compat::types::ClusterSettings) {
         let _ = self.inner.archives.configured.set(settings);
     }
 
-    /// Sets the host names under which the embedded IPFS node serves content. Only the first call has an effect.
+    /// Sets the host names under which the embedded IPFS node serves content. Only the first call
+    /// has an effect.
     pub fn set_public_hosts(&self, hosts: cluster_compat::api::PublicHosts) {
         let _ = self.inner.files.public_hosts.set(hosts);
     }
@@ -296,8 +309,8 @@ impl Cluster {
         let _ = self.inner.gateways.set(gateways.to_vec());
     }
 
-    /// Sets the function that describes the embedded IPFS node's block store for the health summary. It must not block.
-    /// Only the first call has an effect.
+    /// Sets the function that describes the embedded IPFS node's block store for the health
+    /// summary. It must not block. Only the first call has an effect.
     pub fn set_store_report(
         &self,
         report: impl Fn() -> wire::health::StoreReport + Send + Sync + 'static,
@@ -305,8 +318,9 @@ impl Cluster {
         self.inner.health.set_store(Box::new(report));
     }
 
-    /// Sets the function that tells the health summary why the embedded IPFS node is cut off from the IPFS network. It
-    /// returns nothing if the node is not, and must not block. Only the first call has an effect.
+    /// Sets the function that tells the health summary why the embedded IPFS node is cut off from
+    /// the IPFS network. It returns nothing if the node is not, and must not block. Only the first
+    /// call has an effect.
     pub fn set_network_fault(&self, fault: impl Fn() -> String + Send + Sync + 'static) {
         self.inner.health.set_network_fault(Box::new(fault));
     }
@@ -316,8 +330,8 @@ impl Cluster {
         self.inner.health.set_denylist_fault(Box::new(fault));
     }
 
-    /// Returns a function that names the IPFS nodes of the other members to which a pin is allocated. The function does
-    /// not keep the peer alive.
+    /// Returns a function that names the IPFS nodes of the other members to which a pin is
+    /// allocated. The function does not keep the peer alive.
     pub fn holders(&self) -> impl Fn(&Cid) -> Vec<PeerId> + Send + Sync + use<> {
         let members = Arc::downgrade(&self.inner.members);
         move |cid| {
@@ -328,8 +342,8 @@ impl Cluster {
         }
     }
 
-    /// Returns a function that lists each other online member with its daemon, and whether it is trusted. It does not
-    /// keep the peer alive.
+    /// Returns a function that lists each other online member with its daemon, and whether it is
+    /// trusted. It does not keep the peer alive.
     pub fn daemons_by_member(
         &self,
     ) -> impl Fn() -> Vec<(PeerId, net::Contact, bool)> + Send + Sync + use<> {
@@ -366,7 +380,8 @@ impl Cluster {
             .ok_or_else(|| Error::internal("scoped tokens are not offered by this peer"))
     }
 
-    /// Switches to the proxy's `kubo` mode, in which the root of the daemon's MFS is kept pinned in the cluster.
+    /// Switches to the proxy's `kubo` mode, in which the root of the daemon's MFS is kept pinned in
+    /// the cluster.
     pub fn replicate_mfs(&self) {
         self.inner
             .writer
@@ -377,7 +392,8 @@ impl Cluster {
         self.inner.mfs.start(async move { cluster.ready().await });
     }
 
-    /// Keeps the IPNS records of the configured keys pointing at the current versions of their names.
+    /// Keeps the IPNS records of the configured keys pointing at the current versions of their
+    /// names.
     pub fn publish_ipns(&self, config: &config::Names) {
         if !config.ipns_keys.is_empty() {
             self.inner
@@ -401,7 +417,8 @@ fn refuse_follower(config: &config::Cluster) -> Result<(), Error> {
     }
 }
 
-/// Builds a stream once `n_bytes` of `memory` are available, and keeps them reserved until the stream ends.
+/// Builds a stream once `n_bytes` of `memory` are available, and keeps them reserved until the
+/// stream ends.
 fn with_memory<T: Send + 'static>(
     memory: &Memory,
     n_bytes: u64,

@@ -1,7 +1,7 @@
 //! The cluster as a token with the scope `own` sees it: a pinset with only its own claims.
 //!
-//! This type passes on a few calls and refuses the rest, so a new call of [`ClusterApi`] shows such a token nothing. The
-//! pins of other parties look like CIDs that are not pinned.
+//! This type passes on a few calls and refuses the rest, so a new call of [`ClusterApi`] shows such
+//! a token nothing. The pins of other parties look like CIDs that are not pinned.
 
 use std::sync::Arc;
 
@@ -36,8 +36,9 @@ fn refused_items<T: Send + 'static>() -> Items<T> {
 }
 
 impl Cluster {
-    /// Refuses an edit that would change the name, metadata or origins that a token with the scope `own` has given its
-    /// claim. The token would lose its values, and would read those of the editor.
+    /// Refuses an edit that would change the name, metadata or origins that a token with the scope
+    /// `own` has given its claim. The token would lose its values, and would read those of the
+    /// editor.
     pub(super) async fn refuse_edit_of_own_claim(&self, cid: Cid, edit: &PinEdit) -> Result<()> {
         if edit.name.is_none() && edit.metadata.is_empty() && edit.origins.is_none() {
             return Ok(());
@@ -59,8 +60,8 @@ impl Cluster {
             return Ok(());
         }
         Err(Error::bad_request(format!(
-            "the name, metadata and origins of {cid} belong to {}, which has the scope own; to set yours, pin it \
-             with `pin add`",
+            "the name, metadata and origins of {cid} belong to {}, which has the scope own; to \
+             set yours, pin it with `pin add`",
             lead.describe()
         )))
     }
@@ -97,7 +98,8 @@ impl OwnView {
             .is_some())
     }
 
-    /// Replaces the names of a file, which any party may have given, with that of the token's claim.
+    /// Replaces the names of a file, which any party may have given, with that of the token's
+    /// claim.
     fn view_file(&self, FilePin { pin, mut file }: FilePin) -> Option<FilePin> {
         let pin = self.view(pin)?;
         file.name = pin.options.name.clone();
@@ -361,7 +363,8 @@ impl FileInfoApi for OwnView {
     async fn find_files(&self, query: FileQuery) -> Result<Page<FilePin>> {
         if query.sort.is_some() {
             return Err(Error::bad_request(
-                "a token with the scope own can sort its files by name, time or expiry, but not by size, kind or file name",
+                "a token with the scope own can sort its files by name, time or expiry, but not \
+                 by size, kind or file name",
             ));
         }
         let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;

@@ -1,7 +1,7 @@
 //! The readiness probe: whether this peer should receive requests.
 //!
-//! Anyone may call the probe without credentials. Callers therefore share the result of one check, and the reasons are
-//! fixed texts without names, addresses or paths.
+//! Anyone may call the probe without credentials. Callers therefore share the result of one check,
+//! and the reasons are fixed texts without names, addresses or paths.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,7 +49,8 @@ struct Check {
     verdict: watch::Receiver<Option<Verdict>>,
 }
 
-/// Decides whether the peer is ready. A follower is ready if it can serve reads, although it refuses all writes.
+/// Decides whether the peer is ready. A follower is ready if it can serve reads, although it
+/// refuses all writes.
 pub(super) struct Readiness {
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
@@ -85,7 +86,8 @@ impl Readiness {
         })
     }
 
-    /// Starts the task that waits until the peer has started, joined its cluster and received the pinset.
+    /// Starts the task that waits until the peer has started, joined its cluster and received the
+    /// pinset.
     pub(super) fn spawn_initial_sync(self: &Arc<Self>) {
         let this = Arc::clone(self);
         self.tasks.spawn_until_stopped("initial sync", async move {
@@ -101,7 +103,8 @@ impl Readiness {
         });
     }
 
-    /// Returns the reason why the peer is not ready, if there is one. Takes at most [`CHECK_TIMEOUT`].
+    /// Returns the reason why the peer is not ready, if there is one. Takes at most
+    /// [`CHECK_TIMEOUT`].
     pub(super) async fn probe(self: &Arc<Self>) -> Verdict {
         self.check_startup()?;
         let mut verdict = self.current_check();
@@ -128,8 +131,8 @@ impl Readiness {
         }
     }
 
-    /// Returns the running or recent check, or starts a new one. A check runs in its own task, so that a caller cannot
-    /// cause more checks by disconnecting.
+    /// Returns the running or recent check, or starts a new one. A check runs in its own task, so
+    /// that a caller cannot cause more checks by disconnecting.
     fn current_check(self: &Arc<Self>) -> watch::Receiver<Option<Verdict>> {
         let mut latest = self.latest.lock();
         if let Some(check) = latest.as_ref()

@@ -1,4 +1,5 @@
-//! Serves the RPC calls of other peers by dispatching each method of `rpc::methods` to a local component.
+//! Serves the RPC calls of other peers by dispatching each method of `rpc::methods` to a local
+//! component.
 
 use std::sync::Arc;
 
@@ -118,8 +119,8 @@ impl Handler for RpcHandler {
             )),
             Call::Why => {
                 let mut report = self.diagnostics.local_report(&cid(&argument)?).await;
-                // A follower does not reveal whether its IPFS daemon has content that the cluster did not allocate to
-                // it.
+                // A follower does not reveal whether its IPFS daemon has content that the cluster
+                // did not allocate to it.
                 if self.config.follower_mode
                     && matches!(
                         report.row.short.status,
@@ -373,7 +374,8 @@ fn rows(items: BoxStream<'static, Result<PinInfo, tracker::Error>>) -> Outcomes 
         .boxed()
 }
 
-/// Decodes the first argument of a streaming call, or returns the default value if there is no argument.
+/// Decodes the first argument of a streaming call, or returns the default value if there is no
+/// argument.
 async fn first_argument<T: Default>(
     mut arguments: Arguments,
     decode: fn(&[u8]) -> Result<T, wire::Error>,

@@ -1,7 +1,9 @@
-//! Limits the streams to other peers that clients can keep open, so that streams remain for the calls between peers.
+//! Limits the streams to other peers that clients can keep open, so that streams remain for the
+//! calls between peers.
 //!
-//! A peer opens at most 192 streams to another. The pools of this module add up to 160 of them. A request takes its
-//! memory before its streams, and streams to several peers in the order of their IDs, so that there is no deadlock.
+//! A peer opens at most 192 streams to another. The pools of this module add up to 160 of them. A
+//! request takes its memory before its streams, and streams to several peers in the order of their
+//! IDs, so that there is no deadlock.
 
 use std::collections::BTreeMap;
 

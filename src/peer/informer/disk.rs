@@ -47,8 +47,8 @@ impl Disk {
     }
 }
 
-/// Converts repository statistics to a metric. More free space, or a smaller repository, gives a higher weight. The
-/// free-space metric of a full repository is invalid.
+/// Converts repository statistics to a metric. More free space, or a smaller repository, gives a
+/// higher weight. The free-space metric of a full repository is invalid.
 fn measured(kind: DiskMetric, stat: IpfsRepoStat) -> Metric {
     let (value, weight, valid) = match kind {
         DiskMetric::Freespace => {

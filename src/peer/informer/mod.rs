@@ -1,8 +1,9 @@
 //! Informers measure this peer's metrics, such as free space, which all peers use to allocate pins.
 //!
-//! An [`Informer`] measures one property. [`crate::cluster`] adds the peer id to its metrics and publishes them at
-//! intervals of half their TTL. A metric that could not be measured is invalid and is not published. A peer whose IPFS
-//! daemon is down or full therefore gets no new pins once its last valid metric has expired.
+//! An [`Informer`] measures one property. [`crate::cluster`] adds the peer id to its metrics and
+//! publishes them at intervals of half their TTL. A metric that could not be measured is invalid
+//! and is not published. A peer whose IPFS daemon is down or full therefore gets no new pins once
+//! its last valid metric has expired.
 //!
 //! - The set of informers is fixed. Each is enabled if the configuration has its section.
 //! - Informers are stateless: they have no timer, task or cached value.
@@ -31,7 +32,8 @@ pub enum Informer {
 }
 
 impl Informer {
-    /// Returns the informers that the configuration enables, in the same order as the Go implementation.
+    /// Returns the informers that the configuration enables, in the same order as the Go
+    /// implementation.
     pub fn configured(config: &Config, ipfs: &kubo::Client, queue_size: &QueueSize) -> Vec<Self> {
         let mut informers = Vec::new();
         if config.disk.present {
@@ -58,7 +60,8 @@ impl Informer {
         }
     }
 
-    /// Returns how long this informer's metrics stay valid. They are published again after half of that time.
+    /// Returns how long this informer's metrics stay valid. They are published again after half of
+    /// that time.
     pub fn metric_ttl(&self) -> Duration {
         match self {
             Self::Disk(disk) => disk.metric_ttl(),

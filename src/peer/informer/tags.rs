@@ -1,4 +1,5 @@
-//! The tags informer: reports the configured tags, which define the failure domains that replicas are spread over.
+//! The tags informer: reports the configured tags, which define the failure domains that replicas
+//! are spread over.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,8 @@ use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::Metric;
 use tracing::debug;
 
-/// Reports one metric `tag:<name>` per tag. Peers with the same value form one partition in the allocator.
+/// Reports one metric `tag:<name>` per tag. Peers with the same value form one partition in the
+/// allocator.
 #[derive(Debug)]
 pub struct Tags {
     metric_ttl: Duration,

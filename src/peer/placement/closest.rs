@@ -1,5 +1,5 @@
-//! Ranks peers for a CID, so that only one acts on a pin at a time. [`n_closer`] follows Go's `distanceChecker` in
-//! `util.go`, and `rank` divides repairs and drains evenly.
+//! Ranks peers for a CID, so that only one acts on a pin at a time. [`n_closer`] follows Go's
+//! `distanceChecker` in `util.go`, and `rank` divides repairs and drains evenly.
 
 use blake2::digest::consts::U32;
 use blake2::{Blake2b, Digest as _};
@@ -8,8 +8,8 @@ use cluster_compat::types::{Cid, PeerId};
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
-/// Counts the `peers` that are closer to the CID than `own`. The distance is the XOR of the BLAKE2b-256 hashes of the
-/// binary CID and peer id, compared as a big-endian number.
+/// Counts the `peers` that are closer to the CID than `own`. The distance is the XOR of the
+/// BLAKE2b-256 hashes of the binary CID and peer id, compared as a big-endian number.
 pub fn n_closer(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
     let target = hash(&cid.to_bytes());
     let distance = |peer: &PeerId| {
@@ -28,8 +28,8 @@ pub fn n_closer(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
     u32::try_from(closer).unwrap_or(u32::MAX)
 }
 
-/// Counts the `peers` that come before `own` in the order in which peers work on a pin. Rendezvous hashing gives all peers
-/// equal shares of the pins, which the XOR distance does not.
+/// Counts the `peers` that come before `own` in the order in which peers work on a pin. Rendezvous
+/// hashing gives all peers equal shares of the pins, which the XOR distance does not.
 pub(super) fn rank(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
     let seed = fnv(FNV_OFFSET, cid.hash().digest());
     let weight = |peer: &PeerId| (mix(fnv(seed, peer.as_ref().digest())), *peer);

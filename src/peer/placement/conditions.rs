@@ -1,4 +1,5 @@
-//! The facts that placement contributes to the health summary, so that the summary and repair agree on who is online.
+//! The facts that placement contributes to the health summary, so that the summary and repair agree
+//! on who is online.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -29,9 +30,11 @@ pub enum RepairState {
 pub struct Conditions {
     view: Arc<ClusterView>,
     has_several_zones: bool,
-    /// All members, including those that are offline, and the untrusted peers that have sent a ping.
+    /// All members, including those that are offline, and the untrusted peers that have sent a
+    /// ping.
     pub peers: Vec<PeerId>,
-    /// Whether this peer has run long enough to count a peer that it has never heard from as offline.
+    /// Whether this peer has run long enough to count a peer that it has never heard from as
+    /// offline.
     pub has_waited_for_pings: bool,
     /// Whether the operator relies on the replicas of untrusted peers.
     pub(crate) counts_untrusted: bool,
@@ -82,13 +85,15 @@ impl Conditions {
         self.view.is_in_maintenance(peer)
     }
 
-    /// Returns whether replicas on `peers` share a failure domain although a peer in another domain could hold one.
+    /// Returns whether replicas on `peers` share a failure domain although a peer in another domain
+    /// could hold one.
     pub fn could_spread(&self, peers: &[PeerId]) -> bool {
         let domain = |peer: &PeerId| self.view.peer(peer).zone.first();
         let is_shared = |(n, peer): (usize, &PeerId)| {
             peers[..n].iter().any(|other| domain(other) == domain(peer))
         };
-        // The CID only breaks ties between equally good destinations, so any CID gives the same result.
+        // The CID only breaks ties between equally good destinations, so any CID gives the same
+        // result.
         self.has_several_zones
             && peers.iter().enumerate().any(is_shared)
             && self.view.better_spread(&Cid::default(), peers).is_some()

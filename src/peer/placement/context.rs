@@ -1,4 +1,5 @@
-//! The state that the components of placement share, and the construction of a [`ClusterView`] from it.
+//! The state that the components of placement share, and the construction of a [`ClusterView`] from
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -58,21 +59,24 @@ pub(super) struct Context {
     pub(super) directives: Directives,
     pub(super) reports: Reports,
     pub(super) moves: Moves,
-    /// Members that this peer is removing from the cluster. Each stays in the set only while its removal request is
-    /// running.
+    /// Members that this peer is removing from the cluster. Each stays in the set only while its
+    /// removal request is running.
     pub(super) leaving: Mutex<BTreeSet<PeerId>>,
-    /// Notified when this peer should immediately publish its placement report (the progress of its drains and moves).
+    /// Notified when this peer should immediately publish its placement report (the progress of its
+    /// drains and moves).
     pub(super) report_due: Notify,
     /// Whether this peer keeps the root of its daemon's MFS pinned in the cluster.
     pub(super) replicates_mfs: AtomicBool,
-    /// An MFS root with unavailable entries, and the root without them that is replicated in its place.
+    /// An MFS root with unavailable entries, and the root without them that is replicated in its
+    /// place.
     pub(super) pruned_mfs_root: Mutex<Option<(Cid, Cid)>>,
     pub(super) last_view: Mutex<Option<Arc<ClusterView>>>,
 }
 
 /// Returns whether replicas on untrusted peers may replace replicas on trusted ones.
 pub(super) fn counts_untrusted(config: &config::Cluster) -> bool {
-    // A peer in follower mode is itself untrusted, so replicas on other untrusted peers may replace its own.
+    // A peer in follower mode is itself untrusted, so replicas on other untrusted peers may replace
+    // its own.
     config.repair.count_untrusted_replicas
         || config.pin_only_on_untrusted_peers
         || config.follower_mode
@@ -144,7 +148,8 @@ impl Context {
             let peers = detector.peers().chain(leaving.keys()).chain(&maintained);
             peers.map(|peer| (*peer, detector.due(peer))).collect()
         };
-        // An unknown peer is assumed to be trusted, so that only a trusted peer can replace its replica.
+        // An unknown peer is assumed to be trusted, so that only a trusted peer can replace its
+        // replica.
         view.unknown_peer.is_trusted = true;
         for (peer, repair_at) in due {
             let is_leaving = leaving.contains_key(&peer);
@@ -174,7 +179,8 @@ impl Context {
         view
     }
 
-    /// Asks one peer about its replicas of a few dozen CIDs at most. The result has one entry per CID.
+    /// Asks one peer about its replicas of a few dozen CIDs at most. The result has one entry per
+    /// CID.
     pub(super) fn replicas_on<'a>(
         &'a self,
         peer: PeerId,
@@ -212,8 +218,8 @@ impl Context {
             .collect()
     }
 
-    /// Asks the given peers of each of a few dozen CIDs at most, with one request to each peer. A peer that is given twice
-    /// still has one replica.
+    /// Asks the given peers of each of a few dozen CIDs at most, with one request to each peer. A
+    /// peer that is given twice still has one replica.
     pub(super) async fn replicas_among(
         &self,
         wanted: &[(Cid, Vec<PeerId>)],
@@ -238,7 +244,8 @@ impl Context {
         replicas
     }
 
-    /// Returns whether a peer's daemon has read its replica of a CID, as far as it can. A large replica takes several calls.
+    /// Returns whether a peer's daemon has read its replica of a CID, as far as it can. A large
+    /// replica takes several calls.
     pub(super) fn verifies<'a>(&'a self, peer: PeerId, cid: &'a Cid) -> BoxFuture<'a, bool> {
         if peer == self.peer {
             Box::pin(self.tracker.vouches_for(cid))
@@ -247,7 +254,8 @@ impl Context {
         }
     }
 
-    /// Returns the time on the slowest clock among the members. Only a pin that has expired by then may be neglected.
+    /// Returns the time on the slowest clock among the members. Only a pin that has expired by then
+    /// may be neglected.
     pub(super) fn slowest_clock(&self) -> Time {
         let skews = self
             .membership
@@ -257,7 +265,8 @@ impl Context {
         Time::now().add(skews.min().unwrap_or_default().min(Default::default()))
     }
 
-    /// Returns how many replicas a member still keeps although their pins are allocated to other peers.
+    /// Returns how many replicas a member still keeps although their pins are allocated to other
+    /// peers.
     pub(super) fn n_retained_by(&self, peer: &PeerId) -> u64 {
         if *peer == self.peer {
             self.tracker.n_retained()
@@ -275,11 +284,12 @@ impl Context {
         }
     }
 
-    /// Returns whether an online member retains a replica of a CID that is no longer allocated to it.
+    /// Returns whether an online member retains a replica of a CID that is no longer allocated to
+    /// it.
     pub(super) async fn is_retained_anywhere(&self, cid: &Cid) -> bool {
         let mut peers = self.reports.senders(|report| report.retained > 0);
-        // An untrusted peer could falsely claim to keep unallocated replicas, and then delay the check of every pin by
-        // responding slowly.
+        // An untrusted peer could falsely claim to keep unallocated replicas, and then delay the
+        // check of every pin by responding slowly.
         peers.retain(|peer| counts_untrusted(&self.config) || self.consensus.is_trusted(peer));
         let replicas = self.replicas_of(cid, &peers).await;
         self.tracker.retained(cid).is_some()
@@ -315,8 +325,8 @@ impl Context {
         super::sizes::size_of(self, pin, STAT_TIMEOUT).await
     }
 
-    /// Probes the IPFS daemons of the peers whose metrics have expired. This distinguishes a failed daemon from a full
-    /// one, which still holds its pins.
+    /// Probes the IPFS daemons of the peers whose metrics have expired. This distinguishes a failed
+    /// daemon from a full one, which still holds its pins.
     pub(super) async fn poll_daemons(&self) {
         let now = Time::now();
         let live: Vec<PeerId> = {
@@ -333,8 +343,8 @@ impl Context {
                     .latest_of(name, &peer)
                     .is_some_and(|m| m.is_discarded_at(now))
             };
-            // Only an error from the IPFS daemon or a timeout counts as a daemon failure. Other RPC errors say nothing
-            // about the daemon.
+            // Only an error from the IPFS daemon or a timeout counts as a daemon failure. Other RPC
+            // errors say nothing about the daemon.
             let has_failed = self.allocate_by.iter().any(is_silent)
                 && matches!(
                     self.repo_stat(peer).await,

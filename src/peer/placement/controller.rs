@@ -1,4 +1,5 @@
-//! The placement controller: carries out the steps of [`plan`](super::plan) for one pin until nothing is left to do.
+//! The placement controller: carries out the steps of [`plan`](super::plan) for one pin until
+//! nothing is left to do.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -25,13 +26,17 @@ use super::rate_limit::RateLimit;
 use super::view::PeerView;
 use super::writer::Writer;
 
-/// Maximum number of pins that are being worked on for each [`Lane`]. Pins that wait for a download do not count.
+/// Maximum number of pins that are being worked on for each [`Lane`]. Pins that wait for a download
+/// do not count.
 pub(super) const WINDOW: usize = 1024;
-/// Maximum number of pins that wait for a copy from another peer. Further pins keep their slots, which stops new copies.
+/// Maximum number of pins that wait for a copy from another peer. Further pins keep their slots,
+/// which stops new copies.
 const MAX_WAITING: usize = 8192;
-/// Maximum number of pins that wait for content that no peer has. Further ones are left to a later scan.
+/// Maximum number of pins that wait for content that no peer has. Further ones are left to a later
+/// scan.
 const MAX_WAITING_WITHOUT_SOURCE: usize = 256;
-/// How long pins without a source wait for the others. Their downloads stall, so on each target they must be queued last.
+/// How long pins without a source wait for the others. Their downloads stall, so on each target
+/// they must be queued last.
 pub(super) const NO_SOURCE_DELAY: Duration = Duration::from_secs(3);
 /// Maximum number of pins whose replica statuses are queried concurrently.
 const MAX_PROBES: usize = 32;
@@ -43,15 +48,16 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Number of failed pin attempts after which a peer is no longer expected to get the content.
 pub(super) const MAX_ATTEMPTS: u64 = 3;
 
-/// How long the controller waits for an allocated peer that is not fetching the content, as a multiple of the grace
-/// period (the time that a peer may be offline before repair).
+/// How long the controller waits for an allocated peer that is not fetching the content, as a
+/// multiple of the grace period (the time that a peer may be offline before repair).
 const GRACES_UNTIL_LATE: u32 = 5;
 
-/// Maximum number of times that a move adds its destination peer to a pin's allocations, if concurrent writes keep
-/// removing that peer.
+/// Maximum number of times that a move adds its destination peer to a pin's allocations, if
+/// concurrent writes keep removing that peer.
 const MAX_MOVE_ADDS: u32 = 3;
 
-/// The reason why a pin is being reconciled. Each reason has its own concurrency limit, so none can starve the others.
+/// The reason why a pin is being reconciled. Each reason has its own concurrency limit, so none can
+/// starve the others.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Lane {
     /// Pins that the background scan has found to have lost, failed or surplus replicas.
@@ -75,7 +81,8 @@ struct Slot {
     blocked: Option<oneshot::Sender<String>>,
 }
 
-/// Reconciles pins. It is the only component that changes the allocations of existing pins without a user's write.
+/// Reconciles pins. It is the only component that changes the allocations of existing pins without
+/// a user's write.
 pub(super) struct Controller {
     context: Arc<Context>,
     tasks: Tasks,
@@ -86,10 +93,11 @@ pub(super) struct Controller {
     windows: [Arc<Semaphore>; 4],
     waiting: Arc<Semaphore>,
     waiting_without_source: Arc<Semaphore>,
-    /// The pins that a background task is reconciling, and whether each was submitted again meanwhile. The lock is
-    /// never held across an await.
+    /// The pins that a background task is reconciling, and whether each was submitted again
+    /// meanwhile. The lock is never held across an await.
     running: Mutex<HashMap<Cid, bool>>,
-    /// Whether some pin could not be reconciled in the background, so that a later scan must find it again.
+    /// Whether some pin could not be reconciled in the background, so that a later scan must find
+    /// it again.
     pub(super) has_blocked_pins: AtomicBool,
 }
 
@@ -106,8 +114,9 @@ struct Attempt {
     has_source: bool,
     /// Why the most recently failed peer did not get the content.
     failure: Option<String>,
-    /// The last error that an allocated peer reported, formatted for appending to a message. It is saved because
-    /// another member may remove the failing peer from the allocations before the local peer gives up on it.
+    /// The last error that an allocated peer reported, formatted for appending to a message. It is
+    /// saved because another member may remove the failing peer from the allocations before the
+    /// local peer gives up on it.
     last_error: String,
 }
 
@@ -124,8 +133,8 @@ impl Attempt {
         }
     }
 
-    /// Decides what to expect of an allocated peer's replica. Failures of a peer that was just allocated are ignored for a
-    /// grace period.
+    /// Decides what to expect of an allocated peer's replica. Failures of a peer that was just
+    /// allocated are ignored for a grace period.
     fn health(
         &self,
         peer: &PeerId,
@@ -183,8 +192,9 @@ impl Controller {
         })
     }
 
-    /// Reconciles a pin in the background. Waits first if the concurrency limit of `lane` is reached (backpressure). The
-    /// receiver gets the reason if the pin is blocked, and is closed if the pin is done or waits for a download.
+    /// Reconciles a pin in the background. Waits first if the concurrency limit of `lane` is
+    /// reached (backpressure). The receiver gets the reason if the pin is blocked, and is closed if
+    /// the pin is done or waits for a download.
     pub(super) async fn submit(
         self: &Arc<Self>,
         cid: Cid,
@@ -211,8 +221,8 @@ impl Controller {
         !self.running.lock().is_empty()
     }
 
-    /// Reconciles a pin in the background, unless the concurrency limit is reached. In that case a later scan of the
-    /// pinset finds the pin.
+    /// Reconciles a pin in the background, unless the concurrency limit is reached. In that case a
+    /// later scan of the pinset finds the pin.
     pub(super) fn try_submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
         match Arc::clone(&self.windows[lane as usize]).try_acquire_owned() {
             Ok(permit) => self.spawn(
@@ -250,14 +260,14 @@ impl Controller {
         });
     }
 
-    /// Changes the allocations of a pin step by step until they need no further change. An error says why the pin
-    /// cannot be reconciled at present.
+    /// Changes the allocations of a pin step by step until they need no further change. An error
+    /// says why the pin cannot be reconciled at present.
     pub(super) async fn reconcile(&self, cid: Cid) -> Result<(), String> {
         self.reconcile_in(cid, &mut Slot::default()).await
     }
 
-    /// Exchanges the slot of a pin that waits for a download, so that it holds up no other pin. Fails if too many pins
-    /// already wait for content that no peer has.
+    /// Exchanges the slot of a pin that waits for a download, so that it holds up no other pin.
+    /// Fails if too many pins already wait for content that no peer has.
     async fn begin_waiting(&self, slot: &mut Slot, has_source: bool) -> Result<(), Obstacle> {
         if slot.permit.is_some() && slot.has_source != Some(has_source) {
             slot.permit = if has_source {
@@ -330,8 +340,8 @@ impl Controller {
             if matches!(step, Step::Add(_)) && !attempt.is_admitted {
                 attempt.is_admitted = true;
                 if Box::pin(self.wait_for_rate_limit(&read.pin)).await > MIN_PAUSE {
-                    // The cluster may have changed while the rate limit delayed this step, so the step is planned
-                    // again.
+                    // The cluster may have changed while the rate limit delayed this step, so the
+                    // step is planned again.
                     continue;
                 }
             }
@@ -385,8 +395,8 @@ impl Controller {
         };
         let view = self.context.view();
         let grace = self.grace();
-        // If a peer that this controller added to the pin is no longer allocated, another member has given up on that
-        // peer. Record the peer as having failed to fetch the pin.
+        // If a peer that this controller added to the pin is no longer allocated, another member
+        // has given up on that peer. Record the peer as having failed to fetch the pin.
         without(&attempt.added, peers)
             .into_iter()
             .for_each(|peer| self.failed_targets.insert(pin.cid, peer));
@@ -424,7 +434,8 @@ impl Controller {
             }
         }
         let has = |wanted: Health| healths.values().any(|health| *health == wanted);
-        // Like an offline peer, a lower cluster may have lost only its access to the content, so it is replaced.
+        // Like an offline peer, a lower cluster may have lost only its access to the content, so it
+        // is replaced.
         let is_retained = has(Health::Failed)
             && !has(Health::Pinned)
             && (is_lost_below || self.context.is_retained_anywhere(&pin.cid).await);
@@ -457,7 +468,8 @@ impl Controller {
                 step => step,
             }
         };
-        // The handover rule verifies a remaining replica only for an online Rust peer, and a drain must hold for any.
+        // The handover rule verifies a remaining replica only for an online Rust peer, and a drain
+        // must hold for any.
         if let Step::Release(staying) = &step
             && has(Health::Pinned)
             && without(peers, staying)
@@ -476,8 +488,8 @@ impl Controller {
         step
     }
 
-    /// Returns the result of a replica move if the planned `step` ends the move without a pinset write. A move that
-    /// cannot proceed fails after a grace period.
+    /// Returns the result of a replica move if the planned `step` ends the move without a pinset
+    /// write. A move that cannot proceed fails after a grace period.
     fn result_of_move(&self, step: &Step, attempt: &Attempt) -> Option<Result<(), String>> {
         match step {
             Step::Done => Some(Ok(())),
@@ -492,13 +504,14 @@ impl Controller {
         }
     }
 
-    /// Waits until the rate limit admits a new replica of `pin`, and returns the time spent waiting.
+    /// Waits until the rate limit admits a new replica of `pin`, and returns the time spent
+    /// waiting.
     async fn wait_for_rate_limit(&self, pin: &Pin) -> Duration {
         let started = Instant::now();
         let n_bytes = if self.rate_limit.limits_bytes() {
             let _probe = self.probes.acquire().await;
-            // A pin of unknown size counts against the limit on pins per second, but not against the limit on
-            // bytes.
+            // A pin of unknown size counts against the limit on pins per second, but not against
+            // the limit on bytes.
             self.context.size_of(pin).await.unwrap_or_default()
         } else {
             0

@@ -1,6 +1,7 @@
 //! Finds out which pins depend on one peer, for `safe-to-stop`, drains and removals.
 //!
-//! The pinset is read in small pages, and the members' daemons are asked about each page. Memory is therefore constant.
+//! The pinset is read in small pages, and the members' daemons are asked about each page. Memory is
+//! therefore constant.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,8 @@ pub(super) struct Stranded {
     pub(super) n_everywhere: u64,
     /// Number of those that the drained peer may have and a remaining member lacks.
     pub(super) n_left: u64,
-    /// Number of those that no remaining member is getting at present, and the reason for the last one.
+    /// Number of those that no remaining member is getting at present, and the reason for the last
+    /// one.
     pub(super) n_stuck: u64,
     pub(super) reason: String,
 }
@@ -81,8 +83,8 @@ pub(super) fn pins_at_risk(context: Arc<Context>, peer: PeerId) -> Items<PinAtRi
         .boxed()
 }
 
-/// Returns the current root of the MFS of `peer`, if no other member has it. The root may not be in the pinset yet, or be
-/// allocated to members that are still fetching it from `peer`.
+/// Returns the current root of the MFS of `peer`, if no other member has it. The root may not be in
+/// the pinset yet, or be allocated to members that are still fetching it from `peer`.
 pub(super) async fn unreplicated_mfs_root(
     context: &Context,
     peer: PeerId,
@@ -120,8 +122,8 @@ pub(super) async fn unreplicated_mfs_root(
     }))
 }
 
-/// Counts the pins for every peer that the drained `peer` may have and that a remaining member lacks. A member that is
-/// offline is not waited for, as long as another one remains.
+/// Counts the pins for every peer that the drained `peer` may have and that a remaining member
+/// lacks. A member that is offline is not waited for, as long as another one remains.
 pub(super) async fn stranded(
     context: &Arc<Context>,
     peer: PeerId,
@@ -167,9 +169,10 @@ pub(super) async fn stranded(
     Ok(stranded)
 }
 
-/// Has a remaining member read its replica of each pin for every peer that the drained `peer` may have. No handover does
-/// that, because such a pin never moves. `only` limits the pass to some pins, and `on_checked` is called after each.
-/// Returns the pins that are not verified yet, or `None` if those are too many to remember.
+/// Has a remaining member read its replica of each pin for every peer that the drained `peer` may
+/// have. No handover does that, because such a pin never moves. `only` limits the pass to some
+/// pins, and `on_checked` is called after each. Returns the pins that are not verified yet, or
+/// `None` if those are too many to remember.
 pub(super) async fn verify_everywhere(
     context: &Arc<Context>,
     peer: PeerId,
@@ -243,8 +246,8 @@ fn survey(
     pages: BoxStream<'static, Result<Vec<Pin>, state::Error>>,
 ) -> BoxStream<'static, Result<Coverage, state::Error>> {
     let split = |mut pins: Vec<Pin>| {
-        // An expired pin counts until it is removed, because the clock of this peer may be wrong. The root of a sharded
-        // pin is on no daemon, and its parts are pins of their own.
+        // An expired pin counts until it is removed, because the clock of this peer may be wrong.
+        // The root of a sharded pin is on no daemon, and its parts are pins of their own.
         pins.retain(|pin| pin.pin_type != PinType::Meta);
         stream::iter(pins)
             .chunks(MAX_ASKED)
@@ -283,7 +286,8 @@ async fn cover(context: &Context, peer: PeerId, pins: Vec<Pin>) -> Vec<Coverage>
 
 /// Asks for the replicas of the pins in `held` that would remain without `peer`.
 async fn without_peer(context: &Context, peer: PeerId, held: Vec<Pin>) -> Vec<Coverage> {
-    // A peer that is drained or in maintenance may be stopped at any moment, so it vouches for nothing.
+    // A peer that is drained or in maintenance may be stopped at any moment, so it vouches for
+    // nothing.
     let view = context.view();
     let vouches = |other: &PeerId| {
         let other_view = view.peer(other);

@@ -1,7 +1,9 @@
-//! Which peers are drained or in maintenance: last-writer-wins registers that every Rust peer stores.
+//! Which peers are drained or in maintenance: last-writer-wins registers that every Rust peer
+//! stores.
 //!
-//! Writes are ordered by Lamport timestamps, so no two clocks are compared. A command is sent to all members that are
-//! online. The others catch up by anti-entropy: members publish a digest, and exchange all directives if it differs.
+//! Writes are ordered by Lamport timestamps, so no two clocks are compared. A command is sent to
+//! all members that are online. The others catch up by anti-entropy: members publish a digest, and
+//! exchange all directives if it differs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +23,8 @@ use wire::directives::{Directive, DirectiveKind, Exchange};
 
 use super::write_store;
 
-/// Maximum number of stored directives (records that a peer is drained or in maintenance). Above it, the oldest revoked
-/// ones are dropped first.
+/// Maximum number of stored directives (records that a peer is drained or in maintenance). Above
+/// it, the oldest revoked ones are dropped first.
 const MAX_DIRECTIVES: usize = 4096;
 
 /// Timeout for a member to respond when the two peers exchange their drain and maintenance records.
@@ -30,10 +32,12 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Registers = BTreeMap<(PeerId, DirectiveKind), Directive>;
 
-/// This peer's copy of the directives: the replicated records of which peers are drained or in maintenance.
+/// This peer's copy of the directives: the replicated records of which peers are drained or in
+/// maintenance.
 pub(super) struct Directives {
     db: Arc<dyn Kv>,
-    /// In-memory copy of the stored drain and maintenance records. The lock is never held across an await.
+    /// In-memory copy of the stored drain and maintenance records. The lock is never held across an
+    /// await.
     registers: Mutex<Registers>,
     /// Serialises changes, so that the disk and the memory agree.
     writing: Semaphore,
@@ -41,8 +45,8 @@ pub(super) struct Directives {
 }
 
 impl Directives {
-    /// Loads the drain and maintenance records from the database, including drains in the older format. Performs
-    /// blocking I/O.
+    /// Loads the drain and maintenance records from the database, including drains in the older
+    /// format. Performs blocking I/O.
     pub(super) fn load(db: Arc<dyn Kv>, peer: PeerId) -> Self {
         let stored = kv::read(&*db, |view| read(view, peer)).unwrap_or_else(|cause| {
             error!(target: "cluster", "reading which peers are drained or in maintenance: {cause}");
@@ -62,7 +66,8 @@ impl Directives {
         self.changes.subscribe()
     }
 
-    /// Returns a peer's drain or maintenance record, depending on `kind`, unless it has been revoked.
+    /// Returns a peer's drain or maintenance record, depending on `kind`, unless it has been
+    /// revoked.
     pub(super) fn get(&self, peer: &PeerId, kind: DirectiveKind) -> Option<Directive> {
         self.registers
             .lock()
@@ -71,7 +76,8 @@ impl Directives {
             .cloned()
     }
 
-    /// Returns all drain records or all maintenance records that have not been revoked, sorted by peer.
+    /// Returns all drain records or all maintenance records that have not been revoked, sorted by
+    /// peer.
     pub(super) fn active(&self, kind: DirectiveKind) -> Vec<Directive> {
         let registers = self.registers.lock();
         registers
@@ -86,7 +92,8 @@ impl Directives {
         self.registers.lock().values().cloned().collect()
     }
 
-    /// Returns a Lamport timestamp that is later than that of every known drain or maintenance record.
+    /// Returns a Lamport timestamp that is later than that of every known drain or maintenance
+    /// record.
     pub(super) fn next_version(&self) -> u64 {
         self.registers
             .lock()
@@ -97,8 +104,8 @@ impl Directives {
             .saturating_add(1)
     }
 
-    /// Returns a hash of all drain and maintenance records. Peers compare these hashes to detect that their records
-    /// differ.
+    /// Returns a hash of all drain and maintenance records. Peers compare these hashes to detect
+    /// that their records differ.
     pub(super) fn digest(&self) -> String {
         let mut hash = Blake2b::<U8>::new();
         self.registers
@@ -132,8 +139,8 @@ impl Directives {
         Ok(())
     }
 
-    /// Sends all drain and maintenance records to a member and, if the member is trusted, merges the records in its
-    /// response. Returns whether the member can move pins.
+    /// Sends all drain and maintenance records to a member and, if the member is trusted, merges
+    /// the records in its response. Returns whether the member can move pins.
     pub(super) async fn exchange(&self, rpc: &rpc::Client, peer: PeerId, is_trusted: bool) -> bool {
         let argument = messages::encode_exchange(&Exchange {
             directives: self.all(),
@@ -155,7 +162,8 @@ impl Directives {
     }
 }
 
-/// Merges drain and maintenance records; the last writer wins. If two records have the same version, a revocation wins.
+/// Merges drain and maintenance records; the last writer wins. If two records have the same
+/// version, a revocation wins.
 fn merged(mut registers: Registers, directives: Vec<Directive>) -> Registers {
     let order = |d: &Directive| {
         (
@@ -284,7 +292,8 @@ mod tests {
             (Some(successor), own, 7)
         );
 
-        // A peer that was offline when the drain was ended still has the old drain record, and sends it.
+        // A peer that was offline when the drain was ended still has the old drain record, and
+        // sends it.
         directives
             .merge(vec![drain(undrained, 1, true, 5)])
             .await

@@ -1,6 +1,7 @@
 //! Drains: feeds the pins of drained peers to the controller, and measures the progress.
 //!
-//! Every Rust peer that may write moves its share of the pins. One of them, the coordinator, also counts what is left.
+//! Every Rust peer that may write moves its share of the pins. One of them, the coordinator, also
+//! counts what is left.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +30,8 @@ use super::reports::Share;
 
 /// Maximum time between two attempts to move the remaining pins off a drained peer.
 const PASS_EVERY: Duration = Duration::from_secs(3600);
-/// Maximum pause between two passes over a drained peer's pins. The pause lets newly allocated pins accumulate for the
-/// next pass.
+/// Maximum pause between two passes over a drained peer's pins. The pause lets newly allocated pins
+/// accumulate for the next pass.
 const MAX_PASS_PAUSE: Duration = Duration::from_secs(10);
 /// How long a peer waits for the others to announce their shares of a new drain.
 const SHARING_DELAY: Duration = Duration::from_millis(300);
@@ -51,7 +52,8 @@ struct ActiveDrain {
     progress: Mutex<Progress>,
     /// How many pins of this peer's share are stuck, and why.
     stuck: Mutex<(u64, String)>,
-    /// Number of pins for every peer of which no remaining replica has been verified. `None` until they are counted.
+    /// Number of pins for every peer of which no remaining replica has been verified. `None` until
+    /// they are counted.
     n_unverified: Mutex<Option<u64>>,
     /// The other members that move a share of the pins.
     helpers: Mutex<Vec<PeerId>>,
@@ -108,7 +110,8 @@ impl Drains {
             .unwrap_or(directive.mover)
     }
 
-    /// Starts and stops this peer's drain tasks to match the replicated drain records and the set of online members.
+    /// Starts and stops this peer's drain tasks to match the replicated drain records and the set
+    /// of online members.
     pub(super) fn sync(self: &Arc<Self>) {
         let context = &self.context;
         let mut directives = context.directives.active(DirectiveKind::Drain);
@@ -190,8 +193,9 @@ impl Drains {
             .collect()
     }
 
-    /// Adds the drained peer's retained replicas to the drain's count of remaining pins. A replica is retained until
-    /// the newly allocated peers have the content, and the drained peer must not be stopped before then.
+    /// Adds the drained peer's retained replicas to the drain's count of remaining pins. A replica
+    /// is retained until the newly allocated peers have the content, and the drained peer must not
+    /// be stopped before then.
     pub(super) fn with_retained(&self, mut drain: Drain) -> Drain {
         let n_retained = self.context.n_retained_by(&drain.id);
         drain.left = drain.left.map(|left| left.saturating_add(n_retained));
@@ -199,8 +203,9 @@ impl Drains {
             let cid = self.context.any_retained_by(&drain.id);
             let example = cid.map_or_else(String::new, |cid| format!(", such as {cid},"));
             drain.reason = format!(
-                "it retains {n_retained} of them{example} until the allocated peers have the content; see audit. \
-                 If no peer has all blocks of a pin, add its content again or unpin it"
+                "it retains {n_retained} of them{example} until the allocated peers have the \
+                 content; see audit. If no peer has all blocks of a pin, add its content again \
+                 or unpin it"
             );
         }
         drain
@@ -219,7 +224,8 @@ impl Drains {
         drains
     }
 
-    /// Describes a drain, with the progress that this peer has measured or that the coordinator has reported.
+    /// Describes a drain, with the progress that this peer has measured or that the coordinator has
+    /// reported.
     pub(super) fn describe(&self, directive: &Directive) -> Drain {
         let id = directive.peer;
         let moved_by = self.mover(directive);
@@ -274,8 +280,8 @@ impl Drains {
                 warn!(target: "cluster", "moving the pins of {peer}: {cause}");
                 true
             });
-            // Each pass reads all pins of the drained peer, so pause to let newly allocated pins accumulate for the
-            // next pass.
+            // Each pass reads all pins of the drained peer, so pause to let newly allocated pins
+            // accumulate for the next pass.
             sleep((started.elapsed() * 4).clamp(SHARING_DELAY, MAX_PASS_PAUSE)).await;
             let grace = self.context.membership.detector().base_grace();
             let _ = timeout(
@@ -286,8 +292,8 @@ impl Drains {
         }
     }
 
-    /// Submits this peer's share of the pins, those without a source last. Returns whether any pin is still allocated to
-    /// the drained peer.
+    /// Submits this peer's share of the pins, those without a source last. Returns whether any pin
+    /// is still allocated to the drained peer.
     async fn pass(&self, peer: PeerId, drain: &ActiveDrain) -> Result<bool, state::Error> {
         let context = &self.context;
         let mut has_pins = false;
@@ -341,8 +347,8 @@ impl Drains {
         Ok(has_pins)
     }
 
-    /// Counts what is left, for as long as this peer is the coordinator. A finished drain is counted again every ping
-    /// interval, because the remaining peers can lose content.
+    /// Counts what is left, for as long as this peer is the coordinator. A finished drain is
+    /// counted again every ping interval, because the remaining peers can lose content.
     async fn coordinate(&self, peer: PeerId, drain: &ActiveDrain) {
         let context = &self.context;
         let max_pause = context.config.monitor_ping_interval.to_std();
@@ -374,8 +380,8 @@ impl Drains {
         }
     }
 
-    /// Verifies a remaining replica of each pin for every peer, once this peer is the coordinator. Content that a remaining
-    /// peer fetches later is verified as it arrives.
+    /// Verifies a remaining replica of each pin for every peer, once this peer is the coordinator.
+    /// Content that a remaining peer fetches later is verified as it arrives.
     async fn verify(&self, peer: PeerId, drain: &ActiveDrain) {
         let context = &self.context;
         let mut pause = MIN_COUNT_PAUSE;
@@ -425,8 +431,8 @@ impl Drains {
         }
     }
 
-    /// Counts the pins that still need a drained peer. With `is_cautious`, a result of zero must hold for the latest pinset
-    /// of the other members too.
+    /// Counts the pins that still need a drained peer. With `is_cautious`, a result of zero must
+    /// hold for the latest pinset of the other members too.
     async fn count(&self, peer: PeerId, is_cautious: bool) -> Progress {
         let counted = async {
             let progress = self
@@ -516,8 +522,8 @@ impl Drains {
         })
     }
 
-    /// Looks among the first pins of a drained peer for one that waits for a lower Go cluster, and returns the reason. Such
-    /// a pin neither arrives nor fails, so nothing else would report it.
+    /// Looks among the first pins of a drained peer for one that waits for a lower Go cluster, and
+    /// returns the reason. Such a pin neither arrives nor fails, so nothing else would report it.
     async fn unobserved_target(&self, peer: PeerId) -> Result<Option<String>, state::Error> {
         let mut pins = self
             .pins_on(peer)
@@ -546,8 +552,8 @@ impl Drains {
         Ok(unobserved.map(|(target, evidence)| format!("{target} reported: {}", evidence.error)))
     }
 
-    /// Counts the pins that need a peer which is about to be drained. If the members take long to report on the pins for every
-    /// peer, all of those count.
+    /// Counts the pins that need a peer which is about to be drained. If the members take long to
+    /// report on the pins for every peer, all of those count.
     pub(super) async fn first_count(&self, peer: PeerId) -> Result<Progress, state::Error> {
         if let Ok(progress) = timeout(FIRST_COUNT_TIMEOUT, self.count(peer, true)).await {
             return Ok(progress);

@@ -9,11 +9,12 @@ use tokio::time::Instant;
 
 /// How long a peer that failed to fetch a pin is not chosen for that pin again.
 pub(super) const AVOIDED_FOR: Duration = Duration::from_mins(60);
-/// The same if no other peer is left. The failure may have been the fault of the source or of the network.
+/// The same if no other peer is left. The failure may have been the fault of the source or of the
+/// network.
 pub(super) const LAST_RESORT_AFTER: Duration = Duration::from_mins(5);
 
-/// Maximum number of pins for which failed peers are remembered. Above this limit some failures are forgotten early, so
-/// those peers may be chosen again sooner.
+/// Maximum number of pins for which failed peers are remembered. Above this limit some failures are
+/// forgotten early, so those peers may be chosen again sooner.
 const MAX_PINS: usize = 10_000;
 
 /// For each recent pin, the peers that failed to fetch it. Kept in memory only.

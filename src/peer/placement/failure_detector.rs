@@ -1,8 +1,9 @@
-//! The failure detector: decides from pings which peers are offline, and when their pins are repaired.
+//! The failure detector: decides from pings which peers are offline, and when their pins are
+//! repaired.
 //!
-//! The detector reads no clock; the time is an argument. Silence counts from the last ping or from this peer's own
-//! start, whichever is later. After a restart or a freeze of this peer, all others therefore get their full grace
-//! period again.
+//! The detector reads no clock; the time is an argument. Silence counts from the last ping or from
+//! this peer's own start, whichever is later. After a restart or a freeze of this peer, all others
+//! therefore get their full grace period again.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -12,33 +13,39 @@ use cluster_compat::types::PeerId;
 /// Time since the start of the process.
 pub(super) type Uptime = Duration;
 
-/// Number of ping intervals without a ping after which a peer is offline. Go: `cluster.go`, `pingMetricTTL`.
+/// Number of ping intervals without a ping after which a peer is offline. Go: `cluster.go`,
+/// `pingMetricTTL`.
 const PINGS_UNTIL_OFFLINE: u32 = 2;
 
-/// Default grace period (how long a peer may be offline before its pins are repaired), in ping intervals.
+/// Default grace period (how long a peer may be offline before its pins are repaired), in ping
+/// intervals.
 const DEFAULT_GRACE_PINGS: u32 = 4;
 
-/// Maximum number of times that the delay before repair is doubled for a peer that keeps going offline and coming back.
+/// Maximum number of times that the delay before repair is doubled for a peer that keeps going
+/// offline and coming back.
 const MAX_GRACE_DOUBLINGS: u32 = 6;
 
 /// The liveness state of one peer.
 #[derive(Debug, Default)]
 struct Liveness {
-    /// The monitor's receive timestamp of the peer's last ping. A different value means that a new ping has arrived.
+    /// The monitor's receive timestamp of the peer's last ping. A different value means that a new
+    /// ping has arrived.
     stamp: i64,
     last_seen_at: Option<Uptime>,
     /// When the peer's IPFS daemon was found to have failed; `None` while it works.
     daemon_lost_at: Option<Uptime>,
-    /// Whether the peer is a trusted member. Only failures of trusted members count towards suspecting a network
-    /// partition.
+    /// Whether the peer is a trusted member. Only failures of trusted members count towards
+    /// suspecting a network partition.
     is_member: bool,
     is_missing: bool,
-    /// How many times the peer has recently come back online. `returned_at` is the time of the last return.
+    /// How many times the peer has recently come back online. `returned_at` is the time of the last
+    /// return.
     n_returns: u32,
     returned_at: Uptime,
 }
 
-/// Members that went offline together, so many that a network partition is more likely than a real loss of the peers.
+/// Members that went offline together, so many that a network partition is more likely than a real
+/// loss of the peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MassFailure {
     pub(super) peers: Vec<PeerId>,
@@ -50,15 +57,15 @@ pub(super) struct MassFailure {
 #[derive(Debug)]
 pub(super) struct FailureDetector {
     ping_every: Duration,
-    /// How long a peer may be offline before its pins that are below their minimum replication factor are repaired. Its
-    /// other pins are repaired after twice this time.
+    /// How long a peer may be offline before its pins that are below their minimum replication
+    /// factor are repaired. Its other pins are repaired after twice this time.
     grace: Duration,
     awake_since: Uptime,
     ticked_at: Uptime,
     /// When a trusted member or its IPFS daemon last failed or came back.
     changed_at: Uptime,
-    /// When an untrusted peer last failed or came back. Updates are rate-limited, because each one causes a scan of the
-    /// pinset.
+    /// When an untrusted peer last failed or came back. Updates are rate-limited, because each one
+    /// causes a scan of the pinset.
     untrusted_changed_at: Option<Uptime>,
     /// When the consensus last removed a member. Its pins are due for repair from then on.
     removed_at: Option<Uptime>,
@@ -66,8 +73,8 @@ pub(super) struct FailureDetector {
 }
 
 impl FailureDetector {
-    /// Creates a failure detector. `grace` is how long a peer may be offline before its pins are repaired; zero selects
-    /// four ping intervals.
+    /// Creates a failure detector. `grace` is how long a peer may be offline before its pins are
+    /// repaired; zero selects four ping intervals.
     pub(super) fn new(ping_every: Duration, grace: Duration, now: Uptime) -> Self {
         let grace = if grace.is_zero() {
             ping_every * DEFAULT_GRACE_PINGS
@@ -107,8 +114,8 @@ impl FailureDetector {
         self.peers.remove(peer);
     }
 
-    /// Advances the time and records the latest pings, each given as peer, receive timestamp and whether the peer is
-    /// trusted. Returns the peers that came online and those that went offline.
+    /// Advances the time and records the latest pings, each given as peer, receive timestamp and
+    /// whether the peer is trusted. Returns the peers that came online and those that went offline.
     pub(super) fn tick(
         &mut self,
         now: Uptime,
@@ -143,7 +150,8 @@ impl FailureDetector {
             }
             liveness.last_seen_at = Some(now);
         }
-        // Untrusted peers are tracked only while the monitor has their ping, and the monitor limits their number.
+        // Untrusted peers are tracked only while the monitor has their ping, and the monitor limits
+        // their number.
         self.peers
             .retain(|peer, liveness| liveness.is_member || pinged.contains(peer));
         let awake_since = self.awake_since;
@@ -163,8 +171,9 @@ impl FailureDetector {
         changes
     }
 
-    /// Records that a peer failed or came back. Only a trusted member restarts the delay before under-replicated pins
-    /// get more peers; otherwise a flapping untrusted peer could delay that forever.
+    /// Records that a peer failed or came back. Only a trusted member restarts the delay before
+    /// under-replicated pins get more peers; otherwise a flapping untrusted peer could delay that
+    /// forever.
     fn note_change(&mut self, peer: &PeerId, now: Uptime) {
         if self
             .peers
@@ -209,15 +218,15 @@ impl FailureDetector {
         liveness.daemon_lost_at.map(|at| at.max(self.awake_since))
     }
 
-    /// Returns the time from which a peer that has never sent a ping counts as offline. Returns `None` during this
-    /// peer's first two ping intervals.
+    /// Returns the time from which a peer that has never sent a ping counts as offline. Returns
+    /// `None` during this peer's first two ping intervals.
     fn unknown_missing_since(&self) -> Option<Uptime> {
         let is_missing = self.ticked_at - self.awake_since >= self.ping_every * PINGS_UNTIL_OFFLINE;
         is_missing.then_some(self.awake_since)
     }
 
-    /// Returns the times at which the pins of an offline peer are due for repair: first for pins below their minimum
-    /// replication factor, then for the others. `None` if the peer is online.
+    /// Returns the times at which the pins of an offline peer are due for repair: first for pins
+    /// below their minimum replication factor, then for the others. `None` if the peer is online.
     pub(super) fn due(&self, peer: &PeerId) -> Option<(Uptime, Uptime)> {
         let since = self.missing_since(peer)?;
         let grace = self.grace(peer);
@@ -235,8 +244,8 @@ impl FailureDetector {
         self.grace
     }
 
-    /// Returns how long a peer may be offline before its pins are repaired. For a flapping trusted member, the time
-    /// doubles whenever it comes back.
+    /// Returns how long a peer may be offline before its pins are repaired. For a flapping trusted
+    /// member, the time doubles whenever it comes back.
     fn grace(&self, peer: &PeerId) -> Duration {
         let grace = self.grace;
         match self.peers.get(peer) {
@@ -251,14 +260,15 @@ impl FailureDetector {
         }
     }
 
-    /// Returns the time from which pins with too few allocations may get additional peers: two grace periods (the time
-    /// that a peer may be offline before repair) after a trusted member last failed or came back.
+    /// Returns the time from which pins with too few allocations may get additional peers: two
+    /// grace periods (the time that a peer may be offline before repair) after a trusted member
+    /// last failed or came back.
     pub(super) fn refill_at(&self) -> Uptime {
         self.changed_at.max(self.awake_since) + self.grace * 2
     }
 
-    /// Returns the first repair deadline after `at`. At such a deadline, the replicas on an offline, removed or unknown
-    /// peer are replaced, or under-replicated pins get more peers.
+    /// Returns the first repair deadline after `at`. At such a deadline, the replicas on an
+    /// offline, removed or unknown peer are replaced, or under-replicated pins get more peers.
     pub(super) fn next_due(&self, at: Uptime) -> Option<Uptime> {
         let of_peers = self
             .peers
@@ -277,9 +287,9 @@ impl FailureDetector {
             .min()
     }
 
-    /// The mass-failure guard: detects that at least half of the members, or their IPFS daemons, failed within one
-    /// grace period. That is more likely a partition or an upgrade than a loss. `is_exempt` excludes members stopped on
-    /// purpose.
+    /// The mass-failure guard: detects that at least half of the members, or their IPFS daemons,
+    /// failed within one grace period. That is more likely a partition or an upgrade than a loss.
+    /// `is_exempt` excludes members stopped on purpose.
     pub(super) fn mass_failure(&self, is_exempt: impl Fn(&PeerId) -> bool) -> Option<MassFailure> {
         let is_counted = |peer: &PeerId| self.missing_since(peer).is_none() || !is_exempt(peer);
         let members = || {
@@ -307,7 +317,8 @@ impl FailureDetector {
             .max_by_key(|group| group.peers.len())
     }
 
-    /// Returns the members that have stopped sending pings, each with the time since when it has been silent.
+    /// Returns the members that have stopped sending pings, each with the time since when it has
+    /// been silent.
     pub(super) fn missing(&self) -> Vec<(PeerId, Uptime)> {
         let missing = self
             .peers
@@ -339,8 +350,8 @@ impl FailureDetector {
         self.peers.keys()
     }
 
-    /// Returns the last time at which any peer or its IPFS daemon failed or came back. Changes of untrusted peers are
-    /// rate-limited, so some are ignored.
+    /// Returns the last time at which any peer or its IPFS daemon failed or came back. Changes of
+    /// untrusted peers are rate-limited, so some are ignored.
     pub(super) fn changed_at(&self) -> Uptime {
         self.changed_at
             .max(self.untrusted_changed_at.unwrap_or_default())
@@ -354,8 +365,8 @@ impl FailureDetector {
     }
 }
 
-/// Returns how long a flapping peer must stay online before its repair delay is reset: one hour by default. Until then,
-/// the delay doubles each time the peer comes back online.
+/// Returns how long a flapping peer must stay online before its repair delay is reset: one hour by
+/// default. Until then, the delay doubles each time the peer comes back online.
 fn flap_window(ping_every: Duration) -> Duration {
     ping_every * 240
 }
@@ -446,7 +457,8 @@ mod tests {
         assert_eq!((failure.peers.len(), failure.n_members), (2, 4));
         sim.run(300, &[0, 1, 2]);
         assert_eq!(sim.detector.mass_failure(|_| false), None);
-        // The next failure affects only one of three members, which is too few to suspect a partition.
+        // The next failure affects only one of three members, which is too few to suspect a
+        // partition.
         sim.run(600, &[0, 1]);
         assert_eq!(sim.detector.mass_failure(|_| false), None);
         sim.run(900, &[0]);

@@ -1,5 +1,5 @@
-//! Keeps the current holders of a pin allocated when a user's request assigns the pin to other peers. The controller
-//! removes them after the new peers have the content.
+//! Keeps the current holders of a pin allocated when a user's request assigns the pin to other
+//! peers. The controller removes them after the new peers have the content.
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ pub struct Holders {
 }
 
 impl Holders {
-    /// Returns the allocations to write. The `chosen` peers come first. Unless they all have the content already, the
-    /// other peers that may have it are appended. If the pin was allocated to every peer, at most `chosen.len()` peers
-    /// are appended.
+    /// Returns the allocations to write. The `chosen` peers come first. Unless they all have the
+    /// content already, the other peers that may have it are appended. If the pin was allocated to
+    /// every peer, at most `chosen.len()` peers are appended.
     pub fn kept_after(&self, mut chosen: Vec<PeerId>, was_everywhere: bool) -> Vec<PeerId> {
         let others = without(&[&self.pinned[..], &self.unknown].concat(), &chosen);
         let replaces_trusted = others.iter().any(|peer| self.view.is_trusted(peer));

@@ -19,10 +19,12 @@ use tracing::{error, info, warn};
 use super::failure_detector::{FailureDetector, Uptime};
 use super::registry::MemberRegistry;
 
-/// Before a peer repairs a pin, it waits this many ping intervals for each peer that ranks before it.
+/// Before a peer repairs a pin, it waits this many ping intervals for each peer that ranks before
+/// it.
 const PINGS_PER_TURN: u32 = 2;
 
-/// A callback that receives a `peer_up` or `peer_down` event when a member comes online or goes offline.
+/// A callback that receives a `peer_up` or `peer_down` event when a member comes online or goes
+/// offline.
 pub type EventSink = Arc<dyn Fn(Event) + Send + Sync>;
 
 /// This peer's view of the cluster membership.
@@ -81,7 +83,8 @@ impl Membership {
         self.started.elapsed()
     }
 
-    /// Returns the delay that staggers work on a pin: a peer waits this long for each peer that ranks before it.
+    /// Returns the delay that staggers work on a pin: a peer waits this long for each peer that
+    /// ranks before it.
     pub fn turn(&self) -> Duration {
         self.ping_every * PINGS_PER_TURN
     }
@@ -100,8 +103,8 @@ impl Membership {
         self.detector().missing_since(peer).is_none()
     }
 
-    /// Returns how long a peer has been offline, counted from this peer's start at the earliest. `None` if it is
-    /// online.
+    /// Returns how long a peer has been offline, counted from this peer's start at the earliest.
+    /// `None` if it is online.
     pub fn offline_for(&self, peer: &PeerId) -> Option<Duration> {
         self.detector()
             .missing_since(peer)
@@ -133,8 +136,8 @@ impl Membership {
             .unwrap_or_default()
     }
 
-    /// Resolves a peer id, or the name of exactly one member. If a trusted member has the name, untrusted peers with
-    /// the same name are ignored.
+    /// Resolves a peer id, or the name of exactly one member. If a trusted member has the name,
+    /// untrusted peers with the same name are ignored.
     pub async fn member_named(&self, text: &str) -> Result<PeerId> {
         if let Ok(peer) = parse_peer_id(text) {
             return Ok(peer);
@@ -174,13 +177,14 @@ impl Membership {
         Some(ping.peer_name)
     }
 
-    /// Feeds the latest pings to the failure detector. Commands that choose among the members call this first, because
-    /// a member may have just joined.
+    /// Feeds the latest pings to the failure detector. Commands that choose among the members call
+    /// this first, because a member may have just joined.
     pub async fn refresh(&self) {
         let is_member = |peer: &PeerId| *peer == self.peer || self.consensus.is_trusted(peer);
         let explicit = self.explicit_members().await;
         let mut pings = self.monitor.last_received(PING);
-        // The monitor keeps the last ping of a removed member, which must not make it a member again.
+        // The monitor keeps the last ping of a removed member, which must not make it a member
+        // again.
         pings.retain(|(peer, _)| {
             explicit
                 .as_ref()
@@ -228,8 +232,9 @@ impl Membership {
         self.registry.save(seen.collect()).await;
     }
 
-    /// Returns this peer and the members of a consensus with explicit membership, such as Raft, in which a peer can be
-    /// a member without ever having sent a ping. `None` if pings decide, or if the membership is not loaded yet.
+    /// Returns this peer and the members of a consensus with explicit membership, such as Raft, in
+    /// which a peer can be a member without ever having sent a ping. `None` if pings decide, or if
+    /// the membership is not loaded yet.
     async fn explicit_members(&self) -> Option<Vec<PeerId>> {
         if !self.consensus.can_remove() {
             return None;
@@ -264,7 +269,8 @@ impl Membership {
         self.registry.forget(*peer).await;
     }
 
-    /// Returns the members that have stopped sending pings, with their names and the time they were last seen.
+    /// Returns the members that have stopped sending pings, with their names and the time they were
+    /// last seen.
     pub fn missing_peers(&self) -> Vec<MissingPeer> {
         let missing = self.detector().missing();
         let stored = self.registry.all();
@@ -273,7 +279,8 @@ impl Membership {
         let row = |(peer, since): (PeerId, Uptime)| {
             let member = stored.get(&peer);
             let silent = i64::try_from(uptime.saturating_sub(since).as_nanos()).unwrap_or(i64::MAX);
-            // The stored time is preferred, because the member may have been last seen before this peer started.
+            // The stored time is preferred, because the member may have been last seen before this
+            // peer started.
             let seen_at = member.map(|member| member.seen_at).filter(|at| *at > 0);
             let missing_since = seen_at.unwrap_or(now.unix_nanos().saturating_sub(silent));
             let peername = member.map(|member| member.name.clone()).unwrap_or_default();

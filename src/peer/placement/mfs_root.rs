@@ -35,8 +35,9 @@ pub(crate) async fn read_mfs_root(ipfs: &kubo::Client) -> Result<Option<Cid>> {
         .transpose()
 }
 
-/// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all. If some entries are
-/// unavailable, no peer can ever have that root, so the root without them is returned.
+/// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all. If
+/// some entries are unavailable, no peer can ever have that root, so the root without them is
+/// returned.
 pub(super) async fn own(context: &Context) -> Result<Option<Cid>> {
     if !context.replicates_mfs.load(Ordering::Relaxed) {
         return Ok(None);
@@ -49,8 +50,8 @@ pub(super) async fn own(context: &Context) -> Result<Option<Cid>> {
         .or(root))
 }
 
-/// Like [`own`], for any member. A member that is offline or does not offer the query has no known root, and an
-/// untrusted one cannot pin its root.
+/// Like [`own`], for any member. A member that is offline or does not offer the query has no known
+/// root, and an untrusted one cannot pin its root.
 pub(super) async fn of(context: &Context, peer: PeerId) -> Result<Option<Cid>> {
     if !context.membership.is_online(&peer) || !context.consensus.is_trusted(&peer) {
         return Ok(None);

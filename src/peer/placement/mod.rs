@@ -1,4 +1,5 @@
-//! Placement: decides which peers hold which pins after a pin has been created, and changes allocations safely.
+//! Placement: decides which peers hold which pins after a pin has been created, and changes
+//! allocations safely.
 //!
 //! ```text
 //!   scanner (repair, failed replicas, surplus) ─┐
@@ -7,10 +8,13 @@
 //!                                   view (membership, directives, reports) and probe (statuses of the replicas)
 //! ```
 //!
-//! The policies on the left only select pins. The `controller` reconciles each of them, and the pure function in `plan`
-//! decides every step. `docs/design/placement.md` is the design document. The main invariants are:
-//! - A peer that may have the content leaves the allocations only after the peers that stay have reported `pinned`.
-//! - The next step follows from the allocations and the view, so another peer can continue what this one began.
+//! The policies on the left only select pins. The `controller` reconciles each of them, and the
+//! pure function in `plan` decides every step. `docs/design/placement.md` is the design document.
+//! The main invariants are:
+//! - A peer that may have the content leaves the allocations only after the peers that stay have
+//!   reported `pinned`.
+//! - The next step follows from the allocations and the view, so another peer can continue what
+//!   this one began.
 //! - Every write is conditional on the pin that was read. A concurrent write by a user wins.
 
 mod closest;

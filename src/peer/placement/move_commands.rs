@@ -1,4 +1,5 @@
-//! The operator's commands about replicas: `pin move`, `rebalance`, and the progress and cancellation of both.
+//! The operator's commands about replicas: `pin move`, `rebalance`, and the progress and
+//! cancellation of both.
 
 use std::sync::Arc;
 
@@ -19,8 +20,8 @@ use super::rebalance::Rebalance;
 /// Maximum number of unfinished moves that each member lists in a progress response.
 const MAX_LISTED_MOVES: usize = 100;
 
-/// Validates the `pin move` and `rebalance` commands, and stores the resulting replica moves for the placement
-/// controller to carry out.
+/// Validates the `pin move` and `rebalance` commands, and stores the resulting replica moves for
+/// the placement controller to carry out.
 #[derive(Clone)]
 pub struct MoveCommands {
     pub(super) context: Arc<Context>,
@@ -112,8 +113,8 @@ impl MoveCommands {
         })
     }
 
-    /// Streams the moves that spread replicas over failure domains and even out disk usage. Unless `is_dry_run` is set,
-    /// each move starts when it is listed.
+    /// Streams the moves that spread replicas over failure domains and even out disk usage. Unless
+    /// `is_dry_run` is set, each move starts when it is listed.
     pub fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
         let context = Arc::clone(&self.context);
         let started = async move {
@@ -134,7 +135,8 @@ impl MoveCommands {
         stream::once(started).try_flatten().boxed()
     }
 
-    /// Lists or cancels the moves of all members that are online. Members that have had no moves are left out.
+    /// Lists or cancels the moves of all members that are online. Members that have had no moves
+    /// are left out.
     pub async fn all_moves(&self, request: MovesRequest) -> Result<Vec<MoveProgress>> {
         let context = &self.context;
         let requests = self
@@ -179,8 +181,8 @@ impl MoveCommands {
         Ok(members)
     }
 
-    /// Lists or cancels this peer's moves. For a cancellation, `cancelled` counts only the moves that this request
-    /// cancelled.
+    /// Lists or cancels this peer's moves. For a cancellation, `cancelled` counts only the moves
+    /// that this request cancelled.
     pub async fn own_moves(&self, request: MovesRequest) -> Result<MoveProgress> {
         let Context {
             moves,

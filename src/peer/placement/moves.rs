@@ -1,6 +1,8 @@
-//! Moves of single replicas that an operator has requested from this peer, with `pin move` or `rebalance`.
+//! Moves of single replicas that an operator has requested from this peer, with `pin move` or
+//! `rebalance`.
 //!
-//! A move stays on disk until it is done, has failed or is cancelled, so it continues after a restart.
+//! A move stays on disk until it is done, has failed or is cancelled, so it continues after a
+//! restart.
 
 use std::sync::Arc;
 
@@ -17,8 +19,8 @@ use super::write_store;
 /// Number of moves that are read or removed in one transaction.
 pub(super) const PAGE: usize = 1024;
 
-/// Progress counters of this peer's replica moves. They are reset when a new command starts while no move is pending.
-/// Only `left` survives a restart.
+/// Progress counters of this peer's replica moves. They are reset when a new command starts while
+/// no move is pending. Only `left` survives a restart.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MoveCounts {
     pub(super) left: u64,
@@ -76,8 +78,8 @@ impl Moves {
         kv::read(&*self.db, |view| move_requests::moves(view, after, limit))
     }
 
-    /// Starts a move command. The returned token is cancelled if the operator cancels all moves while the command is
-    /// still adding some.
+    /// Starts a move command. The returned token is cancelled if the operator cancels all moves
+    /// while the command is still adding some.
     pub(super) fn begin(&self) -> CancellationToken {
         let mut counts = self.counts.lock();
         if counts.left == 0 {
@@ -87,8 +89,8 @@ impl Moves {
     }
 
     pub(super) async fn add(&self, moves: Vec<Move>) -> Result<(), store::Error> {
-        // Increase the count of pending moves before storing them, because the controller may finish one before the
-        // write returns.
+        // Increase the count of pending moves before storing them, because the controller may
+        // finish one before the write returns.
         let n_moves = moves.len() as u64;
         self.counts.lock().left += n_moves;
         let written = write_store(&self.db, move |t| {
@@ -129,7 +131,8 @@ impl Moves {
         Ok(())
     }
 
-    /// Cancels the move of one pin, or all moves if `cid` is `None`. Returns the number of cancelled moves.
+    /// Cancels the move of one pin, or all moves if `cid` is `None`. Returns the number of
+    /// cancelled moves.
     pub(super) async fn cancel(&self, cid: Option<Cid>) -> Result<u64, store::Error> {
         if let Some(cid) = cid {
             return self.remove(self.of(&cid)?.into_iter().collect()).await;

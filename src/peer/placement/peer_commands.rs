@@ -21,7 +21,8 @@ use super::scanner::Scanner;
 /// How long the removal of a member waits for its pins to move.
 const EVACUATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Turns drain and maintenance commands into replicated records (directives), and sends those to the other members.
+/// Turns drain and maintenance commands into replicated records (directives), and sends those to
+/// the other members.
 #[derive(Clone)]
 pub struct PeerCommands {
     pub(super) context: Arc<Context>,
@@ -44,7 +45,8 @@ impl PeerCommands {
                 .any(|drain| drain.id == *peer)
     }
 
-    /// Like [`Membership::member_named`](super::Membership::member_named), but a peer id must belong to a known peer.
+    /// Like [`Membership::member_named`](super::Membership::member_named), but a peer id must
+    /// belong to a known peer.
     pub async fn known_member(&self, text: &str) -> Result<PeerId> {
         self.context.membership.refresh().await;
         let peer = self.context.membership.member_named(text).await?;
@@ -57,7 +59,8 @@ impl PeerCommands {
         }
     }
 
-    /// Drains a peer. The drained peer coordinates the drain itself if it can; otherwise this peer does.
+    /// Drains a peer. The drained peer coordinates the drain itself if it can; otherwise this peer
+    /// does.
     pub async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
         let movers = self.sync_directives().await;
         let peer = self.context.membership.member_named(peer).await?;
@@ -144,8 +147,8 @@ impl PeerCommands {
     pub async fn undrain(&self, peer: &str) -> Result<()> {
         self.sync_directives().await;
         let peer = self.context.membership.member_named(peer).await?;
-        // Ending a drain that is unknown here is an error only if all members are online, because an offline member may
-        // know of a drain that the others have missed.
+        // Ending a drain that is unknown here is an error only if all members are online, because
+        // an offline member may know of a drain that the others have missed.
         if !self.is_drained(&peer) && self.context.membership.missing_peers().is_empty() {
             return Err(Error {
                 message: format!("{peer} is not drained"),
@@ -186,7 +189,8 @@ impl PeerCommands {
         self.drains.list()
     }
 
-    /// Handles a drain command from a member that runs an older build, which does not replicate drain records.
+    /// Handles a drain command from a member that runs an older build, which does not replicate
+    /// drain records.
     pub async fn on_drain_order(&self, order: DrainOrder) -> Result<()> {
         if order.is_end && !self.is_drained(&order.peer) {
             return Err(failed(format!("{} is not drained", order.peer)));
@@ -202,7 +206,8 @@ impl PeerCommands {
             .map_err(failed)
     }
 
-    /// Merges the drain and maintenance records of another member, and responds with this peer's records.
+    /// Merges the drain and maintenance records of another member, and responds with this peer's
+    /// records.
     pub async fn on_directives(&self, theirs: Exchange) -> Result<Exchange> {
         let Context {
             directives, config, ..
@@ -273,7 +278,8 @@ impl PeerCommands {
         self.scanner.request_scan();
     }
 
-    /// Anti-entropy: exchanges drain and maintenance records with the members that announce a different hash of theirs.
+    /// Anti-entropy: exchanges drain and maintenance records with the members that announce a
+    /// different hash of theirs.
     pub(super) async fn repair_directives(&self) {
         let digest = self.context.directives.digest();
         let differing = self
@@ -283,8 +289,8 @@ impl PeerCommands {
         self.exchange_directives(differing).await;
     }
 
-    /// Exchanges drain and maintenance records with every peer that is sending pings. Returns the peers that can move
-    /// pins.
+    /// Exchanges drain and maintenance records with every peer that is sending pings. Returns the
+    /// peers that can move pins.
     async fn sync_directives(&self) -> Vec<PeerId> {
         self.context.membership.refresh().await;
         let mut peers: Vec<PeerId> = self.context.fresh_view().peers.keys().copied().collect();
@@ -292,7 +298,8 @@ impl PeerCommands {
         self.exchange_directives(peers).await
     }
 
-    /// Exchanges drain and maintenance records with `peers`. Returns the peers that responded and can move pins.
+    /// Exchanges drain and maintenance records with `peers`. Returns the peers that responded and
+    /// can move pins.
     async fn exchange_directives(&self, mut peers: Vec<PeerId>) -> Vec<PeerId> {
         let Context {
             directives,
@@ -311,7 +318,8 @@ impl PeerCommands {
         join_all(exchanges).await.into_iter().flatten().collect()
     }
 
-    /// Builds a drain or maintenance record, authored by this peer, that is newer than all known records.
+    /// Builds a drain or maintenance record, authored by this peer, that is newer than all known
+    /// records.
     fn directive(&self, peer: PeerId, kind: DirectiveKind, is_active: bool) -> Directive {
         let own = self.context.peer;
         let version = self.context.directives.next_version();

@@ -1,8 +1,9 @@
-//! Plans the next step for one pin, as a pure function of the pin, the cluster view and the health of its replicas.
+//! Plans the next step for one pin, as a pure function of the pin, the cluster view and the health
+//! of its replicas.
 //!
-//! A replica moves in two writes: the first appends the new peer to the allocations, and the second removes the old one
-//! once the new one has reported `pinned`. The first `replication_factor_max` entries are therefore the established
-//! replicas, and later entries are replacements.
+//! A replica moves in two writes: the first appends the new peer to the allocations, and the second
+//! removes the old one once the new one has reported `pinned`. The first `replication_factor_max`
+//! entries are therefore the established replicas, and later entries are replacements.
 
 #[cfg(test)]
 mod tests;
@@ -34,7 +35,8 @@ pub(super) enum Obstacle {
     #[error("no other peer can take a replica: they are offline, drained, full or in maintenance")]
     NoCandidate,
     #[error(
-        "a replica on an untrusted peer does not replace a trusted one unless repair.count_untrusted_replicas is set"
+        "a replica on an untrusted peer does not replace a trusted one unless \
+         repair.count_untrusted_replicas is set"
     )]
     Untrusted,
     #[error("too few of the remaining peers have the content")]
@@ -54,12 +56,13 @@ pub(super) enum Step {
     Wait,
     /// Nothing can be done until the cluster changes.
     Blocked(Obstacle),
-    /// Write these allocations, which add new peers to the pin. Peers that were added earlier but failed to fetch the
-    /// content are left out.
+    /// Write these allocations, which add new peers to the pin. Peers that were added earlier but
+    /// failed to fetch the content are left out.
     Add(Vec<PeerId>),
     /// Write these allocations, which drop the peers whose replicas have been replaced.
     Release(Vec<PeerId>),
-    /// Write these allocations, which drop peers that were added as replacements but failed to fetch the content.
+    /// Write these allocations, which drop peers that were added as replacements but failed to
+    /// fetch the content.
     Abandon(Vec<PeerId>),
 }
 
@@ -72,7 +75,8 @@ pub(super) struct Replication<'a> {
 }
 
 impl<'a> Replication<'a> {
-    /// Returns `None` for a pin that is on every peer or has no replicas of its own, such as the root of a sharded pin.
+    /// Returns `None` for a pin that is on every peer or has no replicas of its own, such as the
+    /// root of a sharded pin.
     pub(super) fn of(pin: &'a Pin) -> Option<Self> {
         let factor = |factor: i64| usize::try_from(factor).ok().map(|factor| factor.max(1));
         let peers = pin
@@ -97,7 +101,8 @@ impl<'a> Replication<'a> {
             .count()
     }
 
-    /// Counts the online peers among the established replicas, from which a new replica can be copied.
+    /// Counts the online peers among the established replicas, from which a new replica can be
+    /// copied.
     pub(super) fn n_sources(&self, view: &ClusterView) -> usize {
         self.peers
             .iter()
@@ -106,8 +111,8 @@ impl<'a> Replication<'a> {
             .count()
     }
 
-    /// Returns the time at which the replica on an offline peer is due for replacement. Peers in maintenance are never
-    /// replaced.
+    /// Returns the time at which the replica on an offline peer is due for replacement. Peers in
+    /// maintenance are never replaced.
     fn lost_at(&self, peer: &PeerId, view: &ClusterView) -> Option<Uptime> {
         let peer = view.peer(peer);
         let (urgent, later) = peer.repair_at.filter(|_| !peer.in_maintenance)?;
@@ -120,8 +125,8 @@ impl<'a> Replication<'a> {
         })
     }
 
-    /// Returns the time at which the pin is due for repair, because a replica is lost or because the pin has fewer
-    /// allocations than its maximum.
+    /// Returns the time at which the pin is due for repair, because a replica is lost or because
+    /// the pin has fewer allocations than its maximum.
     pub(super) fn repair_at(&self, view: &ClusterView) -> Option<Uptime> {
         let lost = self
             .peers
@@ -186,8 +191,8 @@ impl Situation<'_> {
         }
     }
 
-    /// Returns the next change of allocations that brings the pin towards `replication_factor_max` replicas, not
-    /// counting those on drained, lost or failed peers.
+    /// Returns the next change of allocations that brings the pin towards `replication_factor_max`
+    /// replicas, not counting those on drained, lost or failed peers.
     pub(super) fn plan(&self) -> Step {
         let Some(replication) = Replication::of(self.pin) else {
             return Step::Done;
@@ -220,8 +225,9 @@ impl Situation<'_> {
         step
     }
 
-    /// Checks invariants 2 and 3 of `docs/design/placement.md`: only a `Step::Release` removes a peer that may have the
-    /// content, and it leaves at least the minimum number of confirmed replicas.
+    /// Checks invariants 2 and 3 of `docs/design/placement.md`: only a `Step::Release` removes a
+    /// peer that may have the content, and it leaves at least the minimum number of confirmed
+    /// replicas.
     fn preserves_content(&self, replication: &Replication<'_>, step: &Step) -> bool {
         let removes_only_failed = |after: &[PeerId]| {
             without(replication.peers, after)
@@ -257,8 +263,8 @@ impl Situation<'_> {
     fn outgoing(&self, replication: &Replication<'_>) -> Vec<PeerId> {
         let view = self.view;
         let peers = replication.peers;
-        // A replica move or drain that has begun is completed even if automatic repair is off, so in that case offline
-        // and failed peers are replaced too.
+        // A replica move or drain that has begun is completed even if automatic repair is off, so
+        // in that case offline and failed peers are replaced too.
         let is_changing =
             peers.len() > replication.max || peers.iter().any(|peer| self.is_drained(peer));
         let has_source = self.is_retained || peers.iter().any(|peer| self.is(peer, Health::Pinned));
@@ -273,7 +279,8 @@ impl Situation<'_> {
                 Health::Unknown => {
                     view.mass_failure.is_none() && (is_changing || self.repairs && is_lost())
                 }
-                // If no peer has the content, replacing a failed peer would only pass the pin from peer to peer.
+                // If no peer has the content, replacing a failed peer would only pass the pin from
+                // peer to peer.
                 Health::Failed => {
                     (is_changing || self.may_repair()) && (has_source || view.peer(peer).is_full)
                 }
@@ -282,8 +289,8 @@ impl Situation<'_> {
         })
     }
 
-    /// Returns how many replicas on trusted peers must remain if the `dropped` peers are removed from the allocations.
-    /// The pin must not end up with fewer trusted replicas than before.
+    /// Returns how many replicas on trusted peers must remain if the `dropped` peers are removed
+    /// from the allocations. The pin must not end up with fewer trusted replicas than before.
     fn n_trusted_needed(&self, replication: &Replication<'_>, dropped: &[PeerId]) -> usize {
         let n_established =
             self.n_trusted(&replication.peers[..replication.max.min(replication.peers.len())]);
@@ -300,8 +307,8 @@ impl Situation<'_> {
             .count()
     }
 
-    /// Returns the peers to add to the allocations now. Trusted peers are chosen first, as many as are needed to
-    /// replace outgoing trusted replicas.
+    /// Returns the peers to add to the allocations now. Trusted peers are chosen first, as many as
+    /// are needed to replace outgoing trusted replicas.
     fn choose_targets(
         &self,
         replication: &Replication<'_>,
@@ -323,8 +330,8 @@ impl Situation<'_> {
             if candidates.contains(&successor) {
                 return Ok(vec![successor]);
             }
-            // The peer named to take over from a drained peer is unavailable. Wait for it, unless the pin is below its
-            // minimum number of replicas and can be repaired.
+            // The peer named to take over from a drained peer is unavailable. Wait for it, unless
+            // the pin is below its minimum number of replicas and can be repaired.
             if !self.may_repair() || replication.n_online(view) >= replication.min {
                 return Err(Obstacle::Unavailable(successor));
             }
@@ -344,7 +351,8 @@ impl Situation<'_> {
         Ok(targets)
     }
 
-    /// Plans the removal of replaced and surplus peers from the allocations, once the remaining peers have the content.
+    /// Plans the removal of replaced and surplus peers from the allocations, once the remaining
+    /// peers have the content.
     fn plan_release(
         &self,
         replication: &Replication<'_>,
@@ -353,7 +361,8 @@ impl Situation<'_> {
     ) -> Step {
         let Replication { min, max, peers } = *replication;
         let selected = self.best(staying, max);
-        // An offline or failed peer for which there is no replacement stays allocated, because it may recover.
+        // An offline or failed peer for which there is no replacement stays allocated, because it
+        // may recover.
         let placeholders = outgoing
             .iter()
             .filter(|peer| !self.is_drained(peer))
@@ -372,7 +381,8 @@ impl Situation<'_> {
             return Step::Blocked(Obstacle::NoCandidate);
         }
         let release = Step::Release(without(peers, &dropped));
-        // A peer that may have lost the content stays allocated, or the pin would look like one that nobody ever had.
+        // A peer that may have lost the content stays allocated, or the pin would look like one
+        // that nobody ever had.
         let has_nothing =
             |peer: &PeerId| self.is(peer, Health::Failed) && !self.lost.contains(peer);
         let may_have_content =
@@ -400,7 +410,8 @@ impl Situation<'_> {
         }
     }
 
-    /// Returns whether a trusted peer exists that could take a replica later, for example when it comes back online.
+    /// Returns whether a trusted peer exists that could take a replica later, for example when it
+    /// comes back online.
     fn may_get_candidate(&self, allocations: &[PeerId]) -> bool {
         let mut others = self
             .view
@@ -410,8 +421,8 @@ impl Situation<'_> {
         others.any(|(_, other)| other.is_trusted && other.is_eligible && !other.is_leaving)
     }
 
-    /// Chooses the `n` replicas to keep. The preferences, in order: working over failed, trusted over untrusted, a
-    /// wider spread over failure domains, and earlier in the allocations.
+    /// Chooses the `n` replicas to keep. The preferences, in order: working over failed, trusted
+    /// over untrusted, a wider spread over failure domains, and earlier in the allocations.
     fn best(&self, peers: Vec<PeerId>, n: usize) -> Vec<PeerId> {
         let rank = |peer: &PeerId| {
             let health = match (self.health)(peer) {

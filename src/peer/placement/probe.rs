@@ -24,7 +24,8 @@ pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for a peer to report on several pins at once.
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a peer that lacks `PinTracker.Replicas` is asked for statuses instead, before that call is tried again.
+/// How long a peer that lacks `PinTracker.Replicas` is asked for statuses instead, before that call
+/// is tried again.
 const FALLBACK_FOR: Duration = Duration::from_secs(60);
 /// Maximum number of concurrent status requests that replace one such call.
 const MAX_CONCURRENT_STATUSES: usize = 8;
@@ -33,8 +34,8 @@ const MAX_CONCURRENT_STATUSES: usize = 8;
 pub(super) struct Probe {
     rpc: rpc::Client,
     membership: Arc<Membership>,
-    /// When a request to each peer last timed out. The peer is then skipped for [`STATUS_TIMEOUT`], so that it does not
-    /// slow down every pin.
+    /// When a request to each peer last timed out. The peer is then skipped for [`STATUS_TIMEOUT`],
+    /// so that it does not slow down every pin.
     timed_out_at: Mutex<HashMap<PeerId, Instant>>,
     /// When each peer last rejected `PinTracker.Replicas`.
     rejected_at: Mutex<HashMap<PeerId, Instant>>,
@@ -50,7 +51,8 @@ impl Probe {
         }
     }
 
-    /// Asks another peer about its replicas of a few dozen CIDs at most. The result has one entry per CID.
+    /// Asks another peer about its replicas of a few dozen CIDs at most. The result has one entry
+    /// per CID.
     pub(super) async fn replicas(&self, peer: PeerId, cids: &[Cid]) -> Vec<Evidence> {
         if self
             .rejected_at
@@ -108,7 +110,8 @@ impl Probe {
             .await
     }
 
-    /// Calls a peer. Fails immediately if it has stopped sending pings, or if a call to it has just timed out.
+    /// Calls a peer. Fails immediately if it has stopped sending pings, or if a call to it has just
+    /// timed out.
     async fn call(
         &self,
         peer: PeerId,
@@ -133,7 +136,8 @@ impl Probe {
         reply
     }
 
-    /// Returns whether a peer confirms that it has pinned a CID, and has verified the blocks if it can.
+    /// Returns whether a peer confirms that it has pinned a CID, and has verified the blocks if it
+    /// can.
     pub(super) async fn confirms(&self, peer: PeerId, cid: &Cid) -> bool {
         match self.status(peer, cid).await {
             Ok(short) if Replica::of(&short).counts() => {}
@@ -143,19 +147,22 @@ impl Probe {
         }
         match self.call_about(peer, Call::Holds, cid).await {
             Ok(reply) => Reader::new(&reply).bool().unwrap_or(false),
-            // Go peers do not implement the `Holds` call. Even one that has refused `Status` is assumed to have the pin,
-            // because otherwise an untrusted peer could never remove its own replica.
+            // Go peers do not implement the `Holds` call. Even one that has refused `Status` is
+            // assumed to have the pin, because otherwise an untrusted peer could never remove its
+            // own replica.
             Err(rpc::Error::Server(_)) => true,
             Err(_) => false,
         }
     }
 }
 
-/// Tells the tracker which allocated peers have a pin's content, so that it can safely remove the local replica.
+/// Tells the tracker which allocated peers have a pin's content, so that it can safely remove the
+/// local replica.
 pub(super) struct HandoverCheck {
     pub(super) probe: Arc<Probe>,
     pub(super) consensus: Arc<dyn Consensus>,
-    /// Whether replicas on untrusted peers count when deciding if this peer may remove its own replica.
+    /// Whether replicas on untrusted peers count when deciding if this peer may remove its own
+    /// replica.
     pub(super) counts_untrusted: bool,
 }
 

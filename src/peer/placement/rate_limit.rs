@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-/// Maximum delay that one pin can cause in the rate limiter. The cap is needed because a pin's size comes from its root
-/// block, which may state any number.
+/// Maximum delay that one pin can cause in the rate limiter. The cap is needed because a pin's size
+/// comes from its root block, which may state any number.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// Burst size of the rate limiter, as the amount of idle time that can be saved up.
@@ -20,7 +20,8 @@ pub(super) struct RateLimit {
     /// Maximum number of bytes per second. Zero means no limit.
     bytes_per_second: u64,
     turn: Semaphore,
-    /// The time at which the token bucket has refilled enough to cover all admitted pins. `None` before the first pin.
+    /// The time at which the token bucket has refilled enough to cover all admitted pins. `None`
+    /// before the first pin.
     paid_at: Mutex<Option<Instant>>,
 }
 
@@ -34,7 +35,8 @@ impl RateLimit {
         }
     }
 
-    /// Returns whether bytes are limited, in which case [`RateLimit::admit`] needs the size of each pin.
+    /// Returns whether bytes are limited, in which case [`RateLimit::admit`] needs the size of each
+    /// pin.
     pub(super) const fn limits_bytes(&self) -> bool {
         self.bytes_per_second > 0
     }

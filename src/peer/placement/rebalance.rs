@@ -1,8 +1,10 @@
-//! Rebalance: finds the moves that spread replicas over failure domains and make the peers equally full.
+//! Rebalance: finds the moves that spread replicas over failure domains and make the peers equally
+//! full.
 //!
-//! The first pass over the pinset sums the pinned bytes of each peer, and spreads pins whose replicas share a failure
-//! domain. The second moves replicas from full peers to empty ones. The size of a repository is not used: it includes
-//! replicas that have moved away and have not been collected yet.
+//! The first pass over the pinset sums the pinned bytes of each peer, and spreads pins whose
+//! replicas share a failure domain. The second moves replicas from full peers to empty ones. The
+//! size of a repository is not used: it includes replicas that have moved away and have not been
+//! collected yet.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -24,8 +26,8 @@ use super::view::ClusterView;
 /// Maximum number of concurrent requests for the size of a pin or a repository.
 const MAX_REQUESTS: usize = 32;
 
-/// Maximum number of pin sizes that a rebalance caches. The same limit applies to the number of pins that it moves to
-/// other failure domains.
+/// Maximum number of pin sizes that a rebalance caches. The same limit applies to the number of
+/// pins that it moves to other failure domains.
 const MAX_REMEMBERED: usize = 100_000;
 
 /// One run of the `rebalance` command, which finds replica moves that even out the peers' usage.
@@ -42,7 +44,8 @@ pub(super) struct Rebalance {
     spread: HashSet<Cid>,
     /// The last error from querying the size of a pin.
     size_failure: Option<String>,
-    /// The plan for evening out disk usage. `None` while replicas are still being spread over failure domains.
+    /// The plan for evening out disk usage. `None` while replicas are still being spread over
+    /// failure domains.
     plan: Option<RebalancePlan>,
 }
 
@@ -135,8 +138,8 @@ impl Rebalance {
         Ok(Some(moves))
     }
 
-    /// Returns the pins of a pinset page that the current phase of the rebalance may move, with their sizes. The
-    /// largest come first, which minimises the number of moves.
+    /// Returns the pins of a pinset page that the current phase of the rebalance may move, with
+    /// their sizes. The largest come first, which minimises the number of moves.
     async fn with_sizes(&mut self, mut page: Vec<Pin>) -> Vec<(Pin, Option<u64>)> {
         page.retain(|pin| {
             let Some(Replication { max, peers, .. }) = Replication::of(pin) else {
@@ -170,8 +173,8 @@ impl Rebalance {
         pins
     }
 
-    /// First pass: returns a move that spreads a pin over more failure domains, if there is one, and adds the pin's
-    /// size to the peers that will hold it.
+    /// First pass: returns a move that spreads a pin over more failure domains, if there is one,
+    /// and adds the pin's size to the peers that will hold it.
     fn measure_and_spread(
         &mut self,
         cid: &Cid,
@@ -200,8 +203,8 @@ impl Rebalance {
         found
     }
 
-    /// Among the candidates with the same failure domain and trust as `target`, returns the one with the fewest pinned
-    /// bytes counted so far.
+    /// Among the candidates with the same failure domain and trust as `target`, returns the one
+    /// with the fewest pinned bytes counted so far.
     fn emptiest_like(&self, target: PeerId, allocations: &[PeerId]) -> PeerId {
         let kind = |peer: &PeerId| (&self.view.peer(peer).zone, self.view.is_trusted(peer));
         let equals = self
@@ -214,7 +217,8 @@ impl Rebalance {
             .unwrap_or(target)
     }
 
-    /// Returns the load of each trusted member that is online and neither drained nor in maintenance.
+    /// Returns the load of each trusted member that is online and neither drained nor in
+    /// maintenance.
     async fn loads(&mut self) -> Vec<Load> {
         let context = &self.context;
         let view = &self.view;

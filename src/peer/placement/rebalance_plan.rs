@@ -1,18 +1,20 @@
-//! Decides, one pin at a time and without I/O, which replicas move so that the peers become equally full.
+//! Decides, one pin at a time and without I/O, which replicas move so that the peers become equally
+//! full.
 //!
-//! Every peer has a target: its share of the bytes stored in its zone. A replica moves only from a peer above its
-//! target to a peer below, and only if neither crosses its target. No replica therefore moves twice, and the process
-//! terminates.
+//! Every peer has a target: its share of the bytes stored in its zone. A replica moves only from a
+//! peer above its target to a peer below, and only if neither crosses its target. No replica
+//! therefore moves twice, and the process terminates.
 
 use std::collections::BTreeMap;
 
 use cluster_compat::types::PeerId;
 
-/// Tolerance for a peer's disk usage above its target, as a divisor of the target (5%). A smaller excess is not worth
-/// the traffic.
+/// Tolerance for a peer's disk usage above its target, as a divisor of the target (5%). A smaller
+/// excess is not worth the traffic.
 const TOLERANCE_DIVISOR: u64 = 20;
 
-/// Capacities of at least this many bytes count as unlimited. Kubo reports 2⁶³ or more if no limit is set.
+/// Capacities of at least this many bytes count as unlimited. Kubo reports 2⁶³ or more if no limit
+/// is set.
 const UNLIMITED: u64 = 1 << 60;
 
 /// The disk usage and capacity of one peer.
@@ -23,7 +25,8 @@ pub(super) struct Load {
     pub(super) used: u64,
     /// Storage limit of the peer in bytes.
     pub(super) capacity: u64,
-    /// The peer's failure domain. Replicas move only within a failure domain, which preserves their spread.
+    /// The peer's failure domain. Replicas move only within a failure domain, which preserves their
+    /// spread.
     pub(super) zone: Vec<String>,
     /// Whether the peer can take new replicas.
     pub(super) can_take: bool,
@@ -34,7 +37,8 @@ pub(super) struct Load {
 struct Imbalance {
     zone: Vec<String>,
     can_take: bool,
-    /// Bytes by which the peer's disk usage exceeds its target. At least one of this and `under` is zero.
+    /// Bytes by which the peer's disk usage exceeds its target. At least one of this and `under` is
+    /// zero.
     over: u64,
     under: u64,
     tolerance: u64,
@@ -49,8 +53,8 @@ pub(super) struct RebalancePlan {
 }
 
 impl RebalancePlan {
-    /// Computes each peer's target disk usage: its share of the bytes in its failure domain. At most `max_bytes` may
-    /// move in total.
+    /// Computes each peer's target disk usage: its share of the bytes in its failure domain. At
+    /// most `max_bytes` may move in total.
     pub(super) fn new(loads: &[Load], max_bytes: Option<u64>) -> Self {
         let mut zones: BTreeMap<&[String], Vec<&Load>> = BTreeMap::new();
         for load in loads {
@@ -58,8 +62,8 @@ impl RebalancePlan {
         }
         let mut imbalances = BTreeMap::new();
         for loads in zones.values() {
-            // Target disk usage is proportional to capacity. If any peer in the failure domain has no storage limit,
-            // all get the same target.
+            // Target disk usage is proportional to capacity. If any peer in the failure domain has
+            // no storage limit, all get the same target.
             let has_limits = loads
                 .iter()
                 .all(|load| (1..UNLIMITED).contains(&load.capacity));
@@ -116,8 +120,8 @@ impl RebalancePlan {
             })
     }
 
-    /// Plans to move one replica of a pin from its fullest peer to the emptiest other peer of the same zone, if that
-    /// reduces the imbalance. Returns the source and the destination.
+    /// Plans to move one replica of a pin from its fullest peer to the emptiest other peer of the
+    /// same zone, if that reduces the imbalance. Returns the source and the destination.
     pub(super) fn place(&mut self, allocations: &[PeerId], size: u64) -> Option<(PeerId, PeerId)> {
         if size == 0 || size > self.left {
             return None;
@@ -187,7 +191,8 @@ mod tests {
         let loads = [load(a, 300, 1000), load(b, 300, 1000), load(c, 0, 1000)];
         let mut plan = RebalancePlan::new(&loads, None);
         let moves: Vec<_> = (0..100).filter_map(|_| plan.place(&[a, b], 10)).collect();
-        // The target is 200 bytes per peer. The last 10 bytes above it are within the tolerance and do not move.
+        // The target is 200 bytes per peer. The last 10 bytes above it are within the tolerance and
+        // do not move.
         assert_eq!(moves.len(), 18, "{plan:?}");
         assert!(plan.is_balanced() && moves.iter().all(|(_, to)| *to == c));
     }
@@ -213,7 +218,8 @@ mod tests {
         assert!(RebalancePlan::new(&[loads[0].clone(), closed], None).is_balanced());
     }
 
-    /// `PLACEMENT_SEED=n` runs the random scenario with that seed, and `PLACEMENT_HISTORIES=n` runs `n` scenarios.
+    /// `PLACEMENT_SEED=n` runs the random scenario with that seed, and `PLACEMENT_HISTORIES=n` runs
+    /// `n` scenarios.
     #[test]
     fn every_move_reduces_the_imbalance_and_a_second_run_moves_nothing() {
         histories("PLACEMENT", 40, |seed| {

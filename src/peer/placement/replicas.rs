@@ -8,7 +8,8 @@ use wire::replicas::Evidence;
 
 use super::context::{Context, OFFLINE, counts_untrusted};
 
-/// Asks the allocated peers of a few dozen unsharded pins at most. The result has one entry per pin.
+/// Asks the allocated peers of a few dozen unsharded pins at most. The result has one entry per
+/// pin.
 pub(super) async fn count(context: &Context, pins: &[Pin], purpose: Purpose) -> Vec<ReplicaCount> {
     let asked: Vec<(Cid, Vec<PeerId>)> = pins
         .iter()
@@ -52,8 +53,8 @@ pub(super) fn count_listed(context: &Context, pin: &Pin, info: &GlobalPinInfo) -
     ReplicaCount::of(pin, reports.collect(), Purpose::Report)
 }
 
-/// Returns the peers that should hold a pin, each once. Anybody can become an untrusted peer, so a pin for every peer
-/// needs replicas on the trusted members only.
+/// Returns the peers that should hold a pin, each once. Anybody can become an untrusted peer, so a
+/// pin for every peer needs replicas on the trusted members only.
 fn holders(context: &Context, pin: &Pin) -> Vec<PeerId> {
     let mut peers = if pin.is_pin_everywhere() {
         [context.membership.members(), vec![context.peer]].concat()

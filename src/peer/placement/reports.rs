@@ -1,5 +1,5 @@
-//! Placement reports: each member publishes its drain and move progress as a metric, but only while it has something to
-//! report.
+//! Placement reports: each member publishes its drain and move progress as a metric, but only while
+//! it has something to report.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,8 @@ const METRIC: &str = "drained";
 /// Number of ping intervals for which a report is valid.
 const PINGS_PER_TTL: u32 = 3;
 
-/// Maximum number of drains in one report, which keeps the metric far below the monitor's size limit.
+/// Maximum number of drains in one report, which keeps the metric far below the monitor's size
+/// limit.
 const MAX_DRAINS: usize = 64;
 
 /// A member's placement report, which is sent as the JSON value of the metric.
@@ -29,7 +30,8 @@ pub(super) struct Report {
     pub(super) drains: Vec<Drain>,
     /// Number of moves that the sender has not finished.
     pub(super) moves: u64,
-    /// A hash of the sender's drain and maintenance records. Older builds, which have no such records, omit it.
+    /// A hash of the sender's drain and maintenance records. Older builds, which have no such
+    /// records, omit it.
     pub(super) digest: Option<String>,
     /// Whether the sender can take over moving the pins off a drained peer.
     pub(super) can_write: bool,
@@ -41,7 +43,8 @@ pub(super) struct Report {
     /// The drains of which the sender moves its share of the pins.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) shares: Vec<Share>,
-    /// Whether the sender is working on its share of the repairs, so that no other peer should take it over.
+    /// Whether the sender is working on its share of the repairs, so that no other peer should take
+    /// it over.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) repairing: bool,
 }
@@ -58,9 +61,9 @@ pub(super) struct Share {
 }
 
 impl Report {
-    /// Strips an untrusted peer's report down to two claims: that the peer is being drained, and which unallocated
-    /// replicas it keeps. The drain's destination is removed too, or an untrusted peer could direct its pins to any
-    /// member and keep that member from being drained.
+    /// Strips an untrusted peer's report down to two claims: that the peer is being drained, and
+    /// which unallocated replicas it keeps. The drain's destination is removed too, or an untrusted
+    /// peer could direct its pins to any member and keep that member from being drained.
     fn about_itself(self, sender: PeerId) -> Self {
         let own = self.drains.into_iter().find(|drain| drain.id == sender);
         let drains = own
@@ -125,7 +128,8 @@ impl Reports {
         *published = Some((report, Instant::now()));
     }
 
-    /// Reads the latest reports from the monitor. An untrusted peer's report is accepted only for claims about itself.
+    /// Reads the latest reports from the monitor. An untrusted peer's report is accepted only for
+    /// claims about itself.
     pub(super) fn read(&self, consensus: &dyn Consensus) {
         let mut received = BTreeMap::new();
         for metric in self.monitor.latest_valid(METRIC) {
@@ -177,7 +181,8 @@ impl Reports {
             .fold(0, |sum, report| sum.saturating_add(report.moves))
     }
 
-    /// Returns the number of replicas that another member still keeps although they are allocated to other peers.
+    /// Returns the number of replicas that another member still keeps although they are allocated
+    /// to other peers.
     pub(super) fn n_retained(&self, peer: &PeerId) -> u64 {
         self.received
             .lock()
@@ -185,7 +190,8 @@ impl Reports {
             .map_or(0, |report| report.retained)
     }
 
-    /// Returns one of the replicas that [`Reports::n_retained`] counts, if the member has named one.
+    /// Returns one of the replicas that [`Reports::n_retained`] counts, if the member has named
+    /// one.
     pub(super) fn any_retained(&self, peer: &PeerId) -> Option<Cid> {
         self.received
             .lock()
@@ -207,8 +213,8 @@ impl Reports {
             .cloned()
     }
 
-    /// Returns the drains that are known only from the reports of older builds or untrusted peers, and have no
-    /// replicated drain record.
+    /// Returns the drains that are known only from the reports of older builds or untrusted peers,
+    /// and have no replicated drain record.
     pub(super) fn foreign_drains(&self) -> Vec<Drain> {
         let received = self.received.lock();
         let foreign = received.values().filter(|report| report.digest.is_none());

@@ -1,8 +1,9 @@
-//! Finds the pins whose allocations need an automatic change: those with lost, failed or surplus replicas.
+//! Finds the pins whose allocations need an automatic change: those with lost, failed or surplus
+//! replicas.
 //!
-//! The scanner compares the pinset with the working peers, so it also finds replicas that were lost while no peer was
-//! running. Each pin has an order of peers. The first one repairs it, and a later one takes over after a delay, unless an
-//! earlier one reports that it is still working.
+//! The scanner compares the pinset with the working peers, so it also finds replicas that were lost
+//! while no peer was running. Each pin has an order of peers. The first one repairs it, and a later
+//! one takes over after a delay, unless an earlier one reports that it is still working.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,16 +31,17 @@ use super::view::ClusterView;
 /// Longest time without a scan of the pinset.
 const SCAN_EVERY: Duration = Duration::from_secs(3600);
 
-/// Number of pinset pages that a scan reads before it is throttled. Scans are throttled only if repair is off.
+/// Number of pinset pages that a scan reads before it is throttled. Scans are throttled only if
+/// repair is off.
 const PAGES_AT_ONCE: u32 = 40;
 
-/// In a throttled scan, the pause before each page grows by this much, up to the maximum. A scan then takes 20 seconds
-/// for 100,000 pins and an hour for ten million.
+/// In a throttled scan, the pause before each page grows by this much, up to the maximum. A scan
+/// then takes 20 seconds for 100,000 pins and an hour for ten million.
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAGE_PAUSE: Duration = Duration::from_millis(200);
 
-/// Maximum number of pins that wait for a follow-up check because they were allocated to too many peers or to offline
-/// peers. A later scan of the pinset finds any others.
+/// Maximum number of pins that wait for a follow-up check because they were allocated to too many
+/// peers or to offline peers. A later scan of the pinset finds any others.
 const MAX_WATCHED: usize = 10_000;
 
 /// Number of this peer's failed pins that are examined in each ping interval.
@@ -77,13 +79,13 @@ struct Crew {
     busy: Vec<PeerId>,
 }
 
-/// Feeds the placement controller with pins: from scans of the pinset, from this peer's failed pin operations, and from
-/// stored move requests.
+/// Feeds the placement controller with pins: from scans of the pinset, from this peer's failed pin
+/// operations, and from stored move requests.
 pub(super) struct Scanner {
     context: Arc<Context>,
     controller: Arc<Controller>,
-    /// Pins that were recently allocated to too many peers or to offline peers, each with the time of that write. The
-    /// lock is never held across an await.
+    /// Pins that were recently allocated to too many peers or to offline peers, each with the time
+    /// of that write. The lock is never held across an await.
     watched: Mutex<BTreeMap<Cid, Uptime>>,
     is_scan_wanted: AtomicBool,
     /// Whether a scan has found pins and has not submitted all of them yet.
@@ -112,8 +114,9 @@ impl Scanner {
         self.is_scan_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Schedules a follow-up check if a pin was just allocated to too many peers or to offline peers. The peer that
-    /// wrote the pin normally corrects the allocations; otherwise this peer does.
+    /// Schedules a follow-up check if a pin was just allocated to too many peers or to offline
+    /// peers. The peer that wrote the pin normally corrects the allocations; otherwise this peer
+    /// does.
     pub(super) fn on_pinned(&self, pin: &Pin) {
         let Some(Replication { max, peers, .. }) = Replication::of(pin) else {
             return;
@@ -149,7 +152,8 @@ impl Scanner {
             }
             was_guarded = view.mass_failure.is_some();
             if was_guarded {
-                // The scan request stays pending, so a scan runs as soon as a partition is no longer suspected.
+                // The scan request stays pending, so a scan runs as soon as a partition is no
+                // longer suspected.
                 self.request_scan();
                 continue;
             }
@@ -188,8 +192,9 @@ impl Scanner {
         }
     }
 
-    /// Passes the pins that need repair to the controller, the most urgent first. Returns when the next scan is needed. The
-    /// scan ends early if more urgent pins may have appeared since it `began`.
+    /// Passes the pins that need repair to the controller, the most urgent first. Returns when the
+    /// next scan is needed. The scan ends early if more urgent pins may have appeared since it
+    /// `began`.
     async fn scan(&self, began: Uptime) -> Result<Option<Uptime>, state::Error> {
         let (urgencies, next_at) = self.survey().await?;
         for urgency in urgencies {
@@ -225,8 +230,8 @@ impl Scanner {
         Ok(next_at)
     }
 
-    /// Returns the urgencies of the pins that this peer should repair now, and the earliest time at which it should repair
-    /// another.
+    /// Returns the urgencies of the pins that this peer should repair now, and the earliest time at
+    /// which it should repair another.
     async fn survey(&self) -> Result<(BTreeSet<Urgency>, Option<Uptime>), state::Error> {
         let crew = self.crew();
         let mut pages = self.pages();
@@ -256,7 +261,8 @@ impl Scanner {
         Ok((urgencies, next_at))
     }
 
-    /// Streams the pins that have not expired. If repair is off, nothing is urgent, and the stream is throttled.
+    /// Streams the pins that have not expired. If repair is off, nothing is urgent, and the stream
+    /// is throttled.
     fn pages(&self) -> BoxStream<'static, Result<Vec<Pin>, state::Error>> {
         let is_throttled = !self.context.is_repair_enabled();
         let now = self.context.slowest_clock();
@@ -285,8 +291,9 @@ impl Scanner {
         Crew { view, live, busy }
     }
 
-    /// Returns the time from which this peer should change a pin's allocations. Returns `None` if they need no change, or if
-    /// a peer that ranks before this one is working. In the second case a later scan checks the result.
+    /// Returns the time from which this peer should change a pin's allocations. Returns `None` if
+    /// they need no change, or if a peer that ranks before this one is working. In the second case
+    /// a later scan checks the result.
     fn turn_at(&self, pin: &Pin, crew: &Crew) -> Option<Uptime> {
         let replication = Replication::of(pin)?;
         let head_start = if replication.n_sources(&crew.view) == 0 {
@@ -304,8 +311,8 @@ impl Scanner {
         Some(due_at + self.delay(&pin.cid, &crew.live))
     }
 
-    /// Returns the time from which a pin's allocations need a change, if any. Surplus replicas on drained peers are
-    /// left to the drain.
+    /// Returns the time from which a pin's allocations need a change, if any. Surplus replicas on
+    /// drained peers are left to the drain.
     fn due_at(&self, replication: &Replication<'_>, view: &ClusterView) -> Option<Uptime> {
         let Replication { max, peers, .. } = *replication;
         if self.context.config.follower_mode {
@@ -317,7 +324,8 @@ impl Scanner {
         let due_at = replication
             .repair_at(view)
             .filter(|_| self.context.is_repair_enabled())?;
-        // A pin is skipped if no peer could take a new replica. A member that joins or returns triggers another scan.
+        // A pin is skipped if no peer could take a new replica. A member that joins or returns
+        // triggers another scan.
         let has_target = view
             .peers
             .iter()
@@ -325,7 +333,8 @@ impl Scanner {
         (has_target || peers.len() > max).then_some(due_at)
     }
 
-    /// Returns how long this peer leaves a pin to the peers that rank before it. A Raft leader waits one turn at most.
+    /// Returns how long this peer leaves a pin to the peers that rank before it. A Raft leader
+    /// waits one turn at most.
     fn delay(&self, cid: &Cid, live: &[PeerId]) -> Duration {
         let max_turns = if self.context.consensus.may_replace() == Some(true) {
             1
@@ -342,8 +351,8 @@ impl Scanner {
         drop(self.controller.submit(cid, Lane::Repair).await);
     }
 
-    /// Once per ping interval, checks the pins that were recently allocated to too many peers or to offline peers, and
-    /// the pins that this peer has failed to fetch. Never returns.
+    /// Once per ping interval, checks the pins that were recently allocated to too many peers or to
+    /// offline peers, and the pins that this peer has failed to fetch. Never returns.
     pub(super) async fn run_checks(&self) {
         let mut mark = FailureCursor::default();
         loop {
@@ -382,8 +391,9 @@ impl Scanner {
         }
     }
 
-    /// Finds pins that this peer has been failing to fetch for at least the repair grace period, or that its lower
-    /// cluster has lost, and submits them for reallocation. Returns the cursor for the next call.
+    /// Finds pins that this peer has been failing to fetch for at least the repair grace period, or
+    /// that its lower cluster has lost, and submits them for reallocation. Returns the cursor for
+    /// the next call.
     async fn check_failures(&self, mut mark: FailureCursor) -> FailureCursor {
         let context = &self.context;
         let grace = i64::try_from(context.membership.detector().base_grace().as_nanos())
@@ -401,8 +411,8 @@ impl Scanner {
             let Ok(Some(pin)) = context.consensus.pinset().get(&failing.cid) else {
                 continue;
             };
-            // If this peer was added as a replacement, leave the pin to the member that added it, which knows which
-            // peers have already failed.
+            // If this peer was added as a replacement, leave the pin to the member that added it,
+            // which knows which peers have already failed.
             if Replication::of(&pin)
                 .is_some_and(|r| r.peers.iter().take(r.max).any(|peer| *peer == context.peer))
             {
@@ -412,7 +422,8 @@ impl Scanner {
         mark
     }
 
-    /// Passes the stored move requests to the controller, at startup and whenever some are added. Never returns.
+    /// Passes the stored move requests to the controller, at startup and whenever some are added.
+    /// Never returns.
     pub(super) async fn run_moves(&self) {
         let moves = &self.context.moves;
         let mut after = None;
@@ -443,8 +454,9 @@ fn log_guard(failure: Option<&MassFailure>) {
     let names: Vec<String> = peers.iter().map(ToString::to_string).collect();
     error!(
         target: "cluster",
-        "{} of {n_members} members vanished at once, or their IPFS daemons did: no pin is repaired until some come back. \
-         Remove those that are gone for good with `ipfs-cluster-ctl peers rm <peer>`: {}",
+        "{} of {n_members} members vanished at once, or their IPFS daemons did: no pin is \
+         repaired until some come back. Remove those that are gone for good with \
+         `ipfs-cluster-ctl peers rm <peer>`: {}",
         peers.len(),
         names.join(" ")
     );

@@ -37,7 +37,8 @@ use super::scanner::Scanner;
 use super::view::ClusterView;
 use crate::pinset_sync::PinsetSync;
 
-/// Number of ticks of the periodic placement jobs per ping interval. `MAX_TICK` caps the time between two ticks.
+/// Number of ticks of the periodic placement jobs per ping interval. `MAX_TICK` caps the time
+/// between two ticks.
 const TICKS_PER_PING: u32 = 4;
 const MAX_TICK: Duration = Duration::from_secs(5);
 
@@ -279,7 +280,8 @@ impl Placement {
         Conditions::of(&self.context)
     }
 
-    /// Returns a receiver that is notified when a peer is drained or undrained, or its maintenance begins or ends.
+    /// Returns a receiver that is notified when a peer is drained or undrained, or its maintenance
+    /// begins or ends.
     pub fn directive_changes(&self) -> watch::Receiver<()> {
         self.context.directives.subscribe()
     }
@@ -311,7 +313,8 @@ impl Placement {
         holders
     }
 
-    /// Asks the allocated peers of a few dozen unsharded pins at most, and counts the replicas of each.
+    /// Asks the allocated peers of a few dozen unsharded pins at most, and counts the replicas of
+    /// each.
     pub(crate) fn count_replicas<'a>(
         &'a self,
         pins: &'a [Pin],
@@ -325,12 +328,14 @@ impl Placement {
         super::replicas::count_listed(&self.context, pin, info)
     }
 
-    /// Returns the time on the slowest clock among the members. Only a pin that has expired by then may be neglected.
+    /// Returns the time on the slowest clock among the members. Only a pin that has expired by then
+    /// may be neglected.
     pub(crate) fn slowest_clock(&self) -> Time {
         self.context.slowest_clock()
     }
 
-    /// Records that this peer keeps the root of its daemon's MFS pinned, so that it is needed until others have that root.
+    /// Records that this peer keeps the root of its daemon's MFS pinned, so that it is needed until
+    /// others have that root.
     pub(crate) fn protect_mfs(&self) {
         self.context.replicates_mfs.store(true, Ordering::Relaxed);
     }
@@ -350,14 +355,15 @@ impl Placement {
         super::coverage::pins_at_risk(Arc::clone(&self.context), peer)
     }
 
-    /// Notifies placement that any member has written a pin. `None` means that many pins may have changed.
+    /// Notifies placement that any member has written a pin. `None` means that many pins may have
+    /// changed.
     pub fn on_pinned(&self, pin: Option<&Pin>) {
         self.drains.wake(pin);
         pin.inspect(|pin| self.scanner.on_pinned(pin));
     }
 
-    /// Called after a user has written a pin through this peer. If the allocations still include previous holders, the
-    /// controller removes them once the new peers have the content.
+    /// Called after a user has written a pin through this peer. If the allocations still include
+    /// previous holders, the controller removes them once the new peers have the content.
     pub fn finish_handover(&self, pin: &Pin) {
         if Replication::of(pin).is_some_and(|replication| replication.peers.len() > replication.max)
         {

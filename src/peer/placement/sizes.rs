@@ -1,7 +1,8 @@
 //! Learns the size of a pin from a peer that holds it, so that no content is copied.
 //!
-//! The size is in the root block, which for a small file is the whole content. This peer's daemon downloads that block
-//! only as a last resort: if a holder is online but cannot be asked, as a Go peer cannot.
+//! The size is in the root block, which for a small file is the whole content. This peer's daemon
+//! downloads that block only as a last resort: if a holder is online but cannot be asked, as a Go
+//! peer cannot.
 
 use std::time::Duration;
 
@@ -32,14 +33,15 @@ impl From<rpc::Error> for Failure {
             rpc::Error::Dial(_) | rpc::Error::Unknown | rpc::Error::Open(_) => {
                 Self::Unreachable(cause.to_string())
             }
-            // Older Rust peers refuse the command, and followers do not authorize it. A Go peer lacks the call, and may
-            // close the stream before its error has arrived.
+            // Older Rust peers refuse the command, and followers do not authorize it. A Go peer
+            // lacks the call, and may close the stream before its error has arrived.
             _ => Self::Unsupported,
         }
     }
 }
 
-/// Returns the size of a pin's content in bytes. `download_timeout` limits the download of the root block.
+/// Returns the size of a pin's content in bytes. `download_timeout` limits the download of the root
+/// block.
 pub(super) async fn size_of(
     context: &Context,
     pin: &Pin,
@@ -89,7 +91,8 @@ async fn ask(context: &Context, holder: PeerId, pin: &Pin) -> Result<u64, Failur
             .await
             .map_err(|cause| Failure::Other(cause.to_string()));
     }
-    // An untrusted peer could stall all repairs with a false size, if the bytes per second are limited.
+    // An untrusted peer could stall all repairs with a false size, if the bytes per second are
+    // limited.
     if !context.consensus.is_trusted(&holder) {
         return Err(Failure::Unsupported);
     }

@@ -10,16 +10,16 @@ use crate::allocator::{self, AllocateArgs, Zone};
 /// What is known about one peer.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PeerView {
-    /// Repair deadlines, set while the peer or its IPFS daemon is offline: first for pins below their minimum
-    /// replication factor, then for the others.
+    /// Repair deadlines, set while the peer or its IPFS daemon is offline: first for pins below
+    /// their minimum replication factor, then for the others.
     pub(super) repair_at: Option<(Uptime, Uptime)>,
     /// Whether the peer is drained or about to be removed.
     pub(super) is_leaving: bool,
     /// The peer that is to take over all pins of this drained peer.
     pub(super) successor: Option<PeerId>,
     pub(super) in_maintenance: bool,
-    /// Whether a replica on this peer may replace a replica on a trusted peer. True for trusted peers, and for every
-    /// peer if the operator has opted in.
+    /// Whether a replica on this peer may replace a replica on a trusted peer. True for trusted
+    /// peers, and for every peer if the operator has opted in.
     pub(super) is_trusted: bool,
     /// Whether the configuration allows pins on the peer.
     pub(super) is_eligible: bool,
@@ -48,11 +48,13 @@ pub struct ClusterView {
     pub(super) unknown_peer: PeerView,
     /// The valid metrics for each name in `allocate_by`.
     pub(super) metrics: Vec<(String, Vec<Metric>)>,
-    /// The time from which pins with fewer allocations than their maximum replication factor get additional peers.
+    /// The time from which pins with fewer allocations than their maximum replication factor get
+    /// additional peers.
     pub(super) refill_at: Uptime,
     /// Set while so many members are offline that a network partition is suspected.
     pub(super) mass_failure: Option<MassFailure>,
-    /// Whether other members are moving pins, so that a surplus replica may be the target of a move.
+    /// Whether other members are moving pins, so that a surplus replica may be the target of a
+    /// move.
     pub(super) are_others_moving: bool,
 }
 
@@ -91,7 +93,8 @@ impl ClusterView {
         })
     }
 
-    /// Chooses up to `n` of the candidates so that they and `staying` share as few failure domains as possible.
+    /// Chooses up to `n` of the candidates so that they and `staying` share as few failure domains
+    /// as possible.
     pub(super) fn spread(
         &self,
         candidates: Vec<PeerId>,
@@ -101,7 +104,8 @@ impl ClusterView {
         allocator::spread(candidates, staying, n, |peer| &self.peer(peer).zone)
     }
 
-    /// Returns the source and destination of a move that spreads a pin's replicas over more failure domains, if any.
+    /// Returns the source and destination of a move that spreads a pin's replicas over more failure
+    /// domains, if any.
     pub fn better_spread(&self, cid: &Cid, allocations: &[PeerId]) -> Option<(PeerId, PeerId)> {
         let crowding = |peer: &PeerId, without: &PeerId| {
             let others = allocations.iter().filter(|other| *other != without);
@@ -121,8 +125,8 @@ impl ClusterView {
                 && after < before
                 && (self.is_trusted(to) || !self.is_trusted(from))
         };
-        // Return early if no peer would improve the spread. That is true for most pins, and it avoids the expensive
-        // sorting of candidates.
+        // Return early if no peer would improve the spread. That is true for most pins, and it
+        // avoids the expensive sorting of candidates.
         if !self
             .peers
             .keys()

@@ -30,7 +30,8 @@ impl Writer {
         Self(tx)
     }
 
-    /// Returns whether the pin was replaced. False if the pin has changed since it was read, or if the write failed.
+    /// Returns whether the pin was replaced. False if the pin has changed since it was read, or if
+    /// the write failed.
     pub(super) async fn replace(&self, replacement: Replacement) -> bool {
         let (respond_to, response) = oneshot::channel();
         self.0.send((replacement, respond_to)).await.is_ok() && response.await.unwrap_or(false)

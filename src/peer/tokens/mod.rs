@@ -1,7 +1,8 @@
 //! Scoped API tokens: creation, revocation, verification, and replication among Rust peers.
 //!
-//! Tokens are not part of the pinset, so Go peers never see them and both consensus modes share this code. They need no
-//! quorum either: a token can be revoked on any trusted peer, even during a partition.
+//! Tokens are not part of the pinset, so Go peers never see them and both consensus modes share
+//! this code. They need no quorum either: a token can be revoked on any trusted peer, even during a
+//! partition.
 //!
 //! - Only the hash of a secret is stored or sent.
 //! - A peer accepts records only from the peers whose writes to the pinset it accepts.
@@ -34,11 +35,12 @@ use self::set::{MAX_TOKENS, TokenSet};
 pub(crate) use self::set::{is_own_only, publishable_names};
 use self::sync::Syncer;
 
-/// How long a command waits for the other peers to store its change. Replication continues after the timeout.
+/// How long a command waits for the other peers to store its change. Replication continues after
+/// the timeout.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// After startup, token verification waits at most this long for the peer to fetch the revocations that it missed while
-/// offline.
+/// After startup, token verification waits at most this long for the peer to fetch the revocations
+/// that it missed while offline.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest wait before an expiry time is compared with the wall clock again, which may have jumped.
@@ -49,10 +51,11 @@ pub struct TokensArgs<'a> {
     pub kv: Arc<dyn Kv>,
     pub network: Network,
     pub consensus: Arc<dyn Consensus>,
-    /// A name that all peers of the cluster share. Tokens are not exchanged with peers that send a different cluster
-    /// name.
+    /// A name that all peers of the cluster share. Tokens are not exchanged with peers that send a
+    /// different cluster name.
     pub cluster: String,
-    /// Whether this peer knows other peers, which may have revoked a token while this one was offline.
+    /// Whether this peer knows other peers, which may have revoked a token while this one was
+    /// offline.
     pub knows_peers: bool,
     /// The streams that other peers open for the token protocol.
     pub streams: mpsc::Receiver<(PeerId, Stream)>,
@@ -120,7 +123,8 @@ impl Tokens {
             .await
     }
 
-    /// Creates a token that can do nothing but publish the names in `publish`, unless there are none.
+    /// Creates a token that can do nothing but publish the names in `publish`, unless there are
+    /// none.
     pub(crate) async fn create_limited(
         &self,
         request: TokenRequest,
@@ -268,7 +272,8 @@ impl Tokens {
         })
     }
 
-    /// Waits until the token with this id is revoked or has expired, and returns the message for its client.
+    /// Waits until the token with this id is revoked or has expired, and returns the message for
+    /// its client.
     pub async fn ended(self, id: String) -> String {
         let mut changes = self.registry.subscribe();
         loop {
@@ -286,8 +291,8 @@ impl Tokens {
         }
     }
 
-    /// Changes the token set and sends it to the other peers. Returns the changed records, and a warning if some peers
-    /// have not stored them.
+    /// Changes the token set and sends it to the other peers. Returns the changed records, and a
+    /// warning if some peers have not stored them.
     async fn change(
         &self,
         choose: impl FnOnce(&TokenSet) -> Result<Vec<Record>> + Send + 'static,
@@ -313,7 +318,8 @@ impl Tokens {
     }
 }
 
-/// Names the active tokens that were created with a revoked one, because whoever stole it may hold them too.
+/// Names the active tokens that were created with a revoked one, because whoever stole it may hold
+/// them too.
 fn warn_of_created(set: &TokenSet, revoked: &[Token]) -> String {
     let creators: Vec<String> = revoked
         .iter()

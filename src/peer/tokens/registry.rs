@@ -62,7 +62,8 @@ impl Registry {
         self.current.subscribe()
     }
 
-    /// Merges the records that `choose` derives from the current set, and returns those that have changed.
+    /// Merges the records that `choose` derives from the current set, and returns those that have
+    /// changed.
     pub(super) async fn update(
         &self,
         choose: impl FnOnce(&TokenSet) -> api::Result<Vec<Record>> + Send + 'static,

@@ -1,8 +1,9 @@
 //! The set of tokens, as a state-based CRDT. It reads no clock and no disk.
 //!
-//! A record never changes, except that it becomes revoked or its unknown creator or names become known. None of that
-//! is ever undone.
-//! Merging is therefore commutative and idempotent, and peers converge in whatever order they exchange their sets.
+//! A record never changes, except that it becomes revoked or its unknown creator or names become
+//! known. None of that is ever undone.
+//! Merging is therefore commutative and idempotent, and peers converge in whatever order they
+//! exchange their sets.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +17,20 @@ use wire::tokens::Record;
 /// Stands for the scope `own` in the list of names of a token's record. It is not a valid name.
 pub(super) const OWN: &str = "(own)";
 
-/// The end of the secret of a token with the scope `own`. It is not hexadecimal, as a list of names is.
+/// The end of the secret of a token with the scope `own`. It is not hexadecimal, as a list of names
+/// is.
 const OWN_SUFFIX: &str = "own";
 
 /// Number of records at which creating a token is refused. Revoked tokens count until they expire.
 pub(super) const MAX_TOKENS: usize = 10_000;
-/// Maximum number of records after a merge. It exceeds `MAX_TOKENS` because peers can create tokens concurrently.
+/// Maximum number of records after a merge. It exceeds `MAX_TOKENS` because peers can create tokens
+/// concurrently.
 pub(super) const MAX_MERGED: usize = 2 * MAX_TOKENS;
 /// How long an expired token is still listed. The period also allows for clock skew between peers.
 const RETENTION: Duration = Duration::from_hours(7 * 24);
 
-/// Maximum length of `created_by`. It keeps a record within its share of a message, which is 512 bytes.
+/// Maximum length of `created_by`. It keeps a record within its share of a message, which is 512
+/// bytes.
 const MAX_CREATOR_BYTES: usize = 72;
 
 const ID_BYTES: usize = 8;
@@ -78,8 +82,8 @@ pub(crate) fn is_own_only(secret: &str) -> bool {
     encoded_names(secret) == Some(OWN_SUFFIX)
 }
 
-/// Returns the names that the token of a verified secret is limited to publishing. The hash covers them, so the holder
-/// can neither change nor drop them.
+/// Returns the names that the token of a verified secret is limited to publishing. The hash covers
+/// them, so the holder can neither change nor drop them.
 pub(crate) fn publishable_names(secret: &str) -> Vec<String> {
     let Some(encoded) = encoded_names(secret).filter(|_| !is_own_only(secret)) else {
         return Vec::new();
@@ -95,7 +99,8 @@ fn encoded_names(secret: &str) -> Option<&str> {
     secret.strip_prefix(TOKEN_PREFIX)?.splitn(3, '_').nth(2)
 }
 
-/// Shortens a creator's name, and replaces the characters that JSON or a terminal would need to escape.
+/// Shortens a creator's name, and replaces the characters that JSON or a terminal would need to
+/// escape.
 fn plain_creator(creator: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.:@+ ".contains(c);
     let chars = creator
@@ -108,7 +113,8 @@ fn plain_creator(creator: &str) -> String {
 
 /// Hashes a secret. A secret has 256 random bits, so a fast hash without a salt cannot be reversed.
 ///
-/// A limited token is hashed differently, so that earlier releases, which do not know the limit, reject it.
+/// A limited token is hashed differently, so that earlier releases, which do not know the limit,
+/// reject it.
 fn hash(secret: &str) -> String {
     let domain = match encoded_names(secret) {
         Some(OWN_SUFFIX) => "own:",
@@ -145,8 +151,8 @@ impl TokenSet {
         self.0.get(id).map(|record| &record.token)
     }
 
-    /// Looks up a token by its secret, even if it is revoked or expired. Only hashes are compared, so timing reveals
-    /// nothing about the secret.
+    /// Looks up a token by its secret, even if it is revoked or expired. Only hashes are compared,
+    /// so timing reveals nothing about the secret.
     pub(super) fn find(&self, secret: &str) -> Option<&Token> {
         self.0
             .get(token_id_of(secret)?)

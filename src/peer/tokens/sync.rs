@@ -1,7 +1,8 @@
 //! Anti-entropy: exchanges the token set with other Rust peers until all have the same set.
 //!
-//! A peer offers its set after each change, to each peer that connects, and every few minutes. Both sides of an
-//! exchange merge the other's records if they trust it. A peer without tokens starts no exchange.
+//! A peer offers its set after each change, to each peer that connects, and every few minutes. Both
+//! sides of an exchange merge the other's records if they trust it. A peer without tokens starts no
+//! exchange.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -40,7 +41,8 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Time until a successful exchange is repeated if the token set does not change.
 const REPEAT_EVERY: Duration = Duration::from_secs(300);
-/// Maximum number of concurrent outgoing exchanges. Trusted and untrusted peers each have this limit.
+/// Maximum number of concurrent outgoing exchanges. Trusted and untrusted peers each have this
+/// limit.
 const MAX_EXCHANGES: usize = 32;
 
 /// Limits on concurrent token exchanges that other peers initiate.
@@ -54,7 +56,8 @@ const UNTRUSTED_QUOTA: Quota = Quota {
 };
 
 const MAX_HELLO_BYTES: u64 = 4096;
-/// Maximum size of a message that carries the whole token set. A record takes at most about 400 bytes.
+/// Maximum size of a message that carries the whole token set. A record takes at most about 400
+/// bytes.
 const MAX_RECORDS_BYTES: u64 = 512 * MAX_MERGED as u64;
 
 /// Exchanges the token set with other peers.
@@ -62,7 +65,8 @@ pub(super) struct Syncer {
     pub(super) registry: Registry,
     pub(super) network: Network,
     pub(super) consensus: Arc<dyn Consensus>,
-    /// The cluster's name, which keeps different clusters with the same secret from exchanging tokens.
+    /// The cluster's name, which keeps different clusters with the same secret from exchanging
+    /// tokens.
     pub(super) cluster: String,
     /// Whether the token set has been compared with that of a trusted peer since startup.
     pub(super) is_current: watch::Sender<bool>,
@@ -70,8 +74,8 @@ pub(super) struct Syncer {
     pub(super) schedule: Mutex<HashMap<PeerId, NextExchange>>,
 }
 
-/// The schedule of the next token exchange with one peer. The exchange is due immediately if the peer has no schedule,
-/// or if the token set has changed since the exchange was scheduled.
+/// The schedule of the next token exchange with one peer. The exchange is due immediately if the
+/// peer has no schedule, or if the token set has changed since the exchange was scheduled.
 pub(super) struct NextExchange {
     digest: String,
     at: Instant,
@@ -103,14 +107,14 @@ impl Syncer {
                     debug!(target: "cluster", "token exchange started by {peer}: {cause:#}");
                 }
             };
-            // No concurrency limit is needed here, because the network layer limits the number of incoming streams that
-            // can wait.
+            // No concurrency limit is needed here, because the network layer limits the number of
+            // incoming streams that can wait.
             stream::poll_fn(|cx| streams.poll_recv(cx))
                 .for_each_concurrent(None, respond)
                 .await;
         });
-        // Exchanges with untrusted peers run in a separate task, so that they cannot delay the spread of a revocation
-        // among trusted peers.
+        // Exchanges with untrusted peers run in a separate task, so that they cannot delay the
+        // spread of a revocation among trusted peers.
         for is_trusted in [true, false] {
             tasks.spawn_until_stopped("token exchanges", Arc::clone(self).run(is_trusted));
         }
@@ -156,8 +160,8 @@ impl Syncer {
         }
     }
 
-    /// Sends the token set to all trusted peers now. Returns how many have stored it within `limit`, and how many have
-    /// not.
+    /// Sends the token set to all trusted peers now. Returns how many have stored it within
+    /// `limit`, and how many have not.
     pub(super) async fn publish(&self, limit: Duration) -> (usize, usize) {
         let peers = self.partners(true).await;
         let n_peers = peers.len();
@@ -172,8 +176,9 @@ impl Syncer {
         (n_stored, n_peers - n_stored)
     }
 
-    /// Returns the trusted or the untrusted peers to exchange with: the connected Rust peers. Trusted members are
-    /// included even without a connection, since their only path to this peer may lead through Go peers.
+    /// Returns the trusted or the untrusted peers to exchange with: the connected Rust peers.
+    /// Trusted members are included even without a connection, since their only path to this peer
+    /// may lead through Go peers.
     async fn partners(&self, is_trusted: bool) -> Vec<PeerId> {
         if self.registry.snapshot().set.records().len() == 0 {
             return Vec::new();
@@ -194,8 +199,8 @@ impl Syncer {
         peers
     }
 
-    /// Returns whether a token exchange with a peer is due. If so, postpones the next exchange with that peer by the
-    /// exchange timeout, so that two do not overlap.
+    /// Returns whether a token exchange with a peer is due. If so, postpones the next exchange with
+    /// that peer by the exchange timeout, so that two do not overlap.
     fn claim(&self, peer: &PeerId) -> bool {
         let digest = self.registry.snapshot().digest.clone();
         let now = Instant::now();
@@ -216,7 +221,8 @@ impl Syncer {
         true
     }
 
-    /// Runs one exchange and schedules the next. Returns whether the other peer now has this peer's records.
+    /// Runs one exchange and schedules the next. Returns whether the other peer now has this peer's
+    /// records.
     async fn exchange_with(&self, peer: PeerId) -> bool {
         let exchanged = timeout(EXCHANGE_TIMEOUT, self.initiate(peer))
             .await
@@ -246,7 +252,8 @@ impl Syncer {
         has_succeeded
     }
 
-    /// Runs the initiator's side of an exchange. Returns the digest of the token set that the other peer has received.
+    /// Runs the initiator's side of an exchange. Returns the digest of the token set that the other
+    /// peer has received.
     async fn initiate(&self, peer: PeerId) -> anyhow::Result<String> {
         let mut stream = BufReader::new(self.network.open(peer, &[PROTOCOL]).await?.0);
         let digest = self.registry.snapshot().digest.clone();
@@ -305,8 +312,8 @@ impl Syncer {
         Ok(stream.close().await?)
     }
 
-    /// Returns whether a peer's token records are accepted. Raft trusts every holder of the cluster secret, so in Raft
-    /// mode the peer must also be a member.
+    /// Returns whether a peer's token records are accepted. Raft trusts every holder of the cluster
+    /// secret, so in Raft mode the peer must also be a member.
     async fn trusts(&self, peer: &PeerId) -> bool {
         let is_member = async || {
             self.consensus

@@ -1,4 +1,5 @@
-//! Protobuf encoding of log ids, votes, memberships and log entries. The wire and the disk use the same encoding.
+//! Protobuf encoding of log ids, votes, memberships and log entries. The wire and the disk use the
+//! same encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -136,7 +137,8 @@ pub(super) fn put_log_id(out: &mut Vec<u8>, field: u8, log_id: Option<&LogId>) {
     }
 }
 
-/// Decodes the layout that votes and log ids share: the term, the leader, and the committed flag or the index.
+/// Decodes the layout that votes and log ids share: the term, the leader, and the committed flag or
+/// the index.
 fn decode_leader_and_number(message: &[u8]) -> Result<(u64, Member, u64), Error> {
     let mut term = 0;
     let mut member = Member::default();

@@ -1,4 +1,5 @@
-//! Protobuf encoding of requests, replies and snapshot headers, and MessagePack encoding of snapshot rows.
+//! Protobuf encoding of requests, replies and snapshot headers, and MessagePack encoding of
+//! snapshot rows.
 
 use bytes::Bytes;
 use cluster_compat::types::PeerId;
@@ -275,7 +276,8 @@ pub fn decode_snapshot_header(message: &[u8]) -> Result<SnapshotHeader, Error> {
     })
 }
 
-/// Encodes a snapshot row as the Go implementation does: the key without its leading slash, and the stored pin.
+/// Encodes a snapshot row as the Go implementation does: the key without its leading slash, and the
+/// stored pin.
 pub fn encode_row(key: &[u8], value: &[u8]) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -299,7 +301,8 @@ pub fn decode_row(row: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
     Ok((key, value))
 }
 
-/// Splits a frame into its request number, the field number that identifies the message type, and the message body.
+/// Splits a frame into its request number, the field number that identifies the message type, and
+/// the message body.
 fn decode_frame(frame: &Bytes) -> Result<(u64, u32, Bytes), Error> {
     let mut number = 0;
     let mut found = None;

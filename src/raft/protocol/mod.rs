@@ -1,8 +1,10 @@
-//! The messages that Raft members exchange, and the format of log entries. Go peers do not speak this protocol.
+//! The messages that Raft members exchange, and the format of log entries. Go peers do not speak
+//! this protocol.
 //!
-//! Log ids, votes and memberships are openraft's types. Each frame holds one request or reply, and a number that
-//! matches the reply to its request. The pins in a [`Batch`] use the RPC encoding, which keeps all of their options.
-//! The state machine stores them in the shorter protobuf form that the CRDT uses too.
+//! Log ids, votes and memberships are openraft's types. Each frame holds one request or reply, and
+//! a number that matches the reply to its request. The pins in a [`Batch`] use the RPC encoding,
+//! which keeps all of their options. The state machine stores them in the shorter protobuf form
+//! that the CRDT uses too.
 //!
 //! The schemas are in `docs/protocols/raft*.proto`.
 
@@ -43,13 +45,16 @@ pub const SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.0.0";
 /// Protocol id of the version of [`PROTOCOL`] whose handshake includes the cluster identity.
 pub const IDENTIFIED_PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.1.0";
 
-/// Protocol id of the version of [`SNAPSHOT_PROTOCOL`] whose handshake includes the cluster identity.
+/// Protocol id of the version of [`SNAPSHOT_PROTOCOL`] whose handshake includes the cluster
+/// identity.
 pub const IDENTIFIED_SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.1.0";
 
-/// Protocol id of the Go implementation's incompatible Raft transport. It is used only to recognise Go peers.
+/// Protocol id of the Go implementation's incompatible Raft transport. It is used only to recognise
+/// Go peers.
 pub const GO_PROTOCOL: &str = "/raft/1.0.0/rpc";
 
-/// Maximum size of a frame. It fits the largest pin that an RPC call may carry, with ample space for other entries.
+/// Maximum size of a frame. It fits the largest pin that an RPC call may carry, with ample space
+/// for other entries.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
 
 /// A peer id in its role as an openraft node id.
@@ -117,8 +122,8 @@ pub enum Change {
     Pin(Box<Pin>),
     /// Removes the pin with this CID.
     Unpin(Cid),
-    /// Drops the record of a peer's incarnation (data directory id), because the peer has left or is rejoining without
-    /// its state.
+    /// Drops the record of a peer's incarnation (data directory id), because the peer has left or
+    /// is rejoining without its state.
     Forget(PeerId),
 }
 
@@ -147,8 +152,9 @@ impl BatchWriter {
         self.changes.is_empty()
     }
 
-    /// Returns the finished batch. `base` is a log index that was committed when the batch was created. If the state
-    /// machine no longer remembers the batch ids back to that index, it skips the batch as a possible duplicate.
+    /// Returns the finished batch. `base` is a log index that was committed when the batch was
+    /// created. If the state machine no longer remembers the batch ids back to that index, it skips
+    /// the batch as a possible duplicate.
     pub fn finish(self, id: &BatchId, base: u64) -> Batch {
         let mut out = Vec::with_capacity(self.changes.len() + 32);
         put_bytes(&mut out, 1, id);
@@ -237,7 +243,8 @@ impl Batch {
         Ok(conditions)
     }
 
-    /// Decodes the batch into its id, the log index that was committed when it was created, and its changes.
+    /// Decodes the batch into its id, the log index that was committed when it was created, and its
+    /// changes.
     pub fn read(&self) -> Result<(BatchId, u64, Vec<Change>), Error> {
         let mut id = BatchId::default();
         let mut base = 0;
@@ -298,7 +305,8 @@ pub enum Request {
         /// The id of the candidate's last log entry.
         last: Option<LogId>,
     },
-    /// A pre-vote request: asks whether the receiver would vote for the sender. It also serves as a liveness check.
+    /// A pre-vote request: asks whether the receiver would vote for the sender. It also serves as a
+    /// liveness check.
     Probe {
         /// The id of the sender's last log entry, or `None` in a liveness check.
         last: Option<LogId>,
@@ -316,12 +324,13 @@ pub enum Request {
     ReadIndex,
     /// Asks the leader for the replication lag of each member.
     Lags,
-    /// Asks the leader to compare and swap pins: each pin is replaced only if its stored value is unchanged.
+    /// Asks the leader to compare and swap pins: each pin is replaced only if its stored value is
+    /// unchanged.
     Replace {
         /// For each pin, the bytes that must still be stored for the replacement to be applied.
         read: Vec<Vec<u8>>,
-        /// The new pins, in the order of `read`. The leader writes only those whose stored bytes still equal the
-        /// expected ones.
+        /// The new pins, in the order of `read`. The leader writes only those whose stored bytes
+        /// still equal the expected ones.
         pins: Batch,
     },
 }
@@ -353,7 +362,8 @@ pub enum Reply {
         /// The log index of the receiver's latest membership.
         known_by: u64,
     },
-    /// The log index at which a proposed batch was committed and applied, or the index that a read must wait for.
+    /// The log index at which a proposed batch was committed and applied, or the index that a read
+    /// must wait for.
     Index(u64),
     /// The membership change or snapshot installation succeeded, or was not needed.
     Done,

@@ -9,28 +9,32 @@ use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 use super::LogId;
 use super::codec::{decode_log_id, decode_member, put_log_id};
 
-/// The status protocol. The client sends one frame, [`STARTING`] or empty, and the server responds with a [`Status`].
+/// The status protocol. The client sends one frame, [`STARTING`] or empty, and the server responds
+/// with a [`Status`].
 pub const STATUS_PROTOCOL: &str = "/ipfs-cluster-rs/raft-status/1.0.0";
 
 /// The status request of a peer that is still starting and does not serve Raft requests yet.
 pub const STARTING: &[u8] = &[1];
 
-/// A digest of the state from which a log starts: the initial members and the imported pins, if any.
+/// A digest of the state from which a log starts: the initial members and the imported pins, if
+/// any.
 pub type Origin = [u8; 16];
 
-/// Distinguishes one Raft cluster from another. Logs from releases that did not store an origin (the digest of the
-/// initial members and pins) have the default origin.
+/// Distinguishes one Raft cluster from another. Logs from releases that did not store an origin
+/// (the digest of the initial members and pins) have the default origin.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClusterIdentity {
-    /// The digest of the initial members and pins. Peers that found a cluster together compute the same value.
+    /// The digest of the initial members and pins. Peers that found a cluster together compute the
+    /// same value.
     pub origin: Origin,
-    /// The random id of the first batch in the log. A cluster has none until its first leader has committed that batch.
+    /// The random id of the first batch in the log. A cluster has none until its first leader has
+    /// committed that batch.
     pub id: Option<[u8; 16]>,
 }
 
 impl ClusterIdentity {
-    /// Whether two identities can denote the same cluster. Compares the cluster ids if both have one, and otherwise the
-    /// digests of the initial state.
+    /// Whether two identities can denote the same cluster. Compares the cluster ids if both have
+    /// one, and otherwise the digests of the initial state.
     pub fn matches(&self, other: &Self) -> bool {
         match (self.id, other.id) {
             (Some(own), Some(theirs)) => own == theirs,
@@ -38,7 +42,8 @@ impl ClusterIdentity {
         }
     }
 
-    /// Encodes the identity as the digest of the cluster's initial state, followed by the cluster id if there is one.
+    /// Encodes the identity as the digest of the cluster's initial state, followed by the cluster
+    /// id if there is one.
     pub fn encode(&self) -> Vec<u8> {
         self.origin
             .into_iter()
@@ -80,7 +85,8 @@ pub enum Status {
     Empty {
         /// The members of the cluster to which the peer belonged before.
         former_members: Vec<PeerId>,
-        /// The initial-state digest of the cluster that the peer will create if it finds no existing cluster.
+        /// The initial-state digest of the cluster that the peer will create if it finds no
+        /// existing cluster.
         would_found: Option<Origin>,
     },
     /// The peer has a Raft log, and reports this view of its cluster.
@@ -142,15 +148,16 @@ pub struct ClusterView {
     pub n_pins: u64,
     /// The leader, if the peer is in contact with one.
     pub leader: Option<PeerId>,
-    /// The incarnation (data directory id) that the responding peer has on record for the requesting peer.
+    /// The incarnation (data directory id) that the responding peer has on record for the
+    /// requesting peer.
     pub requester_incarnation: Option<Vec<u8>>,
-    /// The log id of the latest membership that the responder saw while the requester was using its last known data
-    /// directory.
+    /// The log id of the latest membership that the responder saw while the requester was using its
+    /// last known data directory.
     pub requester_seen_at: LogId,
     /// Whether another process serves Raft requests under the id of the requesting peer.
     pub is_requester_running: bool,
-    /// Whether the responder invites the requester into its cluster. It does so if it is the only member, has an
-    /// imported pinset, and names the requester in `--bootstrap`.
+    /// Whether the responder invites the requester into its cluster. It does so if it is the only
+    /// member, has an imported pinset, and names the requester in `--bootstrap`.
     pub invites_requester: bool,
     /// Whether the responder's log began with an import or with the log of a Go peer.
     pub is_imported: bool,

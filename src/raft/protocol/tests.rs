@@ -1,4 +1,5 @@
-//! Tests that Raft messages round-trip through their encoding, and that corrupt messages never cause a panic.
+//! Tests that Raft messages round-trip through their encoding, and that corrupt messages never
+//! cause a panic.
 
 use cluster_compat::types::PinOptions;
 use openraft::CommittedLeaderId;
@@ -165,7 +166,8 @@ fn snapshot_header_round_trips() {
     );
 }
 
-/// The expected bytes follow the snapshot row format of the `dsstate` package in ipfs-cluster 1.1.6.
+/// The expected bytes follow the snapshot row format of the `dsstate` package in ipfs-cluster
+/// 1.1.6.
 #[test]
 fn snapshot_rows_match_the_go_encoding() {
     let row = encode_row(b"/CIQAAA", &[0x0a, 0x02, 0x01, 0x02]);

@@ -1,7 +1,8 @@
 //! Linearizability checker for the client histories of the simulation.
 //!
-//! Pins are independent, so each pin is checked as a separate register. A successful call takes effect at one instant
-//! between its start and its end. A failed write may take effect at any time after its start, or never.
+//! Pins are independent, so each pin is checked as a separate register. A successful call takes
+//! effect at one instant between its start and its end. A failed write may take effect at any time
+//! after its start, or never.
 
 use std::collections::HashSet;
 
@@ -21,7 +22,8 @@ pub(super) struct Call {
 pub(super) enum Action {
     Write(Value),
     Read(Value),
-    /// A write that takes effect only if the register has the value that the client has read, as for a claim.
+    /// A write that takes effect only if the register has the value that the client has read, as
+    /// for a claim.
     Swap {
         from: Value,
         to: Value,

@@ -1,19 +1,21 @@
-//! Deterministic simulation of Raft clusters: a seed decides every fault, and the client history must be linearizable.
+//! Deterministic simulation of Raft clusters: a seed decides every fault, and the client history
+//! must be linearizable.
 //!
-//! Each history runs five nodes in simulated time. Messages are delayed, lost and duplicated, the network is
-//! partitioned, disks are slow, and the clock jumps. Nodes crash between a write and its fsync, singly or all at once,
-//! and they leave and rejoin the cluster. Clients pin, unpin and read throughout. At the end the faults stop, and all
-//! members must converge.
+//! Each history runs five nodes in simulated time. Messages are delayed, lost and duplicated, the
+//! network is partitioned, disks are slow, and the clock jumps. Nodes crash between a write and its
+//! fsync, singly or all at once, and they leave and rejoin the cluster. Clients pin, unpin and read
+//! throughout. At the end the faults stop, and all members must converge.
 //!
-//! The default run is short. `RAFT_HISTORIES=n` runs `n` histories (use 1000 or more after a change to the Raft code),
-//! and `RAFT_SEED=n` sets the first seed. A failure prints the command that replays it. `RAFT_LOG=raft=debug,sim=debug`
-//! prints the log with starts and crashes, and `sim=trace` adds every message.
+//! The default run is short. `RAFT_HISTORIES=n` runs `n` histories (use 1000 or more after a change
+//! to the Raft code), and `RAFT_SEED=n` sets the first seed. A failure prints the command that
+//! replays it. `RAFT_LOG=raft=debug,sim=debug` prints the log with starts and crashes, and
+//! `sim=trace` adds every message.
 //!
-//! A seed replays exactly, which [`replay`] checks. For that, the code under test must take its random numbers from
-//! [`rng`] and its time from Tokio, spawn through `Tasks`, mark each `select!` as `biased`, and not depend on the order
-//! of a hash map. [`base::task::wake_order`] seeds the order of tasks. The one `select!` without `biased` that openraft
-//! runs here, in its replication backoff, has the same effect in either order as long as the clock moves by whole
-//! milliseconds.
+//! A seed replays exactly, which [`replay`] checks. For that, the code under test must take its
+//! random numbers from [`rng`] and its time from Tokio, spawn through `Tasks`, mark each `select!`
+//! as `biased`, and not depend on the order of a hash map. [`base::task::wake_order`] seeds the
+//! order of tasks. The one `select!` without `biased` that openraft runs here, in its replication
+//! backoff, has the same effect in either order as long as the clock moves by whole milliseconds.
 
 mod linearizability;
 mod replay;
@@ -149,7 +151,8 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
                 None => raft.log_unpin(changed).await.map(|()| true),
             }
         };
-        // Some clients wait long enough to receive the member's own error instead of timing out first.
+        // Some clients wait long enough to receive the member's own error instead of timing out
+        // first.
         let end = match timeout(
             if with_probability(0.2) {
                 CONVERGENCE_TIMEOUT
@@ -161,7 +164,8 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
         .await
         {
             Ok(Ok(true)) => Some(history.now()),
-            // A write reported as not applied is left out of the history, so any read of its value is a violation.
+            // A write reported as not applied is left out of the history, so any read of its value
+            // is a violation.
             Ok(Ok(false)) => continue,
             Ok(Err(error)) if error.to_string().ends_with(NOT_APPLIED) => continue,
             Ok(Err(_)) | Err(_) => None,
@@ -225,8 +229,8 @@ async fn start_all(world: &mut World) {
     }
 }
 
-/// Partitions the cluster into two halves, and moves one node back and forth between them. The node crashes before each
-/// move.
+/// Partitions the cluster into two halves, and moves one node back and forth between them. The node
+/// crashes before each move.
 async fn flip_partition(world: &mut World, mover: usize) {
     let others: Vec<usize> = (1..N_NODES).map(|i| (mover + i) % N_NODES).collect();
     let halves = others.split_at(N_NODES / 2);
@@ -254,8 +258,8 @@ async fn flip_partition(world: &mut World, mover: usize) {
     world.net.heal();
 }
 
-/// Removes node `n` from the cluster and erases its state. If the node has already been erased, adds it to the cluster
-/// again.
+/// Removes node `n` from the cluster and erases its state. If the node has already been erased,
+/// adds it to the cluster again.
 async fn change_members(world: &mut World, n: usize) {
     let peer = world.nodes[n].peer;
     let other = (n + 1 + random_below(N_NODES - 1)) % N_NODES;
@@ -310,7 +314,8 @@ async fn run(bug: Option<Bug>) -> Result<(), String> {
     Ok(())
 }
 
-/// Waits until all members have the same pinset, and adds that pinset to the history as a final read.
+/// Waits until all members have the same pinset, and adds that pinset to the history as a final
+/// read.
 async fn await_convergence(world: &World, history: &History) -> Result<(), String> {
     let rafts: Vec<Arc<Raft>> = world
         .handles
@@ -344,7 +349,8 @@ async fn await_convergence(world: &World, history: &History) -> Result<(), Strin
             for raft in members.clone() {
                 is_agreed &= raft.read_barrier().await.is_ok();
             }
-            // An abandoned write may still commit and reach the members one by one, so compare until all agree.
+            // An abandoned write may still commit and reach the members one by one, so compare
+            // until all agree.
             let mut held = members.map(|raft| values_of(raft));
             if let Some(first) = held
                 .next()
@@ -384,12 +390,13 @@ fn values_of(raft: &Raft) -> Vec<Value> {
 thread_local! {
     /// Whether this thread is running a simulated history, as opposed to another test.
     static RUNS_HISTORIES: Cell<bool> = const { Cell::new(false) };
-    /// The first panic in the history on this thread. Tokio keeps the other tasks running, so the panic is reported
-    /// later.
+    /// The first panic in the history on this thread. Tokio keeps the other tasks running, so the
+    /// panic is reported later.
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Installs a panic hook that records panics in a history. Otherwise a panicked task would look like a crashed node.
+/// Installs a panic hook that records panics in a history. Otherwise a panicked task would look
+/// like a crashed node.
 fn record_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -406,10 +413,12 @@ fn record_panics() {
     });
 }
 
-/// Wall-clock time after which a history is assumed to be in a livelock. A normal history takes less than a second.
+/// Wall-clock time after which a history is assumed to be in a livelock. A normal history takes
+/// less than a second.
 const LIVELOCK_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Aborts the process if a history does not end. Simulated time stops in a livelock, so the watchdog is a real thread.
+/// Aborts the process if a history does not end. Simulated time stops in a livelock, so the
+/// watchdog is a real thread.
 fn start_watchdog(seed: u64) -> std::sync::mpsc::Sender<()> {
     let (is_over, over) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
@@ -489,8 +498,8 @@ fn histories_are_linearizable_under_random_faults() {
 /// Maximum number of histories within which an injected bug must be detected.
 const MAX_HISTORIES_TO_DETECT: u64 = 1000;
 
-/// Runs histories with an injected bug, from `first_seed` onwards, until one of them fails. To keep a test short, set
-/// `first_seed` to the seed that this function prints.
+/// Runs histories with an injected bug, from `first_seed` onwards, until one of them fails. To keep
+/// a test short, set `first_seed` to the seed that this function prints.
 fn assert_detected(bug: Bug, first_seed: u64) {
     let mut seeds = first_seed..first_seed + MAX_HISTORIES_TO_DETECT;
     let detected = seeds.find_map(|seed| Some((seed, run_seed(seed, Some(bug)).err()?)));

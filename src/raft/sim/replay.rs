@@ -1,4 +1,5 @@
-//! Records the event trace of a simulated history, and tests that a seed always produces the same trace.
+//! Records the event trace of a simulated history, and tests that a seed always produces the same
+//! trace.
 
 use std::cell::RefCell;
 use std::fmt::Arguments;
@@ -11,7 +12,8 @@ use super::{env_number, run_seed};
 /// Default number of seeds that are replayed. `RAFT_SEED` and `RAFT_HISTORIES` override the range.
 const N_REPLAYED: u64 = 3;
 
-/// Environment variable that makes the replay test act as the child process, which writes its traces to this directory.
+/// Environment variable that makes the replay test act as the child process, which writes its
+/// traces to this directory.
 const TRACE_DIRECTORY: &str = "RAFT_TRACE_DIRECTORY";
 
 #[derive(Default)]
@@ -37,7 +39,8 @@ pub(super) fn record(event: Arguments<'_>) {
     });
 }
 
-/// Runs the history of a seed, and returns a trace of every message, disk write, fault and call, and the result.
+/// Runs the history of a seed, and returns a trace of every message, disk write, fault and call,
+/// and the result.
 fn trace_of(seed: u64) -> String {
     TRACE.set(Some(Trace::default()));
     let outcome = run_seed(seed, None);

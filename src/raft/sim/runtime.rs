@@ -54,7 +54,8 @@ impl AsyncRuntime for Runtime {
         failure.is_panic()
     }
 
-    /// This generator needs no seed: openraft uses it only for its election timeout, whose range has a single value.
+    /// This generator needs no seed: openraft uses it only for its election timeout, whose range
+    /// has a single value.
     fn thread_rng() -> Self::ThreadLocalRng {
         TokioRuntime::thread_rng()
     }

@@ -32,8 +32,8 @@ pub(super) async fn wait_until(mut holds: impl AsyncFnMut() -> bool) {
     timeout(CONVERGENCE_TIMEOUT, waited).await.unwrap();
 }
 
-/// Node 0 has never met node 1, and is partitioned while node 3 replaces node 1. Node 1 then restarts without its state
-/// and can reach only node 0. The two must not form a quorum.
+/// Node 0 has never met node 1, and is partitioned while node 3 replaces node 1. Node 1 then
+/// restarts without its state and can reach only node 0. The two must not form a quorum.
 async fn check_rejoin_beside_stale_member(mut world: World) {
     (1..4).for_each(|other| partition(&world, 0, other));
     world.launch(3, true).await;
@@ -98,7 +98,8 @@ async fn founders_started_in_joining_mode_still_form_the_cluster() {
     world.stop().await;
 }
 
-/// Starts three members and one spare node, and commits one pin. Returns the members' node numbers, leader first.
+/// Starts three members and one spare node, and commits one pin. Returns the members' node numbers,
+/// leader first.
 pub(super) async fn running_cluster(seed: u64) -> (World, [usize; 3]) {
     rng::seed(seed);
     let world = World::start(4, 3, None).await;
@@ -148,7 +149,8 @@ async fn hung_leader_is_replaced_within_two_election_timeouts() {
 
 #[tokio::test(start_paused = true)]
 async fn member_restored_from_a_backup_catches_up() {
-    // The restored member catches up from the log after 2 missed writes, and from a snapshot after 40.
+    // The restored member catches up from the log after 2 missed writes, and from a snapshot
+    // after 40.
     for n_missed in [2, 40] {
         let (mut world, [leader, restored, _]) = running_cluster(n_missed).await;
         let (leader, engine) = (

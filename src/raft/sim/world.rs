@@ -56,21 +56,22 @@ pub(super) struct Net {
     /// The (sender, receiver) pairs between which all messages are dropped.
     cut: Mutex<BTreeSet<(PeerId, PeerId)>>,
     directories: BTreeMap<PeerId, PathBuf>,
-    /// The last entry that each follower has acknowledged to each leader. It is reset when the follower's disk is
-    /// replaced.
+    /// The last entry that each follower has acknowledged to each leader. It is reset when the
+    /// follower's disk is replaced.
     confirmed: Mutex<BTreeMap<Following, Option<LogId>>>,
-    /// The first case of a follower lacking an entry that it had acknowledged. Clients rarely see such a loss, because
-    /// the cluster recovers from it, so it is checked separately.
+    /// The first case of a follower lacking an entry that it had acknowledged. Clients rarely see
+    /// such a loss, because the cluster recovers from it, so it is checked separately.
     pub(super) lost_entry: OnceLock<String>,
     /// Whether messages are randomly lost, duplicated and delayed.
     pub(super) is_lossy: AtomicBool,
-    /// Whether a request to an unreachable node fails only after [`NETWORK_TIMEOUT_MILLIS`], as if the host hung.
+    /// Whether a request to an unreachable node fails only after [`NETWORK_TIMEOUT_MILLIS`], as if
+    /// the host hung.
     pub(super) is_silent: AtomicBool,
 }
 
 impl Net {
-    /// Returns the node that a message reaches, if any. As on a real stream, both ends must accept each other's
-    /// handshake.
+    /// Returns the node that a message reaches, if any. As on a real stream, both ends must accept
+    /// each other's handshake.
     fn target(&self, from: PeerId, to: PeerId) -> Option<Arc<RaftNode>> {
         if self.cut.lock().unwrap().contains(&(from, to)) {
             return None;
@@ -86,7 +87,8 @@ impl Net {
         (admits(target, sender) && admits(sender, target)).then(|| Arc::clone(target))
     }
 
-    /// Delivers a request, and checks that the receiver has not lost entries that it acknowledged earlier.
+    /// Delivers a request, and checks that the receiver has not lost entries that it acknowledged
+    /// earlier.
     async fn deliver(&self, from: PeerId, to: &Arc<RaftNode>, request: Request) -> Reply {
         let Request::Append {
             vote,
@@ -231,8 +233,8 @@ impl Disk for SimDisk {
                 let is_slow = with_probability(0.01);
                 let sync = random_duration(Duration::from_millis(if is_slow { 700 } else { 3 }));
                 if self.bug == Some(Bug::NoSync) {
-                    // The write is acknowledged and readable at once, but is lost if the node crashes before the fsync
-                    // ends.
+                    // The write is acknowledged and readable at once, but is lost if the node
+                    // crashes before the fsync ends.
                     self.kv.begin_unsynced();
                     write_group(&*self.kv, group);
                     tokio::time::sleep(sync * 20).await;

@@ -1,4 +1,5 @@
-//! Tests of the errors that a member returns without a quorum or with a slow disk, and of how soon it returns them.
+//! Tests of the errors that a member returns without a quorum or with a slow disk, and of how soon
+//! it returns them.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -26,7 +27,8 @@ fn renaming(raft: &Raft, key: u64, name: &str) -> Vec<Replacement> {
     }]
 }
 
-/// Asserts that a call fails with the no-leader error within `wait_for_leader_timeout`, and returns the error.
+/// Asserts that a call fails with the no-leader error within `wait_for_leader_timeout`, and returns
+/// the error.
 async fn expect_no_leader<T: std::fmt::Debug>(
     call: impl Future<Output = Result<T, Error>>,
 ) -> Error {
@@ -47,7 +49,8 @@ async fn writes_without_quorum_fail_in_time_and_report_whether_they_may_apply() 
         let (world, members) = running_cluster(1).await;
         let raft = &member(&world, members[role]);
         isolate(&world, members[role]);
-        // Send more writes than the queue holds, spread over the time that the member needs to notice its isolation.
+        // Send more writes than the queue holds, spread over the time that the member needs to
+        // notice its isolation.
         let writes = (1..=1500).map(|key| async move {
             sleep(Duration::from_millis(key * 2)).await;
             (key, expect_no_leader(raft.log_pin(pin(key, "2"))).await)

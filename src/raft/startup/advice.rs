@@ -9,7 +9,8 @@ use super::super::GO_PEER_ADVICE;
 use super::decision::{Obsolete, Obstacle};
 use super::succession::Standing;
 
-/// Builds error messages for the operator, with commands that use this peer's real paths and addresses.
+/// Builds error messages for the operator, with commands that use this peer's real paths and
+/// addresses.
 pub(super) struct Advisor {
     pub(super) config_directory: PathBuf,
     pub(super) peerstore_file: PathBuf,
@@ -41,55 +42,62 @@ impl Advisor {
         let member_file = quote(&self.member_file);
         match obstacle {
             Obstacle::DuplicateIdentity { witness } => format!(
-                "a second peer runs with the same identity.json, and {witness} is in contact with it. Stop one of the \
-                 two. To make this one a new member, run `ipfs-cluster-service --config NEW_DIRECTORY init`, replace \
-                 this peer's identity.json by the new one, and run `{service} state cleanup` and {}",
+                "a second peer runs with the same identity.json, and {witness} is in contact \
+                 with it. Stop one of the two. To make this one a new member, run \
+                 `ipfs-cluster-service --config NEW_DIRECTORY init`, replace this peer's \
+                 identity.json by the new one, and run `{service} state cleanup` and {}",
                 bootstrap(witness)
             ),
             Obstacle::GoCluster { via } => format!("{via} {GO_PEER_ADVICE}"),
             Obstacle::NotAMember { via } => format!(
-                "this peer has no Raft state, and it will not found a second cluster beside that of {via}. To join that \
-                 cluster, run {}. To found a separate one, remove its peers from {peerstore}, peer_addresses and \
-                 init_peerset",
+                "this peer has no Raft state, and it will not found a second cluster beside that \
+                 of {via}. To join that cluster, run {}. To found a separate one, remove its \
+                 peers from {peerstore}, peer_addresses and init_peerset",
                 bootstrap(via)
             ),
             Obstacle::TwoClusters { via: [one, other] } => format!(
-                "this peer has no Raft state, and {one} and {other} belong to different clusters that both list it. \
-                 Choose one with {} or {}",
+                "this peer has no Raft state, and {one} and {other} belong to different clusters \
+                 that both list it. Choose one with {} or {}",
                 bootstrap(one),
                 bootstrap(other)
             ),
             Obstacle::Removed { via } => format!(
-                "this peer was removed from its cluster while it was offline. To join again, run {}, or \
-                 `{service} up --join INVITATION` with an invitation from `ipfs-cluster-service invite` on a member",
+                "this peer was removed from its cluster while it was offline. To join again, run \
+                 {}, or `{service} up --join INVITATION` with an invitation from \
+                 `ipfs-cluster-service invite` on a member",
                 bootstrap(via)
             ),
             Obstacle::OtherCluster { via } => format!(
-                "{via} belongs to another Raft cluster than the state of this peer, which was left unchanged. To \
-                 keep this peer's pinset, stop the other peers, run `ipfs-cluster-service state cleanup` on each of \
-                 them, and start this peer first. To discard this peer's pinset and join that cluster, run `{service} \
+                "{via} belongs to another Raft cluster than the state of this peer, which was \
+                 left unchanged. To keep this peer's pinset, stop the other peers, run \
+                 `ipfs-cluster-service state cleanup` on each of them, and start this peer \
+                 first. To discard this peer's pinset and join that cluster, run `{service} \
                  state cleanup` and then {}",
                 bootstrap(via)
             ),
             Obstacle::MayHaveCluster { silent } => format!(
-                "this peer has no Raft state, and it will not found a cluster while peers that may belong to one do \
-                 not answer: {}. Start them, or join through another member with `{service} daemon --bootstrap \
-                 ADDRESS`. If they are gone for good and you want a new, empty cluster, stop all peers, run `rm -f \
-                 {peerstore} {member_file}` and start this peer first",
+                "this peer has no Raft state, and it will not found a cluster while peers that \
+                 may belong to one do not answer: {}. Start them, or join through another member \
+                 with `{service} daemon --bootstrap ADDRESS`. If they are gone for good and you \
+                 want a new, empty cluster, stop all peers, run `rm -f {peerstore} \
+                 {member_file}` and start this peer first",
                 list(silent)
             ),
             Obstacle::OtherFounder { peer } => format!(
-                "this peer has no Raft state, and {peer} is about to found a cluster. To join it, run {}",
+                "this peer has no Raft state, and {peer} is about to found a cluster. To join \
+                 it, run {}",
                 bootstrap(peer)
             ),
             Obstacle::NoClusterToJoin => format!(
-                "no peer of --bootstrap answers as a member of a cluster, so this peer keeps the pins of its own \
-                 cluster. Start a bootstrap peer, or continue alone with `{service} daemon`"
+                "no peer of --bootstrap answers as a member of a cluster, so this peer keeps the \
+                 pins of its own cluster. Start a bootstrap peer, or continue alone with \
+                 `{service} daemon`"
             ),
             Obstacle::Restored { silent } => format!(
-                "the Raft directory is an older copy, so this peer must hear from the leader or from all members \
-                 before it may vote. These do not answer: {}. Start them. If they are gone for good and you accept \
-                 the loss of their latest pins, run `rm {member_file}` and start this peer again",
+                "the Raft directory is an older copy, so this peer must hear from the leader or \
+                 from all members before it may vote. These do not answer: {}. Start them. If \
+                 they are gone for good and you accept the loss of their latest pins, run `rm \
+                 {member_file}` and start this peer again",
                 list(silent)
             ),
             Obstacle::Succession(Standing {
@@ -105,8 +113,9 @@ impl Advisor {
                         .to_owned();
                 }
                 let mut text = format!(
-                    "the Go cluster restarts once {n_needed} of its {n_members} members run ipfs-cluster-rs with their \
-                     logs. This peer reaches {n_offering}, counting itself."
+                    "the Go cluster restarts once {n_needed} of its {n_members} members run \
+                     ipfs-cluster-rs with their logs. This peer reaches {n_offering}, counting \
+                     itself."
                 );
                 if !running_go.is_empty() {
                     text += &format!(
@@ -116,8 +125,9 @@ impl Advisor {
                 }
                 if !absent.is_empty() {
                     text += &format!(
-                        " These offer no log: {}. Start them with ipfs-cluster-rs, or add their addresses to {peerstore} and restart this \
-                         peer. If they are gone for good, see docs/how-to/migrate.md",
+                        " These offer no log: {}. Start them with ipfs-cluster-rs, or add their \
+                         addresses to {peerstore} and restart this peer. If they are gone for \
+                         good, see docs/how-to/migrate.md",
                         list(absent)
                     );
                 }
@@ -125,12 +135,14 @@ impl Advisor {
             }
             Obstacle::UnreadableGoLog(cause) => {
                 format!(
-                    "this directory holds the raft log of a Go peer, which cannot be taken over: {cause}"
+                    "this directory holds the raft log of a Go peer, which cannot be taken over: \
+                     {cause}"
                 )
             }
             Obstacle::MembershipUnconfirmed => format!(
-                "this peer was joining or leaving its cluster when it stopped, and no member of that cluster answers. \
-                 Start the other members. To discard this peer's state, run `{service} state cleanup`"
+                "this peer was joining or leaving its cluster when it stopped, and no member of \
+                 that cluster answers. Start the other members. To discard this peer's state, \
+                 run `{service} state cleanup`"
             ),
         }
     }

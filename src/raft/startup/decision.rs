@@ -1,5 +1,5 @@
-//! The start-up decision: resume, join, found, wait or refuse. It is a pure function of the local state, the
-//! configuration and the responses of other peers.
+//! The start-up decision: resume, join, found, wait or refuse. It is a pure function of the local
+//! state, the configuration and the responses of other peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,11 @@ use crate::protocol::{ClusterIdentity, ClusterView, LogId, Offer, Origin, Status
 pub(super) struct Facts<'a> {
     pub(super) intent: &'a Intent,
     pub(super) state: &'a State,
-    /// The cluster members according to `raft-member.json`, which survives the loss of the Raft directory.
+    /// The cluster members according to `raft-member.json`, which survives the loss of the Raft
+    /// directory.
     pub(super) former_members: &'a [PeerId],
-    /// The responses of other peers to the status requests sent at start-up. A peer that did not respond has no entry.
+    /// The responses of other peers to the status requests sent at start-up. A peer that did not
+    /// respond has no entry.
     pub(super) responses: &'a Responses,
 }
 
@@ -23,12 +25,13 @@ pub(super) struct Facts<'a> {
 #[derive(Debug, Clone)]
 pub(super) struct Intent {
     pub(super) peer: PeerId,
-    /// Whether `--bootstrap` has an address of another peer. If so, this peer never founds a cluster.
+    /// Whether `--bootstrap` has an address of another peer. If so, this peer never founds a
+    /// cluster.
     pub(super) has_bootstrap: bool,
     /// The peers of `--bootstrap`, as far as their addresses could be resolved.
     pub(super) bootstrap: Vec<PeerId>,
-    /// Whether this peer asks to join an existing cluster even if it is not listed as a member. This is set if the peer
-    /// leaves its cluster on every shutdown.
+    /// Whether this peer asks to join an existing cluster even if it is not listed as a member.
+    /// This is set if the peer leaves its cluster on every shutdown.
     pub(super) always_joins: bool,
     /// The peers listed in the peerstore file, excluding this peer.
     pub(super) peerstore: Vec<PeerId>,
@@ -114,8 +117,8 @@ pub(super) enum Decision {
     },
     /// Move the state to a backup, and decide again.
     SetAside(Obsolete),
-    /// Ask the other peers for their status again. If the responses do not change before the timeout, exit with this
-    /// reason.
+    /// Ask the other peers for their status again. If the responses do not change before the
+    /// timeout, exit with this reason.
     Wait(Obstacle),
     /// Exit and leave the state as it is.
     Refuse(Obstacle),
@@ -127,9 +130,11 @@ pub(super) enum Obsolete {
     Unusable,
     /// The state's own cluster has committed the removal of this peer.
     Removed,
-    /// This peer has since rejoined the same cluster with a newer data directory, so this state is outdated.
+    /// This peer has since rejoined the same cluster with a newer data directory, so this state is
+    /// outdated.
     Superseded,
-    /// The state was never replicated to another peer, and this peer is joining a different cluster.
+    /// The state was never replicated to another peer, and this peer is joining a different
+    /// cluster.
     NeverShared,
     /// The state is that of a Go peer which was never a member of a cluster.
     NeverJoined,
@@ -168,17 +173,19 @@ pub(super) enum Obstacle {
     OtherFounder {
         peer: PeerId,
     },
-    /// No bootstrap peer belongs to a cluster yet. This peer has pins, so it does not discard its state until there is
-    /// a cluster to join.
+    /// No bootstrap peer belongs to a cluster yet. This peer has pins, so it does not discard its
+    /// state until there is a cluster to join.
     NoClusterToJoin,
-    /// The state was restored from an older copy, and the members that did not respond may hold entries that the copy
-    /// lacks.
+    /// The state was restored from an older copy, and the members that did not respond may hold
+    /// entries that the copy lacks.
     Restored {
         silent: Vec<PeerId>,
     },
-    /// The local log does not list this peer as a member, and no member responds to confirm the removal.
+    /// The local log does not list this peer as a member, and no member responds to confirm the
+    /// removal.
     MembershipUnconfirmed,
-    /// The members of a Go cluster have not chosen the founder of their new cluster yet. This wait has no timeout.
+    /// The members of a Go cluster have not chosen the founder of their new cluster yet. This wait
+    /// has no timeout.
     Succession(Standing),
     UnreadableGoLog(String),
 }
@@ -256,8 +263,8 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
     {
         return Decision::Wait(Obstacle::OtherFounder { peer });
     }
-    // Ignore a new cluster with the same initial members as the one this peer would found. That cluster was started by
-    // a cofounder, which wrote the same first log entry as this peer will.
+    // Ignore a new cluster with the same initial members as the one this peer would found. That
+    // cluster was started by a cofounder, which wrote the same first log entry as this peer will.
     match clusters
         .iter()
         .find(|(_, view)| is_established(view) || view.cluster.origin != intent.origin)
@@ -268,16 +275,17 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
     }
 }
 
-/// Decides how a peer starts if it has no log and has discovered no existing cluster. Founding a new cluster is safe
-/// unless an unreachable peer may belong to one.
+/// Decides how a peer starts if it has no log and has discovered no existing cluster. Founding a
+/// new cluster is safe unless an unreachable peer may belong to one.
 fn decide_to_found(facts: Facts<'_>) -> Decision {
     let intent = facts.intent;
     let mut required = BTreeSet::new();
     if facts.former_members.iter().any(|peer| facts.knows(peer)) {
         required.extend(facts.former_members);
     } else if facts.former_members.is_empty() && intent.cofounders.is_empty() {
-        // Peers in the peerstore suggest that this peer was in a cluster before, but only if `init_peerset` lists no
-        // other peers. Otherwise `init --peers` may have filled the peerstore before the first start.
+        // Peers in the peerstore suggest that this peer was in a cluster before, but only if
+        // `init_peerset` lists no other peers. Otherwise `init --peers` may have filled the
+        // peerstore before the first start.
         required.extend(&intent.peerstore);
     }
     let mut other_founder = None;
@@ -290,7 +298,8 @@ fn decide_to_found(facts: Facts<'_>) -> Decision {
             continue;
         };
         required.extend(former_members);
-        // If two peers would found different clusters at the same time, the peer with the lower id goes first.
+        // If two peers would found different clusters at the same time, the peer with the lower id
+        // goes first.
         if *peer < intent.peer && would_found.is_some_and(|origin| origin != intent.origin) {
             other_founder = other_founder.or(Some(*peer));
         }
@@ -312,8 +321,8 @@ fn decide_with_log(facts: Facts<'_>, log: &OwnLog) -> Decision {
     if !log.members.contains(&facts.intent.peer) && own_cluster_views().next().is_none() {
         return Decision::Wait(Obstacle::MembershipUnconfirmed);
     }
-    // A restored member has lost entries that it acknowledged. It must hear from the leader or from all other members,
-    // because either source is sure to have every committed entry.
+    // A restored member has lost entries that it acknowledged. It must hear from the leader or from
+    // all other members, because either source is sure to have every committed entry.
     let silent = facts.silent(facts.former_members);
     if log.is_restored
         && !silent.is_empty()
@@ -354,8 +363,8 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
             let knows_other_incarnation = view.requester_incarnation.is_some()
                 && view.requester_incarnation != log.incarnation;
             let is_replaced = log.cluster.id.is_none() || view.requester_seen_at > log.members_at;
-            // A backup from before any other member joined lists only this peer. If it were resumed, the peer would
-            // elect itself leader of a second cluster.
+            // A backup from before any other member joined lists only this peer. If it were
+            // resumed, the peer would elect itself leader of a second cluster.
             (knows_other_incarnation && is_replaced)
                 || (is_alone && view.members_at > log.members_at)
         })?;
@@ -367,8 +376,8 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     })
 }
 
-/// Finds a peer in the same cluster whose committed membership is newer than the local one and no longer lists this
-/// peer.
+/// Finds a peer in the same cluster whose committed membership is newer than the local one and no
+/// longer lists this peer.
 pub(super) fn witness_of_removal(facts: Facts<'_>, log: &OwnLog) -> Option<PeerId> {
     let certain = facts
         .own_cluster_views(log)
@@ -379,8 +388,8 @@ pub(super) fn witness_of_removal(facts: Facts<'_>, log: &OwnLog) -> Option<PeerI
     (is_later && !facts.is_listed_in(newest)).then_some(via)
 }
 
-/// Decides how to start if some responding peers belong to a different cluster. The local state is never discarded for
-/// that reason if it has been replicated to other members.
+/// Decides how to start if some responding peers belong to a different cluster. The local state is
+/// never discarded for that reason if it has been replicated to other members.
 fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_alone = log.members == [facts.intent.peer];
     let was_always_alone = is_alone && log.members_at.index == 0;
@@ -400,7 +409,8 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     if is_unused && (has_other_bootstrap || claimants.clone().next().is_some()) {
         return Some(Decision::SetAside(Obsolete::NeverShared));
     }
-    // Two members of a Go cluster that could not reach each other have both founded its successor, and this one lost.
+    // Two members of a Go cluster that could not reach each other have both founded its successor,
+    // and this one lost.
     if log.is_taken_over
         && log.cluster.id.is_none()
         && !is_alone
@@ -408,8 +418,8 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     {
         return Some(Decision::SetAside(Obsolete::NeverShared));
     }
-    // Only a cluster with a leader counts. A leftover member of an abandoned cluster has none, and must not keep a peer
-    // of the replacement cluster from starting.
+    // Only a cluster with a leader counts. A leftover member of an abandoned cluster has none, and
+    // must not keep a peer of the replacement cluster from starting.
     if is_alone && let Some((via, _)) = claimants.find(|(_, view)| view.leader.is_some()) {
         return Some(if was_always_alone && log.n_pins == 0 {
             Decision::SetAside(Obsolete::NeverShared)
@@ -428,8 +438,9 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
         .map(|via| Decision::Refuse(Obstacle::OtherCluster { via: *via }))
 }
 
-/// Decides how a peer starts if it has only ever run alone and now has `--bootstrap`. Normally it joins the bootstrap
-/// peer's cluster. If it has imported a backup, the bootstrap peer may have to join this peer's cluster instead.
+/// Decides how a peer starts if it has only ever run alone and now has `--bootstrap`. Normally it
+/// joins the bootstrap peer's cluster. If it has imported a backup, the bootstrap peer may have to
+/// join this peer's cluster instead.
 fn defer_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_empty_founder = |peer: &PeerId| {
         matches!(
@@ -484,8 +495,9 @@ impl<'a> Facts<'a> {
             .filter(|(_, view)| view.cluster.matches(&log.cluster))
     }
 
-    /// Returns the most recent status report for each cluster. Ignores a peer that was discovered rather than
-    /// configured, unless its report lists this peer as a member or invites this peer to join.
+    /// Returns the most recent status report for each cluster. Ignores a peer that was discovered
+    /// rather than configured, unless its report lists this peer as a member or invites this peer
+    /// to join.
     fn clusters(self) -> Vec<Witness<'a>> {
         let is_relevant = |(peer, view): &Witness<'_>| self.knows(peer) || self.is_wanted_by(view);
         let mut views: Vec<Witness<'_>> = self.witnesses().filter(is_relevant).collect();

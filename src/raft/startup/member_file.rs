@@ -1,8 +1,9 @@
-//! The member file, `raft-member.json`: what a peer remembers about its cluster outside the Raft directory.
+//! The member file, `raft-member.json`: what a peer remembers about its cluster outside the Raft
+//! directory.
 //!
-//! The file outlives the directory, so a peer that lost the directory still knows which peers to ask before it founds a
-//! cluster. The file and the directory also store the same generation number. A directory with a lower number than the
-//! file has been restored from an older copy.
+//! The file outlives the directory, so a peer that lost the directory still knows which peers to
+//! ask before it founds a cluster. The file and the directory also store the same generation
+//! number. A directory with a lower number than the file has been restored from an older copy.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -28,11 +29,13 @@ pub(super) const NAME: &str = "raft-member.json";
 /// Interval at which the membership is compared with the member file.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// Interval at which a counter in the Raft directory and in the member file is incremented while the log grows. If the
-/// directory is restored from a copy older than this interval, its lower counter reveals that.
+/// Interval at which a counter in the Raft directory and in the member file is incremented while
+/// the log grows. If the directory is restored from a copy older than this interval, its lower
+/// counter reveals that.
 const GENERATION_EVERY: Duration = Duration::from_secs(10);
 
-/// The content of `raft-member.json`, in which a peer remembers its cluster outside the Raft directory.
+/// The content of `raft-member.json`, in which a peer remembers its cluster outside the Raft
+/// directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct MemberRecord {
     /// The cluster's id in hexadecimal.
@@ -75,8 +78,8 @@ impl MemberRecord {
         }))
     }
 
-    /// Whether a Raft directory was restored from an older copy, judging by the cluster and generation number stored in
-    /// it.
+    /// Whether a Raft directory was restored from an older copy, judging by the cluster and
+    /// generation number stored in it.
     pub(super) fn is_newer_than(&self, cluster: &ClusterIdentity, generation: u64) -> bool {
         cluster.id.is_some_and(|id| hex::encode(id) == self.cluster) && generation < self.generation
     }
@@ -95,8 +98,8 @@ impl MemberRecord {
     }
 }
 
-/// Returns the members of the cluster that the peer last belonged to, or `None` if it has no readable member file.
-/// Performs blocking I/O.
+/// Returns the members of the cluster that the peer last belonged to, or `None` if it has no
+/// readable member file. Performs blocking I/O.
 pub fn recorded_members(config_directory: &Path) -> Option<Vec<PeerId>> {
     MemberRecord::read(&config_directory.join(NAME))
         .ok()
@@ -113,8 +116,8 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Increments the generation number in the database and the member file. A copy of the Raft directory from before
-    /// this start then has a lower number, and is recognised as outdated.
+    /// Increments the generation number in the database and the member file. A copy of the Raft
+    /// directory from before this start then has a lower number, and is recognised as outdated.
     pub(super) async fn start(
         path: PathBuf,
         record: Option<MemberRecord>,
@@ -132,7 +135,8 @@ impl Recorder {
         recorder
     }
 
-    /// Rewrites the member file when the membership changes, and periodically while the log grows. Never returns.
+    /// Rewrites the member file when the membership changes, and periodically while the log grows.
+    /// Never returns.
     pub(crate) async fn run(mut self, local: Arc<RaftNode>) {
         let mut saved_at = Instant::now();
         let mut saved_index = None;
@@ -144,7 +148,8 @@ impl Recorder {
                 .nodes()
                 .map(|(member, _)| member.0)
                 .collect();
-            // A new member first replays old memberships from before it joined, which must not be recorded.
+            // A new member first replays old memberships from before it joined, which must not be
+            // recorded.
             let is_current = members.contains(&local.peer)
                 && local.join_fence.is_reached_by(metrics.last_applied);
             let Some(id) = local.gate.cluster_id().filter(|_| is_current) else {
@@ -165,8 +170,9 @@ impl Recorder {
         }
     }
 
-    /// Stores the next generation number in the database and then in the file, so that a crash in between does not make
-    /// the directory look restored. A failure is only logged, because a peer must be able to start on a full disk.
+    /// Stores the next generation number in the database and then in the file, so that a crash in
+    /// between does not make the directory look restored. A failure is only logged, because a peer
+    /// must be able to start on a full disk.
     async fn save(&mut self, mut record: MemberRecord) {
         record.generation = record.generation.saturating_add(1);
         let path = self.path.clone();

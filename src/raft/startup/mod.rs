@@ -1,4 +1,5 @@
-//! Decides how a Raft peer starts, so that an unchanged command line never wipes or splits a cluster.
+//! Decides how a Raft peer starts, so that an unchanged command line never wipes or splits a
+//! cluster.
 //!
 //! ```text
 //!   stored (data directory) ──┐
@@ -7,9 +8,12 @@
 //! ```
 //!
 //! - Only [`decision::decide`] chooses to found a cluster or to set a state aside at the start.
-//! - The Raft log of a Go peer stays where it is until a new cluster has taken the place of the Go one (`succession`).
-//! - A peer exchanges no Raft message until it has chosen a cluster, and it keeps that cluster until it stops.
-//! - A peer that could lead without asking anybody repeats the decision while it runs, and stops if the result changes.
+//! - The Raft log of a Go peer stays where it is until a new cluster has taken the place of the Go
+//!   one (`succession`).
+//! - A peer exchanges no Raft message until it has chosen a cluster, and it keeps that cluster
+//!   until it stops.
+//! - A peer that could lead without asking anybody repeats the decision while it runs, and stops if
+//!   the result changes.
 
 mod advice;
 mod decision;
@@ -50,16 +54,16 @@ use super::offline::{self, RaftDirectory};
 use super::{READY_MARGIN, identity, schema};
 use crate::protocol::{ClusterIdentity, Member, STARTING, Status};
 
-/// How long a peer listens for connections before it founds a cluster. If the peer is a member of an existing cluster,
-/// that cluster's leader dials it within this time.
+/// How long a peer listens for connections before it founds a cluster. If the peer is a member of
+/// an existing cluster, that cluster's leader dials it within this time.
 const FOUNDING_DELAY: Duration = Duration::from_secs(1);
 
-/// The pause between two rounds of status requests while a starting peer cannot decide yet whether to found or join a
-/// cluster.
+/// The pause between two rounds of status requests while a starting peer cannot decide yet whether
+/// to found or join a cluster.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// The pause between two rounds of status requests by a running peer that has founded a cluster and has no other member
-/// yet.
+/// The pause between two rounds of status requests by a running peer that has founded a cluster and
+/// has no other member yet.
 const RECHECK_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a peer that is shutting down waits for its cluster to confirm its removal.
@@ -81,11 +85,13 @@ pub struct StartupArgs {
     pub tasks: Tasks,
 }
 
-/// The outcome of the start-up decision to found, join or resume a cluster, and the inputs needed to decide again.
+/// The outcome of the start-up decision to found, join or resume a cluster, and the inputs needed
+/// to decide again.
 pub struct Startup {
     surveyor: Surveyor,
     responder: Arc<Responder>,
-    /// Builds error messages. It is `None` if the member was started as a library, without a configuration directory.
+    /// Builds error messages. It is `None` if the member was started as a library, without a
+    /// configuration directory.
     advisor: Option<Advisor>,
     record: Option<MemberRecord>,
     /// The final decision, which is `Resume`, `Join`, `AwaitBootstrap` or `Found`.
@@ -93,8 +99,8 @@ pub struct Startup {
 }
 
 impl Startup {
-    /// Makes the start-up decision before the database is opened. This may move an obsolete state to a backup. An error
-    /// tells the operator what to do.
+    /// Makes the start-up decision before the database is opened. This may move an obsolete state
+    /// to a backup. An error tells the operator what to do.
     pub async fn decide(args: StartupArgs) -> Result<Self, Error> {
         let StartupArgs {
             config,
@@ -122,7 +128,8 @@ impl Startup {
             .collect();
         let intent = Intent {
             has_bootstrap: !bootstrap.is_empty(),
-            // If all peers share one command line, `--bootstrap` on the first peer names only that peer itself.
+            // If all peers share one command line, `--bootstrap` on the first peer names only that
+            // peer itself.
             always_joins: args.leaves_on_shutdown
                 || (bootstrap.is_empty() && !args.bootstrap.is_empty()),
             peerstore: others(&args.peerstore),
@@ -160,8 +167,8 @@ impl Startup {
         Ok(startup)
     }
 
-    /// Creates a `Startup` without asking other peers for their status. The caller has already chosen through
-    /// `is_staging` whether to found or to join a cluster.
+    /// Creates a `Startup` without asking other peers for their status. The caller has already
+    /// chosen through `is_staging` whether to found or to join a cluster.
     pub(super) fn without_survey(
         network: &Network,
         config: &config::Raft,
@@ -234,7 +241,8 @@ impl Startup {
             let has_founding_delay_passed = started_at.elapsed() >= FOUNDING_DELAY;
             let survey = self.surveyor.survey(&state, STARTING).await;
             let decision = decide(survey.facts());
-            // An announcement that was made before this round has been seen by every rival that responded in it.
+            // An announcement that was made before this round has been seen by every rival that
+            // responded in it.
             let has_announced = matches!(&state, State::GoLog(log) if log.offer.is_founding);
             let supports = match &state {
                 State::GoLog(log) => succession::favourite(survey.facts(), log),
@@ -248,7 +256,8 @@ impl Startup {
             match decision {
                 Decision::TakeOver if !has_announced => {}
                 Decision::TakeOver => {
-                    info!(target: "raft", "this peer has the latest log of a majority of the Go members, and founds their new cluster");
+                    info!(target: "raft", "this peer has the latest log of a majority of the Go \
+                        members, and founds their new cluster");
                     let taken = directory.clone();
                     let n_pins = blocking(move || offline::take_over(&taken)).await?;
                     info!(target: "raft", n_pins, "took over the pins of the Go peer");
@@ -295,7 +304,8 @@ impl Startup {
                 Decision::Found if !has_founding_delay_passed => {}
                 decision => {
                     if matches!(state, State::Log(_)) && self.surveyor.intent.has_bootstrap {
-                        info!(target: "service", "this peer is a member of a cluster already: its Raft data folder stays");
+                        info!(target: "service", "this peer is a member of a cluster already: its \
+                            Raft data folder stays");
                     }
                     return Ok(decision);
                 }
@@ -333,8 +343,8 @@ impl Startup {
         self.decision != Decision::Found
     }
 
-    /// Stores the start-up decision in the database, before the Raft engine starts. Returns the recorder that keeps
-    /// `raft-member.json` up to date.
+    /// Stores the start-up decision in the database, before the Raft engine starts. Returns the
+    /// recorder that keeps `raft-member.json` up to date.
     pub(super) async fn apply(
         &self,
         gate: &IncarnationGate,
@@ -389,8 +399,9 @@ impl Startup {
         *self.responder.source.lock() = Source::Running(Arc::downgrade(local));
     }
 
-    /// Finishes the start-up of a running member and then monitors it. Calls `join` with peer addresses if this peer
-    /// has to ask a cluster to add it. Returns only if the peer must stop, with the reason.
+    /// Finishes the start-up of a running member and then monitors it. Calls `join` with peer
+    /// addresses if this peer has to ask a cluster to add it. Returns only if the peer must stop,
+    /// with the reason.
     pub(super) async fn supervise(
         &self,
         local: &RaftNode,
@@ -433,8 +444,8 @@ impl Startup {
                         .bind(cluster)
                         .await
                         .map_err(|cause| cause.to_string())?;
-                    // Ask to be added again, because this peer refused the leader's connections while it had not chosen
-                    // a cluster.
+                    // Ask to be added again, because this peer refused the leader's connections
+                    // while it had not chosen a cluster.
                     join(self.surveyor.entry_points(via));
                 }
                 Decision::Refuse(obstacle) => return Err(self.explain(&obstacle)),
@@ -444,8 +455,9 @@ impl Startup {
         Ok(())
     }
 
-    /// Repeats the start-up decision until the cluster has had a leader and has a second member. A peer may have
-    /// founded a cluster only because the members of its real cluster were unreachable, and must stop when they return.
+    /// Repeats the start-up decision until the cluster has had a leader and has a second member. A
+    /// peer may have founded a cluster only because the members of its real cluster were
+    /// unreachable, and must stop when they return.
     async fn recheck_founding(&self, local: &RaftNode) -> Result<(), String> {
         loop {
             sleep(RECHECK_PAUSE).await;
@@ -457,8 +469,8 @@ impl Startup {
                 return Ok(());
             }
             let survey = self.surveyor.survey(&state, b"").await;
-            // Read the local state again, because this peer may have added a member while it waited for the status
-            // responses.
+            // Read the local state again, because this peer may have added a member while it waited
+            // for the status responses.
             match decide(Facts {
                 state: &running_state(local),
                 ..survey.facts()
@@ -475,7 +487,8 @@ impl Startup {
         }
     }
 
-    /// Explains why a running member does not become ready, if the status responses of the other peers reveal a reason.
+    /// Explains why a running member does not become ready, if the status responses of the other
+    /// peers reveal a reason.
     pub(super) async fn why_not_ready(&self, local: &RaftNode) -> Option<String> {
         let state = running_state(local);
         let mut survey = self.surveyor.survey(&state, b"").await;
@@ -497,8 +510,8 @@ impl Startup {
                     .find(|(_, view)| view.leader.is_some() && view.members.contains(&local.peer));
                 led.filter(|_| local.leader().is_none()).map(|(witness, _)| {
                     format!(
-                        "{witness} has a leader, but that leader does not reach this peer. Check the network, and that \
-                         no second peer runs with the same identity.json"
+                        "{witness} has a leader, but that leader does not reach this peer. Check \
+                         the network, and that no second peer runs with the same identity.json"
                     )
                 })
             }
@@ -545,8 +558,8 @@ impl Startup {
     }
 }
 
-/// Returns the inputs of the start-up decision that follow from the `raft` configuration section alone, without flags
-/// or a peerstore.
+/// Returns the inputs of the start-up decision that follow from the `raft` configuration section
+/// alone, without flags or a peerstore.
 fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
     let founders: BTreeSet<Member> = config
         .init_peerset
@@ -571,7 +584,8 @@ fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
     }
 }
 
-/// Reads the state of a running member. A read error gives `Unusable`; the Raft engine reports the error itself.
+/// Reads the state of a running member. A read error gives `Unusable`; the Raft engine reports the
+/// error itself.
 fn running_state(local: &RaftNode) -> State {
     match kv::read(local.disk.kv(), Summary::read) {
         Ok(Some(summary)) => State::Log(Box::new(

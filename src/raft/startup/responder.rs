@@ -36,7 +36,8 @@ const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) enum Source {
     /// The peer must not respond, because its state is unusable or has not been examined yet.
     Unknown,
-    /// The peer is starting and its database is closed, so it responds from a summary that was read earlier.
+    /// The peer is starting and its database is closed, so it responds from a summary that was read
+    /// earlier.
     Stored(Option<Arc<Summary>>),
     /// The peer is starting with the Raft log of a Go peer.
     Offer(Offer),
@@ -126,7 +127,8 @@ async fn live_view(
     };
     view.leader = local.leader();
     if is_starting && view.members.contains(&requester) {
-        // A starting peer serves no Raft requests, so a reply can only come from another process with the same id.
+        // A starting peer serves no Raft requests, so a reply can only come from another process
+        // with the same id.
         let probe = network::call(
             &*local.transport,
             requester,

@@ -18,22 +18,24 @@ use crate::protocol::{ClusterView, LogId, Offer, Payload, StoredMembership};
 #[derive(Clone)]
 pub(super) struct Summary {
     view: ClusterView,
-    /// For each other member, the id of its data directory and the latest membership that was seen while it used that
-    /// directory.
+    /// For each other member, the id of its data directory and the latest membership that was seen
+    /// while it used that directory.
     incarnations: BTreeMap<PeerId, (Vec<u8>, LogId)>,
     own_incarnation: Option<Vec<u8>>,
     is_taken_over: bool,
 }
 
 impl Summary {
-    /// Reads the summary from the database without scanning the log. Returns `None` if there is no log.
+    /// Reads the summary from the database without scanning the log. Returns `None` if there is no
+    /// log.
     pub(super) fn read(tables: &dyn KvRead) -> Result<Option<Self>, store::Error> {
         let Some(last) = schema::last(tables)? else {
             return Ok(None);
         };
         let cluster = schema::cluster(tables)?;
         let mut committed = schema::members(tables)?;
-        // The first entry is identical on all founders, so its membership counts even before it is committed.
+        // The first entry is identical on all founders, so its membership counts even before it is
+        // committed.
         if committed.log_id().is_none()
             && let Some(row) = tables.get(Table::RaftLog, &schema::key(0))?
             && let Payload::Membership(first) = schema::entry(&schema::key(0), row)?.payload
@@ -50,8 +52,8 @@ impl Summary {
             }
         }
 
-        // Founding and joining a cluster both store a minimum log id for candidates, and `state import` does not. So a
-        // log without that row was imported.
+        // Founding and joining a cluster both store a minimum log id for candidates, and
+        // `state import` does not. So a log without that row was imported.
         let is_imported = schema::min_log_id(tables)?.is_none();
         let view = ClusterView {
             cluster,
@@ -72,7 +74,8 @@ impl Summary {
         }))
     }
 
-    /// Returns the cluster view to report to `requester`. `bootstrap` lists this peer's own bootstrap peers.
+    /// Returns the cluster view to report to `requester`. `bootstrap` lists this peer's own
+    /// bootstrap peers.
     pub(super) fn view_for(&self, requester: &PeerId, bootstrap: &[PeerId]) -> ClusterView {
         let (requester_incarnation, seen_at) = self.incarnations.get(requester).cloned().unzip();
         let is_alone = self.view.members.len() == 1 && self.view.members_at.index == 0;
@@ -84,8 +87,8 @@ impl Summary {
         }
     }
 
-    /// Summarizes the log for the start-up decision. `latest` is the last membership in the log, which may be
-    /// uncommitted.
+    /// Summarizes the log for the start-up decision. `latest` is the last membership in the log,
+    /// which may be uncommitted.
     pub(super) fn own_log(&self, latest: Option<&StoredMembership>) -> OwnLog {
         let committed = (self.view.members.clone(), self.view.members_at);
         let (members, members_at) = latest
@@ -105,7 +108,8 @@ impl Summary {
     }
 }
 
-/// Examines the directory of a peer that is not running, including every entry of its log. Performs blocking I/O.
+/// Examines the directory of a peer that is not running, including every entry of its log. Performs
+/// blocking I/O.
 pub(super) fn examine(
     directory: &RaftDirectory,
     peer: PeerId,
@@ -162,7 +166,8 @@ pub(super) fn examine(
     }
 }
 
-/// Reads all of a Go peer's state, so that a peer offers only a log from which it can found a cluster.
+/// Reads all of a Go peer's state, so that a peer offers only a log from which it can found a
+/// cluster.
 fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, String> {
     // An interrupted takeover leaves a database too, but one that has never had a leader.
     let has_run = store::exists(&directory.path)
@@ -171,8 +176,8 @@ fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, St
             .is_ok_and(|id| id.is_some());
     if has_run {
         return Err(format!(
-            "a Go peer has started in {} beside this peer's own state. To keep the own state, delete raft.db and \
-             snapshots there, and to keep the Go peer's, move data.mdb away",
+            "a Go peer has started in {} beside this peer's own state. To keep the own state, \
+             delete raft.db and snapshots there, and to keep the Go peer's, move data.mdb away",
             directory.path.display()
         ));
     }
@@ -198,14 +203,15 @@ fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, St
     };
     read().map_err(|cause: gostore::Error| {
         format!(
-            "{cause}. Nothing was changed. If a majority of the members have intact logs, start them with \
-             ipfs-cluster-rs, and this peer joins them at its next start. Otherwise restore its files, or run `state \
-             import` with a backup"
+            "{cause}. Nothing was changed. If a majority of the members have intact logs, start \
+             them with ipfs-cluster-rs, and this peer joins them at its next start. Otherwise \
+             restore its files, or run `state import` with a backup"
         )
     })
 }
 
-/// Verifies all log entries. Returns the last membership among them, and whether any write is not applied yet.
+/// Verifies all log entries. Returns the last membership among them, and whether any write is not
+/// applied yet.
 fn scan_log(tables: &dyn KvRead) -> Result<(Option<StoredMembership>, bool), store::Error> {
     let applied = schema::applied(tables)?;
     let mut latest = None;

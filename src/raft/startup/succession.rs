@@ -1,11 +1,14 @@
-//! The start-up decision of a peer that has the Raft log of a Go peer. The old members elect the founder of a new cluster.
+//! The start-up decision of a peer that has the Raft log of a Go peer. The old members elect the
+//! founder of a new cluster.
 //!
-//! Each such peer offers the term and index at which its log ends, and supports the latest log that it sees. As in a Raft
-//! election, a log that is at least as recent as those of a majority has every committed entry. The members that have
-//! made an offer no longer run the Go implementation, so its cluster cannot commit anything more.
+//! Each such peer offers the term and index at which its log ends, and supports the latest log that
+//! it sees. As in a Raft election, a log that is at least as recent as those of a majority has
+//! every committed entry. The members that have made an offer no longer run the Go implementation,
+//! so its cluster cannot commit anything more.
 //!
-//! A peer with a majority first announces that it is founding, and then asks again. So of two peers that reach each
-//! other, at most one founds. The new cluster has the old members, so it needs a majority of them in any case.
+//! A peer with a majority first announces that it is founding, and then asks again. So of two peers
+//! that reach each other, at most one founds. The new cluster has the old members, so it needs a
+//! majority of them in any case.
 
 use cluster_compat::types::PeerId;
 
@@ -58,7 +61,8 @@ pub(super) fn decide(facts: Facts<'_>, log: &GoLog) -> Decision {
     Decision::Wait(Obstacle::Succession(standing))
 }
 
-/// Decides how a peer starts whose Go log cannot be read. It offers nothing, but joins the cluster of the others.
+/// Decides how a peer starts whose Go log cannot be read. It offers nothing, but joins the cluster
+/// of the others.
 pub(super) fn decide_unreadable(facts: Facts<'_>, cause: &str) -> Decision {
     let obstacle = Obstacle::UnreadableGoLog(cause.to_owned());
     defer_to_successor(facts, &[], 0).unwrap_or(if facts.intent.has_bootstrap {
@@ -68,7 +72,8 @@ pub(super) fn decide_unreadable(facts: Facts<'_>, cause: &str) -> Decision {
     })
 }
 
-/// Returns the peer that this one supports: another that is founding already, or else the one with the latest log.
+/// Returns the peer that this one supports: another that is founding already, or else the one with
+/// the latest log.
 pub(super) fn favourite(facts: Facts<'_>, log: &GoLog) -> Option<PeerId> {
     let peer = facts.intent.peer;
     let offers = facts.offers().filter(|(other, offer)| {
@@ -83,10 +88,12 @@ pub(super) fn favourite(facts: Facts<'_>, log: &GoLog) -> Option<PeerId> {
     candidates.max_by_key(rank).map(|(other, _)| other)
 }
 
-/// Decides how a peer starts if a cluster of Rust peers has taken the place of its Go cluster, or may have.
+/// Decides how a peer starts if a cluster of Rust peers has taken the place of its Go cluster, or
+/// may have.
 fn defer_to_successor(facts: Facts<'_>, members: &[PeerId], n_pins: u64) -> Option<Decision> {
     let peer = facts.intent.peer;
-    // A member that has lost its directory may have founded an empty cluster. It joins the real one later.
+    // A member that has lost its directory may have founded an empty cluster. It joins the real one
+    // later.
     let has_pinset = |view: &ClusterView| {
         view.is_imported || view.n_pins > 0 || n_pins == 0 || members == [peer]
     };
@@ -96,7 +103,8 @@ fn defer_to_successor(facts: Facts<'_>, members: &[PeerId], n_pins: u64) -> Opti
     for (via, view) in facts.witnesses().filter(|(_, view)| has_pinset(view)) {
         let is_listed = view.members.contains(&peer);
         let is_chosen = facts.intent.bootstrap.contains(&via);
-        // A cluster that has had a leader and has none now may be a leftover from before a rollback to Go.
+        // A cluster that has had a leader and has none now may be a leftover from before a rollback
+        // to Go.
         let is_live = view.leader.is_some() || view.cluster.id.is_none();
         let is_complete = view.is_imported || view.n_pins >= n_pins || members == [peer];
         if is_live && (is_listed || (is_chosen && is_complete)) {

@@ -21,15 +21,16 @@ use crate::protocol::{
 /// Maximum size of a status response, which is enough for more than a thousand members.
 const MAX_STATUS_BYTES: usize = 64 << 10;
 
-/// Maximum number of peers that are asked for their status at once. Configured peers take precedence over discovered
-/// ones.
+/// Maximum number of peers that are asked for their status at once. Configured peers take
+/// precedence over discovered ones.
 const MAX_ASKED: usize = 64;
 
-/// How long a peer with a log waits for status responses. An offline member delays the start-up decision by at most
-/// this time.
+/// How long a peer with a log waits for status responses. An offline member delays the start-up
+/// decision by at most this time.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a peer without a log waits for status responses. A missed response could make it found a second cluster.
+/// How long a peer without a log waits for status responses. A missed response could make it found
+/// a second cluster.
 const EMPTY_SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Collects the inputs of the start-up decision that come from the network.
@@ -63,7 +64,8 @@ impl Surveyor {
             limit = SURVEY_TIMEOUT;
         }
         for addr in &self.bootstrap {
-            // An unusable bootstrap address is ignored here, because the later attempt to join reports it.
+            // An unusable bootstrap address is ignored here, because the later attempt to join
+            // reports it.
             let resolved = timeout(limit, self.network.import_addr(addr))
                 .await
                 .ok()
@@ -80,8 +82,8 @@ impl Surveyor {
                 .map(|contact| contact.peer),
         );
         if intent.always_joins && intent.has_bootstrap && self.bootstrap.is_empty() {
-            // When Raft is started as a library, any peer that connects may add this peer to a cluster. So discovered
-            // peers are treated as configured.
+            // When Raft is started as a library, any peer that connects may add this peer to a
+            // cluster. So discovered peers are treated as configured.
             intent.configured.clone_from(&discovered);
         }
         let Intent {
@@ -108,8 +110,8 @@ impl Surveyor {
             .filter(|peer| seen.insert(*peer))
             .take(MAX_ASKED)
             .collect();
-        // Stop waiting once the leader of a cluster that lists this peer has responded. But still wait for all
-        // bootstrap peers, which may belong to another cluster.
+        // Stop waiting once the leader of a cluster that lists this peer has responded. But still
+        // wait for all bootstrap peers, which may belong to another cluster.
         let is_enough = |responses: &Responses| {
             let is_own_leader = |(peer, response): (&PeerId, &Response)| matches!(response, Response::Status(Status::Member(view)) if view.leader == Some(*peer) && view.members.contains(&intent.peer));
             responses.iter().any(is_own_leader)
@@ -151,8 +153,8 @@ impl Survey<'_> {
     }
 }
 
-/// Queries all `peers` concurrently. Returns when all have responded or failed, when `is_enough` holds, or after
-/// `limit`.
+/// Queries all `peers` concurrently. Returns when all have responded or failed, when `is_enough`
+/// holds, or after `limit`.
 async fn query_all(
     network: &Network,
     peers: &[PeerId],
@@ -185,8 +187,8 @@ async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Re
     if protocol == GO_PROTOCOL {
         return Ok(Response::GoPeer);
     }
-    // An older peer lacks the status protocol, so it gets an empty Raft handshake instead. It responds with its own
-    // handshake and closes the stream.
+    // An older peer lacks the status protocol, so it gets an empty Raft handshake instead. It
+    // responds with its own handshake and closes the stream.
     let is_current = protocol == STATUS_PROTOCOL;
     framing::write(&mut stream, if is_current { request } else { b"" }).await?;
     stream.flush().await?;
@@ -201,7 +203,8 @@ async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Re
     Ok(Response::Status(status))
 }
 
-/// Derives a status from the handshake and the `Id` RPC of a peer whose release has no status protocol.
+/// Derives a status from the handshake and the `Id` RPC of a peer whose release has no status
+/// protocol.
 async fn status_of_older_peer(
     network: &Network,
     peer: PeerId,
@@ -232,7 +235,8 @@ async fn status_of_older_peer(
         },
         members,
         members_at: members_at.unwrap_or_default(),
-        // An older peer does not report its pin count, and its cluster must not be mistaken for an empty one.
+        // An older peer does not report its pin count, and its cluster must not be mistaken for an
+        // empty one.
         n_pins: u64::MAX,
         ..ClusterView::default()
     })))

@@ -1,4 +1,5 @@
-//! Import steps that both consensus implementations share: applying overrides to the pins and sorting them.
+//! Import steps that both consensus implementations share: applying overrides to the pins and
+//! sorting them.
 
 use std::path::Path;
 
@@ -8,7 +9,8 @@ use wire::{key, pin_pb};
 use super::Error;
 use crate::{Sorted, Sorter};
 
-/// Maximum bytes of keys and values per import transaction. LMDB keeps uncommitted writes in memory.
+/// Maximum bytes of keys and values per import transaction. LMDB keeps uncommitted writes in
+/// memory.
 pub const MAX_WRITE_BYTES: usize = 8 << 20;
 
 /// Settings that an import overrides in every pin. Zero and empty values override nothing.
@@ -36,8 +38,8 @@ impl Overrides {
     }
 }
 
-/// Encodes the pins and sorts them by key, spilling to the directory `scratch` if necessary. Also returns the number of
-/// pins read.
+/// Encodes the pins and sorts them by key, spilling to the directory `scratch` if necessary. Also
+/// returns the number of pins read.
 pub fn sort_pins<E: std::fmt::Display>(
     pins: impl IntoIterator<Item = Result<Pin, E>>,
     overrides: &Overrides,
@@ -62,8 +64,9 @@ pub fn sort_pins<E: std::fmt::Display>(
     if let Some(cid) = example {
         tracing::warn!(
             target: "service",
-            "{n_incomplete} of {n_pins} pins, such as {cid}, have no type or are allocated to no peer, so their \
-             content may not be kept; set their type, mode and replication factors as in an export, and import again"
+            "{n_incomplete} of {n_pins} pins, such as {cid}, have no type or are allocated to no \
+             peer, so their content may not be kept; set their type, mode and replication \
+             factors as in an export, and import again"
         );
     }
     Ok((sorter.finish().map_err(message)?, n_pins))

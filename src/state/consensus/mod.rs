@@ -1,4 +1,5 @@
-//! The [`Consensus`] trait, which the CRDT and Raft modes implement, and the events that report pinset changes.
+//! The [`Consensus`] trait, which the CRDT and Raft modes implement, and the events that report
+//! pinset changes.
 
 pub mod bulk;
 pub mod import;
@@ -12,12 +13,14 @@ pub use self::import::Overrides;
 pub use self::operation::operation;
 use crate::{Pinset, Stored};
 
-/// A change to the pinset. The local tracker receives the events in the order in which the changes were applied.
+/// A change to the pinset. The local tracker receives the events in the order in which the changes
+/// were applied.
 #[derive(Debug, Clone)]
 pub enum PinsetEvent {
     /// A pin was written or replaced.
     Pinned(Box<Pin>),
-    /// The allocations of an existing pin changed. Follows [`PinsetEvent::Pinned`]. An empty list means all peers.
+    /// The allocations of an existing pin changed. Follows [`PinsetEvent::Pinned`]. An empty list
+    /// means all peers.
     Reallocated {
         /// The CID of the pin.
         cid: Cid,
@@ -26,16 +29,17 @@ pub enum PinsetEvent {
         /// The new allocations, sorted.
         now: Vec<PeerId>,
     },
-    /// A bulk load wrote new pins without individual events. The tracker's outbox ([`store::outbox`]) lists them.
+    /// A bulk load wrote new pins without individual events. The tracker's outbox
+    /// ([`store::outbox`]) lists them.
     ManyPinned {
         /// Whether the bulk load (writing many pins at once) has finished.
         is_over: bool,
     },
-    /// A CID was removed from the pinset. In CRDT mode a concurrent add may survive, so receivers must check the
-    /// pinset.
+    /// A CID was removed from the pinset. In CRDT mode a concurrent add may survive, so receivers
+    /// must check the pinset.
     Unpinned(Cid),
-    /// One peer replaced a pin while another peer concurrently removed or rewrote it. The receiver calls
-    /// [`Consensus::settle`], which makes the removal or rewrite win.
+    /// One peer replaced a pin while another peer concurrently removed or rewrote it. The receiver
+    /// calls [`Consensus::settle`], which makes the removal or rewrite win.
     Unsettled(Cid),
 }
 
@@ -54,7 +58,8 @@ impl PinsetEvent {
     }
 }
 
-/// A compare-and-swap of a pin: the new pin is written only if the stored pin has not changed since it was read.
+/// A compare-and-swap of a pin: the new pin is written only if the stored pin has not changed since
+/// it was read.
 #[derive(Debug, Clone)]
 pub struct Replacement {
     /// The expected pin, as it was read from the pinset.
@@ -64,8 +69,8 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Whether this edit must win over a concurrent removal of the pin. That is the case if it makes a claim, or if it
-    /// changes an expiry time at which another member may unpin.
+    /// Whether this edit must win over a concurrent removal of the pin. That is the case if it
+    /// makes a claim, or if it changes an expiry time at which another member may unpin.
     pub fn survives_deletes(&self) -> bool {
         let before = &self.read.pin;
         let now = &self.pin;
@@ -83,7 +88,8 @@ impl Replacement {
 /// An error from a consensus operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// An error message that reaches API clients, worded as in the Go implementation if it has the same error.
+    /// An error message that reaches API clients, worded as in the Go implementation if it has the
+    /// same error.
     #[error("{0}")]
     Message(String),
     /// The local database failed.
@@ -94,12 +100,14 @@ pub enum Error {
 /// A protocol by which the peers replicate the pinset.
 #[async_trait]
 pub trait Consensus: Send + Sync + 'static {
-    /// Writes a pin. Returns once the write is durable and, unless batching is enabled, visible in the local pinset.
+    /// Writes a pin. Returns once the write is durable and, unless batching is enabled, visible in
+    /// the local pinset.
     async fn log_pin(&self, pin: Pin) -> Result<(), Error>;
     /// Removes a pin, with the same guarantees as [`Consensus::log_pin`].
     async fn log_unpin(&self, pin: Pin) -> Result<(), Error>;
-    /// Writes or removes a pin if it is still as in `read`, and returns whether it did. Unlike [`Consensus::edit`], such
-    /// writes are batched. The default implementation ignores the condition, for modes that merge concurrent writes.
+    /// Writes or removes a pin if it is still as in `read`, and returns whether it did. Unlike
+    /// [`Consensus::edit`], such writes are batched. The default implementation ignores the
+    /// condition, for modes that merge concurrent writes.
     async fn log_if(
         &self,
         read: Option<&Stored>,
@@ -114,18 +122,19 @@ pub trait Consensus: Send + Sync + 'static {
         }
         .map(|()| true)
     }
-    /// Replaces each pin that is unchanged since it was read, and returns which replacements were applied. A concurrent
-    /// write or removal by another peer wins over a replacement. The pins must have distinct CIDs.
+    /// Replaces each pin that is unchanged since it was read, and returns which replacements were
+    /// applied. A concurrent write or removal by another peer wins over a replacement. The pins
+    /// must have distinct CIDs.
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error>;
-    /// Writes a user's edit if the pin is unchanged since it was read, and returns whether the edit was applied. An
-    /// edit wins over a concurrent [`Consensus::replace`]. It loses to a concurrent unpin, unless
-    /// [`Replacement::survives_deletes`].
+    /// Writes a user's edit if the pin is unchanged since it was read, and returns whether the edit
+    /// was applied. An edit wins over a concurrent [`Consensus::replace`]. It loses to a concurrent
+    /// unpin, unless [`Replacement::survives_deletes`].
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         Ok(self.replace(vec![replacement]).await? == [true])
     }
-    /// Returns the DAG height of a pin's value, which grows with each write but does not order concurrent ones. An
-    /// absent pin has height 0. Returns `None` if this consensus mode needs no versions, because its compare-and-swap
-    /// writes are linearizable.
+    /// Returns the DAG height of a pin's value, which grows with each write but does not order
+    /// concurrent ones. An absent pin has height 0. Returns `None` if this consensus mode needs no
+    /// versions, because its compare-and-swap writes are linearizable.
     fn version_of(&self, cid: &Cid) -> Option<u64> {
         let _ = cid;
         None
@@ -144,32 +153,35 @@ pub trait Consensus: Send + Sync + 'static {
     async fn is_caught_up(&self) -> bool {
         self.read_barrier().await.is_ok()
     }
-    /// Returns the heads of this replica's DAG, or `None` if the consensus has a single log instead.
+    /// Returns the heads of this replica's DAG, or `None` if the consensus has a single log
+    /// instead.
     fn dag_heads(&self) -> Option<Vec<Cid>> {
         None
     }
 
-    /// Waits until this replica has the changes up to `heads`, which a trusted peer has sent. Missing changes are
-    /// fetched, from `source` first. The caller must set a time limit.
+    /// Waits until this replica has the changes up to `heads`, which a trusted peer has sent.
+    /// Missing changes are fetched, from `source` first. The caller must set a time limit.
     async fn merge_heads(&self, source: Option<PeerId>, heads: &[Cid]) {
         let _ = (source, heads);
     }
 
-    /// Waits until a peer that has just started or joined has received the changes that it missed. The default returns
-    /// at once, for a consensus whose [`Consensus::ready`] already waits for them.
+    /// Waits until a peer that has just started or joined has received the changes that it missed.
+    /// The default returns at once, for a consensus whose [`Consensus::ready`] already waits for
+    /// them.
     async fn wait_for_initial_sync(&self) {}
     /// Whether this peer keeps up with the changes of the others, and can commit writes. Unlike
     /// [`Consensus::is_caught_up`], this may tolerate the short delays of ordinary traffic.
     async fn is_keeping_up(&self) -> bool {
         self.is_caught_up().await
     }
-    /// Resolves a conflict between a pin replacement and a concurrent write; see [`PinsetEvent::Unsettled`]. Returns
-    /// at once if the pin has no conflict.
+    /// Resolves a conflict between a pin replacement and a concurrent write; see
+    /// [`PinsetEvent::Unsettled`]. Returns at once if the pin has no conflict.
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
         let _ = cid;
         Ok(())
     }
-    /// Whether this peer is the designated one to reallocate pins, or `None` if every peer may do so.
+    /// Whether this peer is the designated one to reallocate pins, or `None` if every peer may do
+    /// so.
     fn may_replace(&self) -> Option<bool> {
         None
     }
@@ -181,8 +193,9 @@ pub trait Consensus: Send + Sync + 'static {
     fn kind(&self) -> &'static str;
     /// Whether this peer accepts pinset changes from `peer`.
     fn is_trusted(&self, peer: &PeerId) -> bool;
-    /// Returns the CIDs on which another member's pinset differs from the local one, or `None` if they are unknown or
-    /// too many. The default is an empty list, because replicas of one log differ only transiently.
+    /// Returns the CIDs on which another member's pinset differs from the local one, or `None` if
+    /// they are unknown or too many. The default is an empty list, because replicas of one log
+    /// differ only transiently.
     async fn differing(&self, peer: PeerId) -> Result<Option<Vec<Cid>>, Error> {
         let _ = peer;
         Ok(Some(Vec::new()))
@@ -195,39 +208,43 @@ pub trait Consensus: Send + Sync + 'static {
     fn can_remove(&self) -> bool {
         false
     }
-    /// Waits until this peer is a member and has the pinset. Returns false if it made no progress for too long.
+    /// Waits until this peer is a member and has the pinset. Returns false if it made no progress
+    /// for too long.
     async fn ready(&self) -> bool {
         true
     }
-    /// Explains why [`Consensus::ready`] returned false and what to do, if the other peers' responses show a reason.
+    /// Explains why [`Consensus::ready`] returned false and what to do, if the other peers'
+    /// responses show a reason.
     async fn why_not_ready(&self) -> Option<String> {
         None
     }
-    /// A best-effort read barrier: waits until local reads see all writes that any peer has acknowledged so far.
+    /// A best-effort read barrier: waits until local reads see all writes that any peer has
+    /// acknowledged so far.
     async fn refresh(&self) {}
-    /// Like [`Consensus::refresh`], but fails if a quorum is needed and does not respond. A write calls this before it
-    /// decides anything from the local pinset.
+    /// Like [`Consensus::refresh`], but fails if a quorum is needed and does not respond. A write
+    /// calls this before it decides anything from the local pinset.
     async fn read_barrier(&self) -> Result<(), Error> {
         self.refresh().await;
         Ok(())
     }
-    /// Like [`Consensus::read_barrier`], for one pin. Also applies any write of that pin that is waiting in a batch.
+    /// Like [`Consensus::read_barrier`], for one pin. Also applies any write of that pin that is
+    /// waiting in a batch.
     async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
         let _ = cid;
         self.read_barrier().await
     }
-    /// Waits until each earlier pin or unpin submitted through this peer, even a failed one, is either visible locally
-    /// or can no longer take effect. If the outcome of a write is unknown, this waits until a quorum is available
-    /// again.
+    /// Waits until each earlier pin or unpin submitted through this peer, even a failed one, is
+    /// either visible locally or can no longer take effect. If the outcome of a write is unknown,
+    /// this waits until a quorum is available again.
     async fn wait_for_pending_writes(&self) {}
-    /// Returns the health of the Raft log, or `None` in other modes. With `ask_leader`, a follower also reports how far
-    /// each member lags.
+    /// Returns the health of the Raft log, or `None` in other modes. With `ask_leader`, a follower
+    /// also reports how far each member lags.
     async fn health(&self, ask_leader: bool) -> Option<RaftHealth> {
         let _ = ask_leader;
         None
     }
-    /// Applies every acknowledged write to the local pinset before a backup reads it. An error explains why the backup
-    /// may be incomplete.
+    /// Applies every acknowledged write to the local pinset before a backup reads it. An error
+    /// explains why the backup may be incomplete.
     async fn prepare_backup(&self) -> Result<(), Error> {
         Err(Error::Message(
             "its consensus offers no confirmation".into(),

@@ -1,9 +1,9 @@
-//! The deadline that all steps of one request share, and errors that state whether a failed write may have taken
-//! effect.
+//! The deadline that all steps of one request share, and errors that state whether a failed write
+//! may have taken effect.
 //!
-//! A request can need a quorum several times: for a read barrier, then for one or many writes. Its timeout counts from
-//! its arrival, and restarts whenever a quorum responds. A request therefore fails promptly without a quorum, and a
-//! long request does not fail while there is a quorum.
+//! A request can need a quorum several times: for a read barrier, then for one or many writes. Its
+//! timeout counts from its arrival, and restarts whenever a quorum responds. A request therefore
+//! fails promptly without a quorum, and a long request does not fail while there is a quorum.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use super::Error;
 const IN_DOUBT: &str = "the write may still take effect";
 const NOT_VISIBLE: &str = "the write was committed, but is not visible on this peer yet";
 
-/// Each consensus step of a request gets at least the timeout divided by this number, even if earlier calls to the IPFS
-/// daemon have used up the request's time.
+/// Each consensus step of a request gets at least the timeout divided by this number, even if
+/// earlier calls to the IPFS daemon have used up the request's time.
 const MIN_STEP_DIVISOR: u32 = 3;
 
 #[derive(Clone, Copy)]
@@ -31,7 +31,8 @@ tokio::task_local! {
     static OPERATION: Cell<Operation>;
 }
 
-/// Runs an API request so that all its consensus calls share one deadline. Otherwise each call has its own timeout.
+/// Runs an API request so that all its consensus calls share one deadline. Otherwise each call has
+/// its own timeout.
 pub fn operation<F: Future>(request: F) -> impl Future<Output = F::Output> {
     OPERATION.scope(
         Cell::new(Operation {
@@ -51,7 +52,8 @@ pub fn deadline(limit: Duration) -> Instant {
     (since + limit).max(now + limit / MIN_STEP_DIVISOR)
 }
 
-/// Records that a quorum has responded to a read or a write of the current request, which restarts its timeout.
+/// Records that a quorum has responded to a read or a write of the current request, which restarts
+/// its timeout.
 pub fn note_quorum(is_write: bool) {
     let _ = OPERATION.try_with(|operation| {
         let has_written = is_write || operation.get().has_written;

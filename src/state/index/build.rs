@@ -1,12 +1,12 @@
 //! Builds the index online, while the peer continues to serve reads and writes.
 //!
-//! The build reads one snapshot of the pinset, sorts the index rows externally and inserts them in key order, so that
-//! each database page is written once. When a pin changes during the build, its value in the snapshot is saved in a
-//! change log. A final catch-up phase applies the differences.
+//! The build reads one snapshot of the pinset, sorts the index rows externally and inserts them in
+//! key order, so that each database page is written once. When a pin changes during the build, its
+//! value in the snapshot is saved in a change log. A final catch-up phase applies the differences.
 //!
-//! An interrupted build leaves a partial index, which queries ignore, and [`WRITTEN`] holds its last row. Changes are
-//! still logged, so the next build can reconstruct the same snapshot from the pinset and the change log. It sorts again
-//! and resumes after that row.
+//! An interrupted build leaves a partial index, which queries ignore, and [`WRITTEN`] holds its
+//! last row. Changes are still logged, so the next build can reconstruct the same snapshot from the
+//! pinset and the change log. It sorts again and resumes after that row.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::ControlFlow;
@@ -23,8 +23,8 @@ use super::{
     LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, schema, set_phase,
 };
 
-/// Key in [`Table::IndexState`] that stores the build's progress: the last index row written, or [`ALL`] once all rows
-/// are written.
+/// Key in [`Table::IndexState`] that stores the build's progress: the last index row written, or
+/// [`ALL`] once all rows are written.
 const WRITTEN: &[u8] = b"written";
 
 /// A sentinel that sorts after every index row.
@@ -42,7 +42,8 @@ const PINS_PER_CHECK: u64 = 8192;
 /// Interval between progress messages of the index build.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// Extracts the encoded pin from a value of [`Table::Values`], whose layout depends on the consensus mode.
+/// Extracts the encoded pin from a value of [`Table::Values`], whose layout depends on the
+/// consensus mode.
 pub type ValueOf = for<'a> fn(&'a [u8]) -> Result<&'a [u8], store::Error>;
 
 /// The inputs of an index build.
@@ -57,12 +58,13 @@ pub struct Build {
     pub stop: CancellationToken,
 }
 
-/// Length of the pin key hash that is appended to each index row for sorting. Without the hash, the sorter would drop
-/// identical rows of different pins as duplicates.
+/// Length of the pin key hash that is appended to each index row for sorting. Without the hash, the
+/// sorter would drop identical rows of different pins as duplicates.
 const HASH_BYTES: usize = 8;
 
 impl Build {
-    /// Builds the index unless it is ready. Returns false if the build was cancelled. Performs blocking I/O.
+    /// Builds the index unless it is ready. Returns false if the build was cancelled. Performs
+    /// blocking I/O.
     pub fn run(&self) -> Result<bool, Error> {
         if kv::read(&*self.kv, phase)? == Phase::Ready {
             return Ok(true);
@@ -134,15 +136,16 @@ impl Build {
         }))
     }
 
-    /// Starts to log pin changes and opens a snapshot of the pinset at the same moment. Returns the snapshot's pin
-    /// count and sorted index rows, or `None` if the build was cancelled.
+    /// Starts to log pin changes and opens a snapshot of the pinset at the same moment. Returns the
+    /// snapshot's pin count and sorted index rows, or `None` if the build was cancelled.
     fn sort(&self) -> Result<Option<(u64, Sorted)>, Error> {
         let (begin, may_begin) = mpsc::channel();
         let (opened, is_open) = mpsc::channel();
         std::thread::scope(|scope| {
             let reader = std::thread::Builder::new().name("pinset index".to_owned());
             let reader = reader.spawn_scoped(scope, move || {
-                // The channel closes if the write transaction failed before it could signal this thread.
+                // The channel closes if the write transaction failed before it could signal this
+                // thread.
                 let Ok(()) = may_begin.recv() else {
                     return Ok(None);
                 };
@@ -155,8 +158,8 @@ impl Build {
             let writer = kv::write(&*self.kv, |t| {
                 clear(t)?;
                 set_phase(t, Phase::Building)?;
-                // Hold the write lock until the snapshot is open, so that no change falls between the snapshot and the
-                // change log.
+                // Hold the write lock until the snapshot is open, so that no change falls between
+                // the snapshot and the change log.
                 let reader_failed =
                     || store::Error::Database("the pinset could not be read".into());
                 begin.send(()).map_err(|_| reader_failed())?;
@@ -171,8 +174,8 @@ impl Build {
         })
     }
 
-    /// Returns the pin count and the sorted index rows of the pinset. With `undo_logged_changes`, the result describes
-    /// the pinset as it was when the build first started.
+    /// Returns the pin count and the sorted index rows of the pinset. With `undo_logged_changes`,
+    /// the result describes the pinset as it was when the build first started.
     fn read(
         &self,
         view: &dyn KvRead,
@@ -218,11 +221,12 @@ impl Build {
         }
     }
 
-    /// Updates the index for one batch of the pins that changed during the build. Returns true if none are left and the
-    /// index is now ready.
+    /// Updates the index for one batch of the pins that changed during the build. Returns true if
+    /// none are left and the index is now ready.
     pub(super) fn catch_up(&self, t: &mut dyn KvWrite) -> Result<bool, Error> {
         if t.get(Table::IndexState, PHASE)?.is_none() {
-            // The index state was cleared during the build, for example because the pinset was removed.
+            // The index state was cleared during the build, for example because the pinset was
+            // removed.
             return Err(Error::Aborted(
                 "the index was removed while it was built".into(),
             ));

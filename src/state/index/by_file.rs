@@ -1,4 +1,5 @@
-//! The query plan that scans the rows of sizes, kinds or file names ([`crate::files`]). Its cursor is a row.
+//! The query plan that scans the rows of sizes, kinds or file names ([`crate::files`]). Its cursor
+//! is a row.
 
 use std::ops::ControlFlow;
 
@@ -13,7 +14,8 @@ use super::query::MAX_MISSES;
 use crate::pinset::read_pin;
 use crate::{Error, files};
 
-/// Runs one bounded scan if the query is sorted by a fact about the content, or looks a file name up in any order.
+/// Runs one bounded scan if the query is sorted by a fact about the content, or looks a file name
+/// up in any order.
 pub(super) fn find(criteria: &Criteria<'_>) -> Result<Option<Page<Pin>>, Error> {
     let Criteria { view, query } = *criteria;
     let (order, prefix) = match query.sort {

@@ -9,7 +9,8 @@ use store::{KvRead, Table};
 use super::{Phase, phase, schema};
 use crate::Error;
 
-/// Returns the pins with a metadata key that starts with `prefix`, or `None` if the index is not ready.
+/// Returns the pins with a metadata key that starts with `prefix`, or `None` if the index is not
+/// ready.
 pub(crate) fn by_key_prefix(view: &dyn KvRead, prefix: &str) -> Result<Option<Vec<Pin>>, Error> {
     if phase(view)? != Phase::Ready {
         return Ok(None);

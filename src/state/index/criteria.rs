@@ -1,4 +1,5 @@
-//! A query together with the snapshot in which the sizes, kinds and file names of its candidates are looked up.
+//! A query together with the snapshot in which the sizes, kinds and file names of its candidates
+//! are looked up.
 
 use std::ops::Deref;
 
@@ -23,7 +24,8 @@ impl Deref for Criteria<'_> {
 }
 
 impl Criteria<'_> {
-    /// Returns whether a pin matches all conditions. Its record is read only if the result depends on it.
+    /// Returns whether a pin matches all conditions. Its record is read only if the result depends
+    /// on it.
     pub(crate) fn matches(&self, pin: &Pin) -> bool {
         if !self.query.has_file_conditions() {
             let is_match = self.query.pins.matches(pin);
@@ -34,7 +36,8 @@ impl Criteria<'_> {
         self.query.matches(pin, &self.file(&pin.cid))
     }
 
-    /// Returns what is known about the content of a CID. Like an unreadable pin, a failure is logged.
+    /// Returns what is known about the content of a CID. Like an unreadable pin, a failure is
+    /// logged.
     pub(super) fn file(&self, cid: &Cid) -> FileInfo {
         let record = files::get(self.view, cid);
         let record = record

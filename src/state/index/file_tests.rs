@@ -35,7 +35,8 @@ fn random_name(random: &mut StdRng) -> String {
     .to_owned()
 }
 
-/// Stores pins and records, some without the other, and returns the pins with what is known about them.
+/// Stores pins and records, some without the other, and returns the pins with what is known about
+/// them.
 fn fill(store: &Mem, random: &mut StdRng) -> BTreeMap<Cid, (Pin, FileInfo)> {
     let fill = |t: &mut dyn store::KvWrite| {
         set_phase(t, Phase::Ready)?;

@@ -9,7 +9,8 @@ use store::{KvRead, Table};
 use super::super::Error;
 use super::{Criteria, Phase, phase, schema};
 
-/// A condition is selective if it matches fewer index rows than this. The planner stops counting at this number.
+/// A condition is selective if it matches fewer index rows than this. The planner stops counting at
+/// this number.
 pub(super) const MAX_SORTED_ROWS: usize = if cfg!(test) { 48 } else { 4096 };
 
 /// A result page, or `None` if the plan does not apply to the query or matches too many rows.
@@ -20,7 +21,8 @@ pub(super) fn by_prefix(view: &dyn KvRead, query: &Criteria<'_>, prefix: &[u8]) 
     sort_matching_rows(view, query, prefix, None, |_| Some(true))
 }
 
-/// Answers a query from a name prefix or a creation time range, unless the query is already sorted by that field.
+/// Answers a query from a name prefix or a creation time range, unless the query is already sorted
+/// by that field.
 pub(super) fn by_range(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResult {
     if query.matching.is_prefix()
         && filters_by_name_in_other_order(query)
@@ -38,11 +40,12 @@ pub(super) fn by_range(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResult {
     })
 }
 
-/// Answers a query that filters by a name substring and is not sorted by name. This may scan all names in the index,
-/// which is much faster than loading all pins.
+/// Answers a query that filters by a name substring and is not sorted by name. This may scan all
+/// names in the index, which is much faster than loading all pins.
 pub(crate) fn by_name_substring(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResult {
     let is_part = query.matching.is_partial() && !query.matching.is_prefix();
-    // This plan does not apply to a free-text search or to the rows of files, whose cursors have a different format.
+    // This plan does not apply to a free-text search or to the rows of files, whose cursors have a
+    // different format.
     if !is_part
         || !filters_by_name_in_other_order(query)
         || !query.text.is_empty()
@@ -63,8 +66,8 @@ fn filters_by_name_in_other_order(query: &Criteria<'_>) -> bool {
     !query.name.is_empty() && query.order() != PinSort::Name
 }
 
-/// Loads and sorts the pins of the index rows whose value `is_wanted` accepts. The scan stops early if `is_wanted`
-/// returns `None`.
+/// Loads and sorts the pins of the index rows whose value `is_wanted` accepts. The scan stops early
+/// if `is_wanted` returns `None`.
 fn sort_matching_rows(
     view: &dyn KvRead,
     query: &Criteria<'_>,

@@ -1,4 +1,5 @@
-//! The background task that builds the index: at startup if it is missing, and after a bulk load has dropped it.
+//! The background task that builds the index: at startup if it is missing, and after a bulk load
+//! has dropped it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +45,9 @@ impl Indexer {
         indexer
     }
 
-    /// Drops the index for a bulk load, because a sorted rebuild is cheaper than many random inserts. Returns `None` if
-    /// the index is not ready. The caller must keep the guard until after the transaction has committed.
+    /// Drops the index for a bulk load, because a sorted rebuild is cheaper than many random
+    /// inserts. Returns `None` if the index is not ready. The caller must keep the guard until
+    /// after the transaction has committed.
     pub fn suspend(&self, t: &mut dyn KvWrite) -> Result<Option<Suspension>, Error> {
         if phase(t.as_read())? != Phase::Ready {
             return Ok(None);

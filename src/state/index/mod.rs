@@ -9,10 +9,11 @@
 //!   find:  index rows in order ─► load the pins ─► filter
 //! ```
 //!
-//! - The transaction that changes a pin also changes its index rows, so a ready index always matches the pinset.
+//! - The transaction that changes a pin also changes its index rows, so a ready index always
+//!   matches the pinset.
 //! - Index rows are lossy. Each pin is loaded and checked against the query before it is returned.
-//! - The index is derived data. Releases without an index can write to the database; the store detects that through a
-//!   watermark in [`Table::IndexState`], and the index is rebuilt.
+//! - The index is derived data. Releases without an index can write to the database; the store
+//!   detects that through a watermark in [`Table::IndexState`], and the index is rebuilt.
 
 mod build;
 mod by_file;
@@ -38,12 +39,12 @@ pub(super) use self::query::find;
 /// Key in [`Table::IndexState`] of the index's [`Phase`].
 const PHASE: &[u8] = b"phase";
 
-/// Key prefix of the change log in [`Table::IndexState`], followed by the key of a pin that changed during the build.
-/// The value is the pin as it was in the build's snapshot.
+/// Key prefix of the change log in [`Table::IndexState`], followed by the key of a pin that changed
+/// during the build. The value is the pin as it was in the build's snapshot.
 const LOGGED: &[u8] = b"logged";
 
-/// The values under which the index's lifecycle state is stored. They include the version of the index schema, so an
-/// index of another version is ignored.
+/// The values under which the index's lifecycle state is stored. They include the version of the
+/// index schema, so an index of another version is ignored.
 const READY: &[u8] = b"ready 3";
 const BUILDING: &[u8] = b"building 3";
 
@@ -74,8 +75,8 @@ fn set_phase(t: &mut dyn KvWrite, phase: Phase) -> Result<(), Error> {
     }
 }
 
-/// Updates the index for a change of one pin. Call this in the transaction that writes the pin, with the encoded pin
-/// before and after the change.
+/// Updates the index for a change of one pin. Call this in the transaction that writes the pin,
+/// with the encoded pin before and after the change.
 pub fn changed(
     t: &mut dyn KvWrite,
     key: &[u8],
@@ -131,7 +132,8 @@ fn apply(
     Ok(())
 }
 
-/// Returns how many pins share an index row. Rows hold only a CID prefix, so in rare cases there is more than one.
+/// Returns how many pins share an index row. Rows hold only a CID prefix, so in rare cases there is
+/// more than one.
 fn count(view: &dyn KvRead, row: &[u8]) -> Result<u32, Error> {
     let damaged = || Error::Damaged {
         table: Table::Index.name(),
@@ -154,7 +156,8 @@ fn put_count(t: &mut dyn KvWrite, row: &[u8], count: u32) -> Result<(), Error> {
     )
 }
 
-/// Encodes a change log entry: empty if the pin did not exist, and otherwise the byte 1 and the encoded pin.
+/// Encodes a change log entry: empty if the pin did not exist, and otherwise the byte 1 and the
+/// encoded pin.
 fn encode_logged(pin: Option<&[u8]>) -> Vec<u8> {
     pin.map_or_else(Vec::new, |pin| [&[1], pin].concat())
 }

@@ -1,16 +1,19 @@
 //! Query planning and execution: returns one sorted page of pins.
 //!
-//! A query scans one range of the index, or the pinset itself, and loads the pins that the rows refer to. The plans
-//! are:
+//! A query scans one range of the index, or the pinset itself, and loads the pins that the rows
+//! refer to. The plans are:
 //!
-//! 1. Sorted by CID: scan the rows of the most selective equality condition (name, metadata pair, peer or pin type).
-//! 2. If a condition is selective and its rows are not in the requested order, sort its pins in memory
-//!    ([`in_memory_sort`]).
+//! 1. Sorted by CID: scan the rows of the most selective equality condition (name, metadata pair,
+//!    peer or pin type).
+//! 2. If a condition is selective and its rows are not in the requested order, sort its pins in
+//!    memory ([`in_memory_sort`]).
 //! 3. Otherwise scan the index of the sort field, or the pinset, and filter.
 //!
-//! Free-text search has its own plan ([`text`]), and so have the orders by size, kind and file name ([`by_file`]).
+//! Free-text search has its own plan ([`text`]), and so have the orders by size, kind and file name
+//! ([`by_file`]).
 //!
-//! The work of one scan is bounded. A scan that reaches the bound returns a cursor from which the next scan continues.
+//! The work of one scan is bounded. A scan that reaches the bound returns a cursor from which the
+//! next scan continues.
 
 use std::ops::ControlFlow;
 
@@ -185,15 +188,15 @@ impl<'q> PageScan<'q> {
         ControlFlow::Continue(())
     }
 
-    /// Counts a visited row, and returns whether the scan must stop because it has visited too many rows or
-    /// non-matching pins. If so, sets the page's cursor to `place`.
+    /// Counts a visited row, and returns whether the scan must stop because it has visited too many
+    /// rows or non-matching pins. If so, sets the page's cursor to `place`.
     fn is_budget_spent(&mut self, place: impl FnOnce() -> Vec<u8>) -> bool {
         self.n_rows += 1;
         if self.n_rows < MAX_ROWS && self.n_misses < MAX_MISSES {
             return false;
         }
-        // A resumed scan revisits the row at its cursor, and that row alone may reach the work limit. Stop only after
-        // passing the cursor, so that every scan makes progress.
+        // A resumed scan revisits the row at its cursor, and that row alone may reach the work
+        // limit. Stop only after passing the cursor, so that every scan makes progress.
         let place = Some(place()).filter(|place| self.is_after_cursor(place));
         self.page.next = place.map(|place| self.query.cursor_at(&place));
         self.page.next.is_some()
@@ -226,7 +229,8 @@ impl<'q> PageScan<'q> {
         Ok(self.page)
     }
 
-    /// Scans the index rows that have `prefix`, which must be in the requested order, and loads their pins.
+    /// Scans the index rows that have `prefix`, which must be in the requested order, and loads
+    /// their pins.
     fn through_index(mut self, view: &dyn KvRead, prefix: &[u8]) -> Result<Page<Pin>, Error> {
         let is_descending = self.query.is_descending;
         let start = self.start(prefix);
@@ -258,13 +262,15 @@ impl<'q> PageScan<'q> {
             if may_match {
                 match pins_of(view, &reference) {
                     Ok(mut pins) => {
-                        // An index row identifies its pins only by a CID prefix. Skip pins that share the prefix but
-                        // have a different sort value; they have their own rows.
+                        // An index row identifies its pins only by a CID prefix. Skip pins that
+                        // share the prefix but have a different sort value; they have their own
+                        // rows.
                         let order = self.order;
                         pins.retain(|pin| {
                             order == PinSort::Cid || order.value(pin).as_deref() == Some(value)
                         });
-                        // Several pins can share one index row. Sort them into the order of the page.
+                        // Several pins can share one index row. Sort them into the order of the
+                        // page.
                         pins.sort_by_cached_key(|pin| place(Vec::new(), &pin.cid));
                         if is_descending {
                             pins.reverse();
@@ -308,7 +314,8 @@ impl<'q> PageScan<'q> {
                 row.extend((self.order == PinSort::Name).then_some(0));
             }
             row.extend_from_slice(&reference);
-            // Start at the index row that the cursor points to, because that row may refer to pins not yet returned.
+            // Start at the index row that the cursor points to, because that row may refer to pins
+            // not yet returned.
             if self.query.is_descending {
                 row.push(0)
             } else {
@@ -347,8 +354,8 @@ impl<'q> PageScan<'q> {
         (!end.is_zero()).then(|| sorted_time(end).to_vec())
     }
 
-    /// Returns a substring matcher for filtering index rows, if the query sorts by name and searches for part of a
-    /// name.
+    /// Returns a substring matcher for filtering index rows, if the query sorts by name and
+    /// searches for part of a name.
     fn needle(&self) -> Option<memmem::Finder<'static>> {
         let scans_names = self.order == PinSort::Name && !self.query.name.is_empty();
         let is_partial = self.query.matching.is_partial();

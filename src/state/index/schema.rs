@@ -9,7 +9,8 @@
 //! | 5 | the last 8 bytes of an allocated peer's id; zeros if the pin is allocated to all peers |
 //! | 6 | nothing; the row marks a meta pin, a cluster DAG or a shard |
 //!
-//! Each key ends with a [`Reference`] to the pin. The byte order of the keys matches the order of [`PinSort::place`].
+//! Each key ends with a [`Reference`] to the pin. The byte order of the keys matches the order of
+//! [`PinSort::place`].
 
 use std::ops::ControlFlow;
 
@@ -30,13 +31,15 @@ pub(super) const SHARDED: u8 = 6;
 /// Number of base32 digits of a pinset key that an index row stores.
 const REFERENCE_DIGITS: usize = 16;
 
-/// A pointer from an index row to a pin: a prefix of the pinset key, packed at five bits per digit, preserving order.
+/// A pointer from an index row to a pin: a prefix of the pinset key, packed at five bits per digit,
+/// preserving order.
 pub(super) type Reference = [u8; REFERENCE_DIGITS * 5 / 8];
 
 /// Metadata keys and values are truncated to this many bytes in the index.
 pub(super) const MAX_METADATA_BYTES: usize = 200;
 
-/// Number of trailing bytes of a peer id that the index stores. The leading bytes are the same for most peers.
+/// Number of trailing bytes of a peer id that the index stores. The leading bytes are the same for
+/// most peers.
 const PEER_BYTES: usize = 8;
 
 /// Returns the index keys of a stored pin. A pin that cannot be decoded has none.
@@ -164,7 +167,8 @@ pub(super) fn reference(key: &[u8]) -> Reference {
     of_digits(key.strip_prefix(b"/").unwrap_or(key))
 }
 
-/// Packs the base32 digits of a pinset key into a reference. A short key is padded with the lowest digit.
+/// Packs the base32 digits of a pinset key into a reference. A short key is padded with the lowest
+/// digit.
 pub(super) fn of_digits(digits: &[u8]) -> Reference {
     let mut reference = Reference::default();
     for (part, bytes) in digits.chunks(8).zip(reference.chunks_mut(5)) {
@@ -189,8 +193,8 @@ pub(super) fn digits(reference: &Reference) -> Vec<u8> {
     digits
 }
 
-/// Returns a prefix of all pinset keys that have this reference. Trailing digits that may be padding are dropped, so
-/// other keys can match too.
+/// Returns a prefix of all pinset keys that have this reference. Trailing digits that may be
+/// padding are dropped, so other keys can match too.
 pub(super) fn prefix(reference: &Reference) -> Vec<u8> {
     let mut key = digits(reference);
     key.insert(0, b'/');

@@ -1,4 +1,5 @@
-//! Property tests that compare indexed queries with full scans, across writes, restarts and interrupted builds.
+//! Property tests that compare indexed queries with full scans, across writes, restarts and
+//! interrupted builds.
 //!
 //! `INDEX_HISTORIES=n` runs `n` seeds of each property test, and `INDEX_SEED=n` replays one.
 
@@ -194,7 +195,8 @@ fn indexed(pinset: &Pinset, query: &PinQuery) -> Vec<String> {
     }
 }
 
-/// Returns the CIDs of all pages of a query by filtering and sorting all pins, as the expected result.
+/// Returns the CIDs of all pages of a query by filtering and sorting all pins, as the expected
+/// result.
 fn scanned(pins: &[Pin], query: &PinQuery) -> Vec<String> {
     let mut query = query.clone();
     let mut found = Vec::new();
@@ -488,8 +490,8 @@ fn index_size_stays_bounded_under_rewrites() {
     }
 }
 
-/// The test detects a query plan that loads non-matching pins: it would reach the scan's work limit and return a
-/// cursor.
+/// The test detects a query plan that loads non-matching pins: it would reach the scan's work limit
+/// and return a cursor.
 #[test]
 fn rare_pins_are_found_in_any_order_without_reading_the_others() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,7 +1,9 @@
-//! Free-text search: finds pins whose name, metadata or file name contains a text, or whose CID starts with it.
+//! Free-text search: finds pins whose name, metadata or file name contains a text, or whose CID
+//! starts with it.
 //!
-//! The search has four passes: pinset keys with the CID prefix, name rows, metadata rows and file name rows. A pin is
-//! returned only for the first row that matches it, so results are deduplicated without keeping state between pages.
+//! The search has four passes: pinset keys with the CID prefix, name rows, metadata rows and file
+//! name rows. A pin is returned only for the first row that matches it, so results are deduplicated
+//! without keeping state between pages.
 
 use std::ops::ControlFlow;
 
@@ -18,17 +20,19 @@ use super::query::{MAX_MISSES, MAX_ROWS};
 use super::{Criteria, by_file, schema};
 use crate::files;
 
-/// Numbers of the search passes, which are the first byte of a cursor. They start at 1 because the cursors of
-/// CID-ordered listings start with the byte 0.
+/// Numbers of the search passes, which are the first byte of a cursor. They start at 1 because the
+/// cursors of CID-ordered listings start with the byte 0.
 const CIDS: u8 = 1;
 const NAMES: u8 = 2;
 const METADATA: u8 = 3;
 const FILE_NAMES: u8 = 4;
 
-/// A sentinel that sorts after every pinset key. In a cursor it means that all pins of the current row were visited.
+/// A sentinel that sorts after every pinset key. In a cursor it means that all pins of the current
+/// row were visited.
 const ALL_KEYS: &[u8] = &[u8::MAX];
 
-/// The cursor of a text search: the current pass, the last row visited, and the key of the last pin of that row.
+/// The cursor of a text search: the current pass, the last row visited, and the key of the last pin
+/// of that row.
 #[derive(Debug, Clone)]
 pub(super) struct Position {
     pass: u8,
@@ -56,8 +60,9 @@ impl Position {
     }
 }
 
-/// Decodes the cursor of a free-text search. Returns `Some(None)` if the search starts from the beginning. Returns
-/// `None` if the query is not a free-text search, or if its cursor belongs to a plain scan of the pinset.
+/// Decodes the cursor of a free-text search. Returns `Some(None)` if the search starts from the
+/// beginning. Returns `None` if the query is not a free-text search, or if its cursor belongs to a
+/// plain scan of the pinset.
 pub(super) fn position(query: &PinQuery, place: Option<&[u8]>) -> Option<Option<Position>> {
     let is_search = !query.text.is_empty() && query.sort.is_none() && !query.finds_by_value();
     match place {
@@ -148,7 +153,8 @@ impl Search<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Adds the matching pins of one row to the page, skipping pins whose keys are not greater than `after`.
+    /// Adds the matching pins of one row to the page, skipping pins whose keys are not greater than
+    /// `after`.
     fn visit_row(
         &mut self,
         pass: u8,
@@ -225,8 +231,8 @@ impl Search<'_> {
         Ok(pins)
     }
 
-    /// Returns the first row, in search order, that matches this pin. The pin is returned only for that row, which
-    /// avoids duplicates.
+    /// Returns the first row, in search order, that matches this pin. The pin is returned only for
+    /// that row, which avoids duplicates.
     fn first_row_of(&self, pin: &Pin, key: &[u8]) -> Option<Vec<u8>> {
         if cid_begins(&pin.cid, &self.query.text) {
             return Some(key.to_vec());
@@ -267,8 +273,8 @@ fn prefixes_of_cids(text: &str) -> Vec<Vec<u8>> {
             Vec::new()
         };
     }
-    // A CIDv0 is a 46-digit base58 number. Pad the text with the lowest and the highest digit to get the range of
-    // matches.
+    // A CIDv0 is a 46-digit base58 number. Pad the text with the lowest and the highest digit to
+    // get the range of matches.
     let bound = |digit: &str| {
         let n_missing = CID_V0_DIGITS.checked_sub(begin.len())?;
         let text = format!("{begin}{}", digit.repeat(n_missing));

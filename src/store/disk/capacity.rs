@@ -3,12 +3,13 @@
 use super::space::RESERVED_BYTES;
 use super::{Db, Error, Table};
 
-/// A database with less space than this counts as full, because a commit copies pages before it frees any.
+/// A database with less space than this counts as full, because a commit copies pages before it
+/// frees any.
 const MIN_SPACE_BYTES: u64 = 2 << 20;
 
 impl Db {
-    /// Returns whether the memory map is used up, or the disk has only the space left that is reserved for deletes.
-    /// Performs blocking I/O.
+    /// Returns whether the memory map is used up, or the disk has only the space left that is
+    /// reserved for deletes. Performs blocking I/O.
     pub fn is_full(&self) -> Result<bool, Error> {
         let mut in_map = self.inner.map_size_bytes;
         for table in Table::ALL {

@@ -1,4 +1,5 @@
-//! Commits transactions: directly to LMDB, or to the write-ahead log during a burst of small writes.
+//! Commits transactions: directly to LMDB, or to the write-ahead log during a burst of small
+//! writes.
 //!
 //! ```text
 //!                  many small transactions
@@ -7,9 +8,9 @@
 //!       checkpoint: a quiet second, low free space, close, open
 //! ```
 //!
-//! A checkpoint is one LMDB commit that includes everything in the log. Outside a burst, LMDB's file is the complete
-//! database and is marked with [`FORMAT`]. During a burst it holds the log's epoch and is marked with
-//! [`FORMAT_LOGGING`], which releases without a log refuse to open.
+//! A checkpoint is one LMDB commit that includes everything in the log. Outside a burst, LMDB's
+//! file is the complete database and is marked with [`FORMAT`]. During a burst it holds the log's
+//! epoch and is marked with [`FORMAT_LOGGING`], which releases without a log refuse to open.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -29,19 +30,20 @@ use crate::{Error, Kv, KvRead as _, KvWrite, Outcome, Table, meta, wal};
 const BURST_TRANSACTIONS: u32 = 16;
 const BURST_SPAN: Duration = Duration::from_secs(1);
 
-/// Maximum size of a transaction that is written to the log. Larger ones amortize the cost of an LMDB commit.
+/// Maximum size of a transaction that is written to the log. Larger ones amortize the cost of an
+/// LMDB commit.
 const MAX_RECORD_BYTES: usize = 256 << 10;
 
-/// Number of rows that may be only in the write-ahead log before a checkpoint is forced. Each row may cost the
-/// checkpoint one dirty page of memory.
+/// Number of rows that may be only in the write-ahead log before a checkpoint is forced. Each row
+/// may cost the checkpoint one dirty page of memory.
 const MAX_OVERLAY_ROWS: usize = 16_384;
 
-/// Minimum free space, on disk and in LMDB's memory map, for using the write-ahead log. Logged writes are already
-/// acknowledged, so they must fit into LMDB later.
+/// Minimum free space, on disk and in LMDB's memory map, for using the write-ahead log. Logged
+/// writes are already acknowledged, so they must fit into LMDB later.
 const MIN_FREE_BYTES: u64 = 256 << 20;
 
-/// A transaction number reserves this many low bits for counting write-ahead log records since the last checkpoint. A
-/// full log holds fewer than 2^20 records.
+/// A transaction number reserves this many low bits for counting write-ahead log records since the
+/// last checkpoint. A full log holds fewer than 2^20 records.
 const RECORD_BITS: u32 = 20;
 
 /// The state that the write lock protects.
@@ -116,8 +118,8 @@ impl Kv for Db {
 }
 
 impl Db {
-    /// Commits all logged writes to LMDB and stops using the write-ahead log, so that LMDB's file is the complete
-    /// database. Dropping the last handle does the same. Performs blocking I/O.
+    /// Commits all logged writes to LMDB and stops using the write-ahead log, so that LMDB's file
+    /// is the complete database. Dropping the last handle does the same. Performs blocking I/O.
     pub fn checkpoint(&self) {
         self.inner.end_burst(&mut self.inner.writer.lock());
     }
@@ -171,8 +173,8 @@ impl Inner {
         )
     }
 
-    /// Commits a transaction to LMDB together with all writes in the write-ahead log. If `keep_logging` is set, the log
-    /// then restarts empty, with a new epoch id.
+    /// Commits a transaction to LMDB together with all writes in the write-ahead log. If
+    /// `keep_logging` is set, the log then restarts empty, with a new epoch id.
     pub(super) fn checkpoint(
         &self,
         writer: &mut Writer,
@@ -181,8 +183,8 @@ impl Inner {
     ) -> Result<(), Error> {
         let mut opened = None;
         match &mut writer.wal {
-            // Stop appends to the log first. If the commit fails, we must not acknowledge more writes that LMDB might
-            // never accept.
+            // Stop appends to the log first. If the commit fails, we must not acknowledge more
+            // writes that LMDB might never accept.
             Some(wal) => wal.seal(),
             None if t.has(Table::Meta, meta::WAL_EPOCH)? => {
                 return Err(Error::Database(format!(
@@ -212,7 +214,8 @@ impl Inner {
         let id = t.lmdb.id();
         t.lmdb.commit().map_err(|e| self.commit_error(e))?;
         let flushed = self.flush_meta_page();
-        // LMDB has the logged writes even if the flush failed, so the overlay must not be applied again.
+        // LMDB has the logged writes even if the flush failed, so the overlay must not be applied
+        // again.
         self.publish(id, Overlay::default());
         flushed?;
         if opened.is_some() {
@@ -232,9 +235,9 @@ impl Inner {
         Ok(())
     }
 
-    /// Makes the latest commit durable on macOS. LMDB flushes the data pages with `F_FULLFSYNC`, but writes the meta
-    /// page only with `O_DSYNC`, which leaves it in the drive's cache there. A failure is fatal, like a failed write of
-    /// that page.
+    /// Makes the latest commit durable on macOS. LMDB flushes the data pages with `F_FULLFSYNC`,
+    /// but writes the meta page only with `O_DSYNC`, which leaves it in the drive's cache there. A
+    /// failure is fatal, like a failed write of that page.
     fn flush_meta_page(&self) -> Result<(), Error> {
         if !cfg!(target_os = "macos") || self.is_filling() {
             return Ok(());
@@ -266,7 +269,8 @@ impl Inner {
             base,
             overlay: Arc::new(overlay),
         };
-        // The old in-memory overlay is freed after the lock is released, so that readers do not wait for that.
+        // The old in-memory overlay is freed after the lock is released, so that readers do not
+        // wait for that.
         let _old = std::mem::replace(&mut *self.published.lock(), next);
     }
 
@@ -286,8 +290,8 @@ impl Inner {
         }
     }
 
-    /// The checkpoint thread's loop, which commits the write-ahead log to LMDB whenever a burst of writes has ended.
-    /// Returns after [`Inner::stop_checkpointer`].
+    /// The checkpoint thread's loop, which commits the write-ahead log to LMDB whenever a burst of
+    /// writes has ended. Returns after [`Inner::stop_checkpointer`].
     pub(super) fn run_checkpointer(&self) {
         let mut writer = self.writer.lock();
         while !writer.is_closing {
@@ -313,8 +317,8 @@ impl Inner {
         self.writer_changed.notify_one();
     }
 
-    /// Crash recovery: replays the write-ahead log into the in-memory overlay, which needs no free disk space. Does
-    /// nothing if another running process holds the log's lock.
+    /// Crash recovery: replays the write-ahead log into the in-memory overlay, which needs no free
+    /// disk space. Does nothing if another running process holds the log's lock.
     pub(super) fn recover(&self) -> Result<(), Error> {
         let mut writer = self.writer.lock();
         let mut t = self.begin(&writer)?;
@@ -342,7 +346,8 @@ impl Inner {
                 writer.warn(
                     self,
                     cause,
-                    "the last writes before the database was copied or its peer was killed are missing",
+                    "the last writes before the database was copied or its peer was killed are \
+                     missing",
                 );
                 detach_log(&mut t)?;
                 return self.checkpoint(&mut writer, t, false);
@@ -362,8 +367,8 @@ impl Inner {
     }
 }
 
-/// Removes the write-ahead log's epoch id from LMDB and restores the normal format version. This declares that LMDB's
-/// file is complete without the log.
+/// Removes the write-ahead log's epoch id from LMDB and restores the normal format version. This
+/// declares that LMDB's file is complete without the log.
 fn detach_log(t: &mut Transaction<'_>) -> Result<(), Error> {
     t.delete(Table::Meta, meta::WAL_EPOCH)?;
     t.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())

@@ -1,7 +1,7 @@
 //! Detects file systems that are unsuitable for LMDB.
 //!
-//! LMDB relies on memory maps and file locks. Neither is reliable on a network file system, and FUSE may not support
-//! memory maps at all.
+//! LMDB relies on memory maps and file locks. Neither is reliable on a network file system, and
+//! FUSE may not support memory maps at all.
 
 use std::path::Path;
 
@@ -10,7 +10,8 @@ use tracing::warn;
 
 use super::Error;
 
-/// Network and cluster file systems, by their `statfs` magic numbers. Linux: `magic.h`, `statfs(2)`.
+/// Network and cluster file systems, by their `statfs` magic numbers. Linux: `magic.h`,
+/// `statfs(2)`.
 #[cfg(target_os = "linux")]
 const NETWORK_FILE_SYSTEMS: [(u32, &str); 12] = [
     (0x6969, "NFS"),
@@ -42,8 +43,8 @@ fn non_local_file_system(dir: &Path) -> Option<&'static str> {
         .map(|(_, name)| *name)
 }
 
-/// Returns the name of a directory's file system if it is FUSE or a network file system. macOS and the BSDs identify
-/// file systems by name, because their type numbers are not fixed.
+/// Returns the name of a directory's file system if it is FUSE or a network file system. macOS and
+/// the BSDs identify file systems by name, because their type numbers are not fixed.
 #[cfg(not(target_os = "linux"))]
 fn non_local_file_system(dir: &Path) -> Option<&'static str> {
     let name = rustix::fs::statfs(dir)
@@ -62,13 +63,14 @@ fn non_local_file_system(dir: &Path) -> Option<&'static str> {
     }
 }
 
-/// Logs a warning if the database is on a network file system, where a second machine could open it too.
+/// Logs a warning if the database is on a network file system, where a second machine could open it
+/// too.
 pub(super) fn warn_if_networked(dir: &Path) {
     if let Some(name) = non_local_file_system(dir).filter(|name| *name != "FUSE") {
         warn!(
             target: "service",
-            "the database in {} lies on {name}: LMDB needs a local disk; a lost connection, or a second machine that \
-             opens it, can damage it",
+            "the database in {} lies on {name}: LMDB needs a local disk; a lost connection, or a \
+             second machine that opens it, can damage it",
             dir.display()
         );
     }
@@ -84,7 +86,8 @@ pub(super) fn damage(dir: &Path, cause: &heed::Error) -> Option<Error> {
     .then(|| Error::damaged_row(dir, "unknown", cause))
 }
 
-/// Classifies an error from opening a database as damage, an unsuitable file system or another failure.
+/// Classifies an error from opening a database as damage, an unsuitable file system or another
+/// failure.
 pub(super) fn failed(dir: &Path, cause: &heed::Error) -> Error {
     if let Some(damage) = damage(dir, cause) {
         return damage;

@@ -8,8 +8,8 @@ use crate::rows::{Order, Range};
 use crate::wal::Change;
 use crate::{Table, Visit};
 
-/// A persistent (immutable) map of logged changes. Clones are cheap snapshots, so readers and the writer never block
-/// each other.
+/// A persistent (immutable) map of logged changes. Clones are cheap snapshots, so readers and the
+/// writer never block each other.
 #[derive(Clone, Default)]
 pub(super) struct Overlay {
     tables: [Layer; Table::ALL.len()],
@@ -25,7 +25,8 @@ struct Layer {
 }
 
 impl Overlay {
-    /// Returns `None` if the overlay does not change the key, and `Some(None)` if it deletes the key.
+    /// Returns `None` if the overlay does not change the key, and `Some(None)` if it deletes the
+    /// key.
     pub(super) fn get(&self, table: Table, key: &[u8]) -> Option<Option<&[u8]>> {
         self.tables[table as usize]
             .rows
@@ -71,7 +72,8 @@ impl Overlay {
             })
     }
 
-    /// Visits a key range, merging the overlay with `below`, which yields LMDB's rows of that range in the same order.
+    /// Visits a key range, merging the overlay with `below`, which yields LMDB's rows of that range
+    /// in the same order.
     pub(super) fn visit<'r, E>(
         &self,
         table: Table,

@@ -1,11 +1,14 @@
-//! Disk space management: returns free LMDB pages to the file system, and reserves space for deletes.
+//! Disk space management: returns free LMDB pages to the file system, and reserves space for
+//! deletes.
 //!
-//! LMDB's file never shrinks; freed pages stay in it for reuse. [`Db::punch_holes`] punches holes over those pages so
-//! that they stop using disk space. It copies nothing, so it also works on a full disk. LMDB is copy-on-write, so even
-//! a delete needs new pages. For that reason the free pages that LMDB will reuse first stay allocated, and some space
-//! is preallocated beyond the end of the file.
+//! LMDB's file never shrinks; freed pages stay in it for reuse. [`Db::punch_holes`] punches holes
+//! over those pages so that they stop using disk space. It copies nothing, so it also works on a
+//! full disk. LMDB is copy-on-write, so even a delete needs new pages. For that reason the free
+//! pages that LMDB will reuse first stay allocated, and some space is preallocated beyond the end
+//! of the file.
 //!
-//! Both need Linux's `fallocate`. On other systems, free pages stay in the file for new rows and nothing is reserved.
+//! Both need Linux's `fallocate`. On other systems, free pages stay in the file for new rows and
+//! nothing is reserved.
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, c_int, c_uint};
@@ -43,7 +46,8 @@ const PAGE_NUMBER_BYTES: usize = size_of::<usize>();
 /// A registry of the open read transactions, whose pages must not be punched out.
 #[derive(Default)]
 pub(super) struct Readers {
-    /// Number of readers per LMDB transaction id. Locked only while a read transaction begins or ends.
+    /// Number of readers per LMDB transaction id. Locked only while a read transaction begins or
+    /// ends.
     by_snapshot: Mutex<BTreeMap<usize, usize>>,
 }
 
@@ -95,7 +99,8 @@ impl Readers {
 }
 
 impl Db {
-    /// Returns the disk space that the database has allocated but does not use. New rows fill that space first.
+    /// Returns the disk space that the database has allocated but does not use. New rows fill that
+    /// space first.
     pub fn free_bytes(&self) -> Result<u64, Error> {
         let inner = &*self.inner;
         let on_disk = inner
@@ -116,12 +121,13 @@ impl Db {
         Ok(on_disk.saturating_sub(used))
     }
 
-    /// Returns free pages to the file system, and returns an upper bound on the bytes released. If the file system does
-    /// not support holes, the pages stay available for new rows. Writers can run between batches of pages.
+    /// Returns free pages to the file system, and returns an upper bound on the bytes released. If
+    /// the file system does not support holes, the pages stay available for new rows. Writers can
+    /// run between batches of pages.
     pub fn punch_holes(&self) -> Result<u64, Error> {
         let inner = &*self.inner;
-        // Commit once more, because pages that the latest transaction freed cannot be released until another one
-        // follows.
+        // Commit once more, because pages that the latest transaction freed cannot be released
+        // until another one follows.
         let mut writer = inner.writer.lock();
         let mut transaction = inner.begin(&writer)?;
         transaction.put(Table::Meta, crate::meta::FORMAT, super::FORMAT.as_bytes())?;
@@ -161,8 +167,8 @@ impl Db {
 }
 
 impl Inner {
-    /// Preallocates space beyond the end of the file, so that deletes still work once the disk is full. If the
-    /// allocation fails, the next commit tries again.
+    /// Preallocates space beyond the end of the file, so that deletes still work once the disk is
+    /// full. If the allocation fails, the next commit tries again.
     pub(super) fn reserve(&self) {
         let n_bytes = self.used_bytes();
         let mut reserved = self.reserved_bytes.lock();
@@ -190,8 +196,9 @@ impl Inner {
     }
 }
 
-/// Preallocates LMDB's lock file. The file is memory-mapped, and writing to a mapped page on a full disk kills the
-/// process. Call this before opening the database, because closing the file releases the process's locks on it.
+/// Preallocates LMDB's lock file. The file is memory-mapped, and writing to a mapped page on a full
+/// disk kills the process. Call this before opening the database, because closing the file releases
+/// the process's locks on it.
 pub(super) fn preallocate_lock_file(dir: &Path) {
     let mut options = File::options();
     let opened = options
@@ -212,7 +219,8 @@ fn preallocate(file: &File, offset: u64, n_bytes: u64) -> Result<(), Errno> {
     fallocate(file, FallocateFlags::KEEP_SIZE, offset, n_bytes)
 }
 
-/// Fails as a file system without preallocation does. The portable `fallocate` would change the file's size.
+/// Fails as a file system without preallocation does. The portable `fallocate` would change the
+/// file's size.
 #[cfg(not(target_os = "linux"))]
 fn preallocate(_file: &File, _offset: u64, _n_bytes: u64) -> Result<(), Errno> {
     Err(Errno::OPNOTSUPP)
@@ -239,14 +247,15 @@ fn punch_hole(_file: &File, _offset: u64, _n_bytes: u64) -> Result<(), Errno> {
 struct HolePuncher<'f> {
     file: &'f File,
     page_bytes: u64,
-    /// Number of free pages still to skip. The first free pages stay allocated, because LMDB reuses them first.
+    /// Number of free pages still to skip. The first free pages stay allocated, because LMDB reuses
+    /// them first.
     n_to_skip: u64,
     n_bytes: u64,
 }
 
 impl HolePuncher<'_> {
-    /// Punches out the pages of one LMDB free list entry, which holds a count and then page numbers in descending
-    /// order.
+    /// Punches out the pages of one LMDB free list entry, which holds a count and then page numbers
+    /// in descending order.
     fn punch(&mut self, list: &[u8]) -> io::Result<()> {
         let mut run = 0..0;
         for page in list.chunks_exact(PAGE_NUMBER_BYTES).skip(1).rev() {
@@ -275,7 +284,8 @@ impl HolePuncher<'_> {
     }
 }
 
-/// A second, read-only LMDB environment on the same file. It needs no locks because its user holds the write lock.
+/// A second, read-only LMDB environment on the same file. It needs no locks because its user holds
+/// the write lock.
 struct FreeListReader {
     env: *mut ffi::MDB_env,
     transaction: *mut ffi::MDB_txn,
@@ -287,7 +297,8 @@ struct FreeListReader {
 )]
 impl Drop for FreeListReader {
     fn drop(&mut self) {
-        // SAFETY: `visit_free_list` got both pointers from LMDB and shares them with no one. Its cursor is already closed.
+        // SAFETY: `visit_free_list` got both pointers from LMDB and shares them with no one. Its
+        // cursor is already closed.
         unsafe {
             if !self.transaction.is_null() {
                 ffi::mdb_txn_abort(self.transaction);
@@ -297,8 +308,8 @@ impl Drop for FreeListReader {
     }
 }
 
-/// Visits the free list entries of a range of transactions until the visitor returns false. Returns the transaction id
-/// to resume from, if any. The caller must hold LMDB's write transaction.
+/// Visits the free list entries of a range of transactions until the visitor returns false. Returns
+/// the transaction id to resume from, if any. The caller must hold LMDB's write transaction.
 #[allow(unsafe_code, reason = "heed does not expose LMDB's free list")]
 fn visit_free_list(
     dir: &Path,
@@ -311,9 +322,10 @@ fn visit_free_list(
         env: ptr::null_mut(),
         transaction: ptr::null_mut(),
     };
-    // SAFETY: All pointers come from LMDB and are used in the documented order. A reader without locks must not run
-    // concurrently with a writer, which the caller's write transaction guarantees. The lock file is neither opened nor
-    // closed. Each row is read before the cursor advances.
+    // SAFETY: All pointers come from LMDB and are used in the documented order. A reader without
+    // locks must not run concurrently with a writer, which the caller's write transaction
+    // guarantees. The lock file is neither opened nor closed. Each row is read before the cursor
+    // advances.
     unsafe {
         let created = ffi::mdb_env_create(&mut reader.env);
         if created != 0 {
@@ -378,7 +390,8 @@ fn visit_free_list(
     }
 }
 
-/// Converts an LMDB return code: zero is success, a positive code is an `errno`, and a negative code is LMDB's own.
+/// Converts an LMDB return code: zero is success, a positive code is an `errno`, and a negative
+/// code is LMDB's own.
 fn check(code: c_int) -> io::Result<()> {
     match code {
         0 => Ok(()),

@@ -1,8 +1,9 @@
-//! Atomic creation or replacement of a database: it is built in the subdirectory `next/`, synced, and renamed into
-//! place.
+//! Atomic creation or replacement of a database: it is built in the subdirectory `next/`, synced,
+//! and renamed into place.
 //!
-//! The rename of `data.mdb` is the only commit point. The directory itself is never renamed, so it may be a mount point
-//! or a symbolic link. A leftover write-ahead log is ignored, because the new file holds no epoch for it.
+//! The rename of `data.mdb` is the only commit point. The directory itself is never renamed, so it
+//! may be a mount point or a symbolic link. A leftover write-ahead log is ignored, because the new
+//! file holds no epoch for it.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,7 +22,8 @@ pub struct Staged {
 }
 
 impl Staged {
-    /// Lets `job` fill an empty database, in any number of transactions. The job also gets a directory for temporary files.
+    /// Lets `job` fill an empty database, in any number of transactions. The job also gets a
+    /// directory for temporary files.
     pub fn build<R, E: From<Error>>(
         dir: &Path,
         map_size_bytes: u64,
@@ -42,7 +44,8 @@ impl Staged {
         Ok((staged, result))
     }
 
-    /// Installs this database in place of the old one, which must be closed. The change is durable when this returns.
+    /// Installs this database in place of the old one, which must be closed. The change is durable
+    /// when this returns.
     pub fn commit(self) -> Result<(), Error> {
         let next = self.dir.join(STAGING_DIR).join(DATA_FILE);
         File::open(&next)

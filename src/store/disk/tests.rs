@@ -1,4 +1,5 @@
-//! Tests of the LMDB store: durability, rebuilding, size limits and compatibility with older releases.
+//! Tests of the LMDB store: durability, rebuilding, size limits and compatibility with older
+//! releases.
 
 mod bursts;
 
@@ -33,7 +34,8 @@ fn rows_persist_after_reopening() {
     assert_eq!(value.as_deref(), Some(&b"1"[..]));
 }
 
-/// Opens the database like an older release that knows only the meta and values tables, and writes one value.
+/// Opens the database like an older release that knows only the meta and values tables, and writes
+/// one value.
 fn write_as_older_release(dir: &Path, key: &[u8]) {
     let (env, _) = open_env(dir, MAP, false).unwrap();
     let opened =

@@ -1,5 +1,5 @@
-//! A write transaction. Its changes are buffered as a write-ahead log record while they fit into one. Otherwise all
-//! logged writes and the transaction's own changes go to LMDB.
+//! A write transaction. Its changes are buffered as a write-ahead log record while they fit into
+//! one. Otherwise all logged writes and the transaction's own changes go to LMDB.
 
 use heed::{MdbError, PutFlags, RwTxn};
 
@@ -15,7 +15,8 @@ const CHANGE_HEADER_BYTES: usize = 7;
 
 pub(super) struct Transaction<'a> {
     pub(super) inner: &'a Inner,
-    /// The LMDB write transaction. It is opened even for a logged transaction, because it locks out other processes.
+    /// The LMDB write transaction. It is opened even for a logged transaction, because it locks out
+    /// other processes.
     pub(super) lmdb: RwTxn<'a>,
     /// The changes of this and earlier transactions that are not in LMDB yet.
     pub(super) overlay: Overlay,
@@ -37,11 +38,12 @@ impl Transaction<'_> {
         }
     }
 
-    /// Copies all writes that are only in the write-ahead log into the LMDB transaction. Further changes of this
-    /// transaction then go directly to LMDB.
+    /// Copies all writes that are only in the write-ahead log into the LMDB transaction. Further
+    /// changes of this transaction then go directly to LMDB.
     pub(super) fn bypass_log(&mut self) -> Result<(), Error> {
         if self.record.take().is_some() {
-            // If copying fails midway, LMDB refuses the commit, so the logged writes are never applied partially.
+            // If copying fails midway, LMDB refuses the commit, so the logged writes are never
+            // applied partially.
             let overlay = std::mem::take(&mut self.overlay);
             overlay
                 .changes()
@@ -64,7 +66,8 @@ impl Transaction<'_> {
         let Some(row) = row else {
             return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e));
         };
-        // Appending sorted keys fills pages completely. A key that is out of order falls back to a normal insert.
+        // Appending sorted keys fills pages completely. A key that is out of order falls back to a
+        // normal insert.
         if inner.is_filling() && matches!(table, Table::Values | Table::Blocks) {
             match rows.put_with_flags(&mut self.lmdb, PutFlags::APPEND, key, row) {
                 Err(heed::Error::Mdb(MdbError::KeyExist)) => {}
@@ -76,7 +79,8 @@ impl Transaction<'_> {
             .map_err(|e| inner.error(e))
     }
 
-    /// Applies a change to the overlay or to LMDB. Returns false only for a delete of a missing row.
+    /// Applies a change to the overlay or to LMDB. Returns false only for a delete of a missing
+    /// row.
     fn apply(&mut self, change: Change<'_>) -> Result<bool, Error> {
         let n_bytes = self.n_bytes
             + CHANGE_HEADER_BYTES

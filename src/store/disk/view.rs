@@ -17,11 +17,12 @@ pub(super) struct View<'a> {
     pub(super) overlay: &'a Overlay,
 }
 
-/// The committed writes that are only in the write-ahead log (the overlay), as published to readers.
+/// The committed writes that are only in the write-ahead log (the overlay), as published to
+/// readers.
 #[derive(Clone, Default)]
 pub(super) struct Published {
-    /// The id of the LMDB transaction on top of which the logged writes apply. Any later transaction already contains
-    /// them.
+    /// The id of the LMDB transaction on top of which the logged writes apply. Any later
+    /// transaction already contains them.
     pub(super) base: usize,
     pub(super) overlay: Arc<Overlay>,
 }
@@ -82,16 +83,16 @@ impl Reads for Db {
     fn with_snapshot(&self, job: &mut dyn FnMut(&dyn KvRead)) -> Result<(), Error> {
         let inner = &*self.inner;
         loop {
-            // Read the overlay of logged writes before opening the LMDB snapshot. If a checkpoint happens in between,
-            // the snapshot contains those writes, so none is missed.
+            // Read the overlay of logged writes before opening the LMDB snapshot. If a checkpoint
+            // happens in between, the snapshot contains those writes, so none is missed.
             let Published { base, overlay } = inner.published.lock().clone();
             let (_reading, lmdb) = inner
                 .readers
                 .enter(|| inner.env.read_txn())
                 .map_err(|e| inner.error(e))?;
-            // LMDB reads a snapshot's transaction id first and its root page afterwards. If two commits happen in
-            // between, the snapshot is newer than its id says. In that case `published` has changed too, so detect that
-            // and retry.
+            // LMDB reads a snapshot's transaction id first and its root page afterwards. If two
+            // commits happen in between, the snapshot is newer than its id says. In that case
+            // `published` has changed too, so detect that and retry.
             if lmdb.id() == base && inner.published.lock().base != base {
                 continue;
             }

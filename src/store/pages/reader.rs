@@ -1,5 +1,5 @@
-//! Reads the rows of an LMDB data file with positioned reads instead of a memory map, so that a damaged page costs
-//! only its own rows.
+//! Reads the rows of an LMDB data file with positioned reads instead of a memory map, so that a
+//! damaged page costs only its own rows.
 
 use std::fs::File;
 use std::io;

@@ -14,8 +14,8 @@ impl Ops {
             .is_some()
     }
 
-    /// Records that the daemon's pin no longer lacks blocks, and ends the backoff of its operation. The retry is an
-    /// ordinary pin request, which does not read the DAG.
+    /// Records that the daemon's pin no longer lacks blocks, and ends the backoff of its operation.
+    /// The retry is an ordinary pin request, which does not read the DAG.
     pub(in super::super) fn clear_damage(&mut self, cid: &Cid, now: Time) {
         let Some(id) = self.pin_id(cid) else { return };
         self.change(id, |operation| {

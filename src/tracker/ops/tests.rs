@@ -284,7 +284,8 @@ fn pins_that_finish_during_a_list_are_remembered_until_it_ends() {
     assert!(!ops.has_finished(&cid(1)));
 }
 
-/// A simulation of ten pin workers. The first `n_dead` pins have no provider, and all others succeed quickly.
+/// A simulation of ten pin workers. The first `n_dead` pins have no provider, and all others
+/// succeed quickly.
 struct Workers {
     ops: Ops,
     n_dead: u64,

@@ -74,8 +74,8 @@ async fn nested_cluster_statuses_are_passed_through() {
     }
     assert_eq!(lab.tracker.status(&cid(2)).await.short.error, "one: no");
 
-    // A local operation takes precedence over the status that the daemon (another cluster's proxy) reports, and its pin
-    // is listed only once.
+    // A local operation takes precedence over the status that the daemon (another cluster's proxy)
+    // reports, and its pin is listed only once.
     lab.stall([5]);
     lab.add(pin(5)).await;
     lab.reaches(5, TrackerStatus::PINNING).await;
@@ -97,7 +97,8 @@ async fn reconciliation_finds_lost_pins_without_full_listing() {
     lab.daemon.hold(direct.into_iter().map(cid), "direct");
     lab.daemon.hold(recursive.into_iter().map(cid), "recursive");
 
-    // A reconciliation pass fails while the daemon returns errors, and the next pass resumes at the same cursor.
+    // A reconciliation pass fails while the daemon returns errors, and the next pass resumes at the
+    // same cursor.
     lab.daemon.lock().list_error = Some("busy".into());
     assert!(reconcile::round(&lab.tracker.shared).await.is_err());
     lab.daemon.lock().list_error = None;
@@ -174,7 +175,8 @@ async fn running_pin_is_shown_as_submitted_unless_superseded() {
 async fn recovering_failed_pins_of_a_large_pinset_lists_the_daemon_only_on_a_sign_of_loss() {
     let lab = lab().await;
     let failing = u16::try_from(reconcile::MAX_FULL_LISTING_PINS).unwrap();
-    // The lost pin is the last in pinset order, so background reconciliation does not reach it during the test.
+    // The lost pin is the last in pinset order, so background reconciliation does not reach it
+    // during the test.
     let lost = (0..failing).max_by_key(|n| key::of_cid(&cid(*n))).unwrap();
     lab.pinset.put_all((0..failing).map(pin));
     lab.daemon

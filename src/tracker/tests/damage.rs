@@ -22,7 +22,8 @@ async fn replica(lab: &Lab, n: u16) -> Replica {
     lab.tracker.replicas(&[cid(n)]).await[0].replica
 }
 
-/// Empties the list, and checks that pin 1 is confirmed before the shortest backoff and without reading its DAG.
+/// Empties the list, and checks that pin 1 is confirmed before the shortest backoff and without
+/// reading its DAG.
 async fn heal(lab: &Lab, list: &watch::Sender<Arc<[Cid]>>) {
     list.send_replace(Arc::default());
     let is_confirmed =

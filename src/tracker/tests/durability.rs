@@ -15,7 +15,8 @@ async fn restart_resumes_unfinished_pins_and_unpins() {
     lab.restart().await;
     assert_eq!(lab.n_pending(), 100);
     lab.daemon.release();
-    // A removed pin counts as unpinned until its row has been loaded, so the statuses alone do not show the end.
+    // A removed pin counts as unpinned until its row has been loaded, so the statuses alone do not
+    // show the end.
     wait_for("the last row to go", async || lab.n_pending() == 0).await;
     for n in 1..=50 {
         lab.reaches(n, TrackerStatus::UNPINNED).await;

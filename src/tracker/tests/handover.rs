@@ -1,4 +1,5 @@
-//! Tests that a replica is kept until its allocated peers have the content, and that aborted pins are cleaned up.
+//! Tests that a replica is kept until its allocated peers have the content, and that aborted pins
+//! are cleaned up.
 
 use super::*;
 

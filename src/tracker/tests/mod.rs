@@ -18,7 +18,8 @@ use wire::{key, pin_pb};
 use self::daemon::Daemon;
 use super::*;
 
-/// Timeout for events that normally happen immediately. It is generous for the sake of loaded machines.
+/// Timeout for events that normally happen immediately. It is generous for the sake of loaded
+/// machines.
 const LIMIT: Span = Span::from_mins(1);
 
 fn peer(n: u8) -> PeerId {

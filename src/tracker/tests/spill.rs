@@ -41,8 +41,8 @@ async fn pins_beyond_memory_budget_are_spilled_and_reloaded() {
     assert!(
         (0..N_PINS - 1).all(|n| lab.daemon.holds(&cid(n))) && !lab.daemon.holds(&cid(N_PINS - 1))
     );
-    // The queue may become empty later than the outbox, because an outbox row that is loaded just before its deletion
-    // is processed twice.
+    // The queue may become empty later than the outbox, because an outbox row that is loaded just
+    // before its deletion is processed twice.
     wait_for("an empty queue", async || lab.tracker.pin_queue_size() == 0).await;
 }
 
@@ -53,8 +53,8 @@ async fn bulk_load_larger_than_queue_is_not_rejected() {
         ..Settings::default()
     })
     .await;
-    // `sync` is not called for these pins. They are loaded by `sync_pending` in the first pass, and by a restart in the
-    // second.
+    // `sync` is not called for these pins. They are loaded by `sync_pending` in the first pass, and
+    // by a restart in the second.
     for (pins, restarts) in [(0..200, false), (200..400, true)] {
         lab.stall(pins.clone());
         pins.clone().for_each(|n| {

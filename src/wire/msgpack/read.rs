@@ -38,7 +38,8 @@ impl Head<'_> {
     }
 }
 
-/// Decodes consecutive msgpack values. Each method reads one complete value and treats `nil` as the zero value.
+/// Decodes consecutive msgpack values. Each method reads one complete value and treats `nil` as the
+/// zero value.
 #[derive(Debug, Clone)]
 pub struct Reader<'a> {
     data: &'a [u8],
@@ -154,7 +155,8 @@ impl<'a> Reader<'a> {
         Ok(self.raw()?.unwrap_or_default().into_owned())
     }
 
-    /// Reads a string. Go strings may hold invalid UTF-8, which is replaced by U+FFFD as in Go's JSON output.
+    /// Reads a string. Go strings may hold invalid UTF-8, which is replaced by U+FFFD as in Go's
+    /// JSON output.
     pub fn text(&mut self) -> Result<String, Error> {
         let start = self.at;
         match self.head()? {
@@ -242,7 +244,8 @@ impl<'a> Reader<'a> {
             Head::List(len) => len,
             other => return Err(mismatch(start, other, "a list")),
         };
-        // The declared length is untrusted, so it is capped by the remaining bytes before allocating.
+        // The declared length is untrusted, so it is capped by the remaining bytes before
+        // allocating.
         let mut items = Vec::with_capacity(len.min(self.left()).min(1024));
         for _ in 0..len {
             items.push(item(self)?);
@@ -290,8 +293,9 @@ impl<'a> Reader<'a> {
         self.map(Self::text)
     }
 
-    /// Reads a Go struct. For each known key, calls `field` with the key's index in `keys` to read the value. Unknown
-    /// keys are skipped. A list is read as the fields in order, and `nil` as a struct without fields.
+    /// Reads a Go struct. For each known key, calls `field` with the key's index in `keys` to read
+    /// the value. Unknown keys are skipped. A list is read as the fields in order, and `nil` as a
+    /// struct without fields.
     pub fn record(
         &mut self,
         keys: &[&str],
@@ -336,7 +340,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Skips a value except for its nested values, and returns the number of directly nested values.
+    /// Skips a value except for its nested values, and returns the number of directly nested
+    /// values.
     pub(super) fn pass_head(&mut self) -> Result<u64, Error> {
         Ok(match self.head()? {
             Head::List(len) => len as u64,
@@ -396,7 +401,8 @@ impl<'a> Reader<'a> {
         Ok(Head::Ext(kind, self.take(len)?))
     }
 
-    /// Reads the header and any byte payload of the next value. After an error, the reader's position is unspecified.
+    /// Reads the header and any byte payload of the next value. After an error, the reader's
+    /// position is unspecified.
     fn head(&mut self) -> Result<Head<'a>, Error> {
         let [kind] = self.array()?;
         Ok(match kind {

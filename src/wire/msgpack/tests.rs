@@ -94,7 +94,8 @@ fn reader_accepts_every_form_go_accepts() {
         Ok(3)
     );
     let mut seen = Vec::new();
-    // The cases are an unknown key with a nested value, a struct as a list, and such a list with an extra field.
+    // The cases are an unknown key with a nested value, a struct as a list, and such a list with an
+    // extra field.
     for form in ["82a17881a16191c0a16205", "92c005", "9301050a"] {
         let data = hex::decode(form).unwrap();
         let mut reader = Reader::new(&data);

@@ -34,7 +34,8 @@ impl Writer {
         self.out.push(if value { 0xc3 } else { 0xc2 });
     }
 
-    /// Writes a signed integer. As in Go, values above 127 use the signed formats (`d1` and up), not the unsigned ones.
+    /// Writes a signed integer. As in Go, values above 127 use the signed formats (`d1` and up),
+    /// not the unsigned ones.
     pub fn int(&mut self, value: i64) {
         if (-32..=127).contains(&value) {
             self.out.push(value as u8);
@@ -75,7 +76,8 @@ impl Writer {
         self.out.extend_from_slice(value);
     }
 
-    /// Writes a time as raw bytes in the layout of a msgpack timestamp. The zero time is written as `nil`.
+    /// Writes a time as raw bytes in the layout of a msgpack timestamp. The zero time is written as
+    /// `nil`.
     pub fn time(&mut self, value: Time) {
         if value.is_zero() {
             return self.nil();
@@ -174,8 +176,8 @@ impl Writer {
     }
 }
 
-/// Encodes a Go struct as a map. Write the fields in Go's declaration order. The typed methods omit zero values, like
-/// Go's `omitempty`, while [`Record::field`] always writes its key.
+/// Encodes a Go struct as a map. Write the fields in Go's declaration order. The typed methods omit
+/// zero values, like Go's `omitempty`, while [`Record::field`] always writes its key.
 #[derive(Debug)]
 pub struct Record<'a> {
     out: &'a mut Writer,

@@ -1,11 +1,13 @@
-//! Tests cross-origin requests and DNS rebinding in Chromium, which resolves every `.test` name to loopback here.
+//! Tests cross-origin requests and DNS rebinding in Chromium, which resolves every `.test` name to
+//! loopback here.
 
 use test_support::{cid, free_port};
 
 use super::*;
 use crate::browser::Browser;
 
-/// Opens a page so that scripts run with the given origin. The page is an error page of one of the peer's APIs.
+/// Opens a page so that scripts run with the given origin. The page is an error page of one of the
+/// peer's APIs.
 fn visit(browser: &mut Browser, origin: &str) {
     browser.open(&format!("{origin}/no-such-page"));
     browser.wait(&format!(
@@ -14,7 +16,8 @@ fn visit(browser: &mut Browser, origin: &str) {
     ));
 }
 
-/// Sends a POST from the page. Returns the status that the page sees: 0 if opaque, -1 if the browser reports a failure.
+/// Sends a POST from the page. Returns the status that the page sees: 0 if opaque, -1 if the
+/// browser reports a failure.
 fn post(browser: &mut Browser, url: &str, mode: &str, body: &str) -> i64 {
     let options = json!({ "method": "POST", "mode": mode, "body": body });
     browser
@@ -43,8 +46,8 @@ async fn only_pages_of_the_same_or_an_allowed_origin_can_write() {
         api["restapi"]["allowed_hosts"] = json!(["cluster.test"]);
         api["ipfsproxy"]["listen_multiaddress"] = tcp(proxy).into();
         api["ipfsproxy"]["cors_allowed_origins"] = json!([app]);
-        // Omit the CORS settings of the Pinning Service API. With the defaults of Go's CORS library, this would allow
-        // POST from every origin.
+        // Omit the CORS settings of the Pinning Service API. With the defaults of Go's CORS
+        // library, this would allow POST from every origin.
         api["pinsvcapi"] = json!({ "http_listen_multiaddress": tcp(pinsvc) });
     });
     start(&mut peer).await;

@@ -1,4 +1,5 @@
-//! Tests where credentials and their owners appear: in the list of tokens, in logs, in files and at the daemon.
+//! Tests where credentials and their owners appear: in the list of tokens, in logs, in files and at
+//! the daemon.
 
 use std::os::unix::fs::PermissionsExt as _;
 

@@ -1,4 +1,5 @@
-//! Tests the IPFS proxy in front of daemons with their own access rules: the embedded node, and Kubo (`KUBO_BIN`).
+//! Tests the IPFS proxy in front of daemons with their own access rules: the embedded node, and
+//! Kubo (`KUBO_BIN`).
 
 use std::path::Path;
 
@@ -38,7 +39,8 @@ async fn embedded_node_api_token_is_enforced_by_the_proxy() {
     }
 }
 
-/// Starts Kubo with two API secrets, one for the peer and one limited to `pin/ls`, and a peer that proxies to it.
+/// Starts Kubo with two API secrets, one for the peer and one limited to `pin/ls`, and a peer that
+/// proxies to it.
 async fn behind_kubo(program: &Path, change: impl FnOnce(&mut Value)) -> (Kubo, Peer) {
     let api = format!("/ip4/127.0.0.1/tcp/{}", free_port());
     let mut kubo = Kubo::start(program, "127.0.0.1", |config| {

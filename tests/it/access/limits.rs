@@ -15,8 +15,8 @@ async fn oversized_pin_is_rejected_by_every_api_and_by_import() {
         config["api"]["restapi"]["max_header_bytes"] = 100_000.into()
     });
     start(&mut peer).await;
-    // The metadata triples in size when it is decoded, because each invalid UTF-8 byte becomes a three-byte replacement
-    // character.
+    // The metadata triples in size when it is decoded, because each invalid UTF-8 byte becomes a
+    // three-byte replacement character.
     let body = [
         format!(r#"{{"cid":"{}","meta":{{"k":""#, cid(1)).as_bytes(),
         &[0xe9; 1_000_000],

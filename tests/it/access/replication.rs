@@ -96,7 +96,8 @@ async fn untrusted_member_cannot_issue_tokens_and_follower_grants_only_reads() {
         revocation.contains("no other peer has stored this change"),
         "{revocation}"
     );
-    // Wait until the untrusted peer accepts a newer token, which proves that the peers have exchanged tokens again.
+    // Wait until the untrusted peer accepts a newer token, which proves that the peers have
+    // exchanged tokens again.
     wait_for_status(
         untrusted,
         &bearer(trusted, "name=later&scope=read").await,

@@ -24,7 +24,8 @@ use super::*;
 const HELD_BODY: &str = "Content-Type: multipart/form-data; boundary=b\r\nTransfer-Encoding: chunked\r\n\
                          Expect: 100-continue\r\n";
 
-/// Sends a request head, and returns the connection after the first response head, which must have `status`.
+/// Sends a request head, and returns the connection after the first response head, which must have
+/// `status`.
 async fn open(
     peer: &Peer,
     socket: &str,
@@ -108,7 +109,8 @@ async fn expiry_ends_a_request_and_a_token_can_revoke_itself() {
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
     let brief = bearer(&peer, "name=brief&scope=add&expire-in=2s").await;
-    // On a slow machine the token may have expired before the request starts, which gives the same response.
+    // On a slow machine the token may have expired before the request starts, which gives the same
+    // response.
     let body = reqwest::Body::wrap_stream(stream::pending::<std::io::Result<Bytes>>());
     let held = request(&peer, "pinsvc", "POST /pins", &brief).body(body);
     let refused = within("the refusal", reply(held)).await;
@@ -140,7 +142,8 @@ impl Drop for Dropped {
     }
 }
 
-/// Returns a daemon whose responses never end: `cat` sends data, `log/tail` falls silent, and `p2p` upgrades.
+/// Returns a daemon whose responses never end: `cat` sends data, `log/tail` falls silent, and `p2p`
+/// upgrades.
 fn endless_daemon(dropped: mpsc::Sender<()>) -> Handler {
     Arc::new(move |request: Request, _| {
         let piece = || http_body_util::Full::new(Bytes::from(vec![b'x'; 16 << 10]));

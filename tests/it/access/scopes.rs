@@ -8,7 +8,8 @@ use test_support::cid;
 
 use super::*;
 
-/// Returns the socket, a request line and the declared permission of every route. Path parameters get dummy values.
+/// Returns the socket, a request line and the declared permission of every route. Path parameters
+/// get dummy values.
 fn all_routes() -> Vec<(&'static str, String, Permission)> {
     let line = |method: &str, pattern: &str| {
         let fill = |segment| match segment {

@@ -13,7 +13,8 @@ use super::oracle::Ledger;
 /// A second cluster secret. Restarting some peers with it simulates a network partition.
 const OTHER_SECRET: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
-/// Injects one fault at a time. Drains and rebalances keep running in the background during later faults.
+/// Injects one fault at a time. Drains and rebalances keep running in the background during later
+/// faults.
 pub(super) struct Faults<'a> {
     machines: &'a mut Machines,
     endpoints: &'a [Endpoint],
@@ -36,7 +37,8 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// Injects faults while `should_continue` is true. Returns an error as soon as acknowledged content is lost.
+    /// Injects faults while `should_continue` is true. Returns an error as soon as acknowledged
+    /// content is lost.
     pub(super) async fn run(mut self, should_continue: impl Fn() -> bool) -> Result<(), String> {
         while should_continue() {
             self.pause(1000, 3000).await;
@@ -53,8 +55,8 @@ impl<'a> Faults<'a> {
             }
             self.machines.restart_stopped_peers();
             self.pause(1500, 2500).await;
-            // Reconnect the IPFS daemons only now, so that the peers first have to act while content cannot be
-            // transferred.
+            // Reconnect the IPFS daemons only now, so that the peers first have to act while
+            // content cannot be transferred.
             connect_daemons(self.endpoints).await;
             self.ledger.check_nothing_is_lost(self.endpoints).await?;
         }
@@ -124,8 +126,9 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// Simulates a network partition by running the given peers with another cluster secret for a while. Both sides
-    /// keep serving clients, but cannot reach each other. Unlike a firewall, this needs no privileges.
+    /// Simulates a network partition by running the given peers with another cluster secret for a
+    /// while. Both sides keep serving clients, but cannot reach each other. Unlike a firewall, this
+    /// needs no privileges.
     async fn partition(&mut self, victims: &[usize]) {
         self.restart_with(victims, OTHER_SECRET);
         self.pause(5000, 10_000).await;

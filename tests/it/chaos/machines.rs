@@ -13,8 +13,8 @@ use tokio::sync::Mutex;
 /// Timeout of a request. A request that times out may or may not have taken effect.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Timeout of a garbage collection. It is long because a collection that outlasts it can remove blocks that a client
-/// stores afterwards and has not pinned yet.
+/// Timeout of a garbage collection. It is long because a collection that outlasts it can remove
+/// blocks that a client stores afterwards and has not pinned yet.
 const GC_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cluster peers under test and their IPFS daemons.
@@ -32,8 +32,8 @@ pub(super) struct Endpoint {
     proxy: Client,
     pinsvc: Client,
     daemon: (Client, String),
-    /// A lock that the test holds while it runs garbage collection on the IPFS daemon. A test client takes the lock to
-    /// protect blocks that it has not pinned yet.
+    /// A lock that the test holds while it runs garbage collection on the IPFS daemon. A test
+    /// client takes the lock to protect blocks that it has not pinned yet.
     pub(super) gc_lock: Mutex<()>,
     /// Counter that increases whenever the peer or its daemon is killed, frozen or resumed.
     pub(super) n_faults: Cell<u64>,
@@ -154,7 +154,8 @@ impl Machines {
         (machines, endpoints)
     }
 
-    /// Sets up the IPFS daemon of peer `n`, either Kubo or the embedded node, and returns clients for both.
+    /// Sets up the IPFS daemon of peer `n`, either Kubo or the embedded node, and returns clients
+    /// for both.
     async fn set_up(&mut self, n: usize, is_raft: bool) -> Endpoint {
         let peer = &self.members.peers[n];
         let api = format!("/ip4/127.0.0.1/tcp/{}", free_port());
@@ -202,8 +203,8 @@ impl Machines {
         }
     }
 
-    /// Restarts every peer that has exited, as a process supervisor would. A Raft peer exits by itself if it finds no
-    /// leader.
+    /// Restarts every peer that has exited, as a process supervisor would. A Raft peer exits by
+    /// itself if it finds no leader.
     pub(super) fn restart_stopped_peers(&mut self) {
         for peer in &mut self.members.peers {
             if !peer.is_running() {
@@ -213,8 +214,8 @@ impl Machines {
         }
     }
 
-    /// Returns the last 30 lines of each peer's log that mention the CID with which the failure message `violation`
-    /// starts.
+    /// Returns the last 30 lines of each peer's log that mention the CID with which the failure
+    /// message `violation` starts.
     pub(super) fn logs_about(&self, violation: &str) -> String {
         let subject = violation.split(' ').next().unwrap_or_default();
         let logs = self.members.peers.iter().enumerate().map(|(n, peer)| {

@@ -1,5 +1,5 @@
-//! The chaos test's oracle: records acknowledged pins and unpins, and checks them against the blocks on the IPFS
-//! daemons.
+//! The chaos test's oracle: records acknowledged pins and unpins, and checks them against the
+//! blocks on the IPFS daemons.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +13,8 @@ use super::machines::{Endpoint, Machines, connect_daemons, documents, succeeded}
 /// How long the cluster may take to converge after the last fault, on a busy machine.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Number of times that all daemons are searched before content counts as lost. The daemons are queried one after
-/// another, so a single search can miss content that is moving between them.
+/// Number of times that all daemons are searched before content counts as lost. The daemons are
+/// queried one after another, so a single search can miss content that is moving between them.
 const N_SEARCHES: usize = 3;
 
 /// Whether a CID is expected to be pinned or unpinned at the end of the chaos test.
@@ -22,14 +22,16 @@ const N_SEARCHES: usize = 3;
 pub(super) enum Fate {
     Pinned,
     Unpinned,
-    /// Either state is acceptable, because an unpin request for the CID may or may not have taken effect.
+    /// Either state is acceptable, because an unpin request for the CID may or may not have taken
+    /// effect.
     Unknown,
 }
 
 #[derive(Debug, Clone)]
 struct Entry {
     fate: Fate,
-    /// Whether the CID was pinned again. In CRDT mode, such a pin wins over a concurrent unpin on another peer.
+    /// Whether the CID was pinned again. In CRDT mode, such a pin wins over a concurrent unpin on
+    /// another peer.
     was_repinned: bool,
     history: Vec<String>,
 }
@@ -90,8 +92,9 @@ impl Ledger {
         )
     }
 
-    /// Checks safety: for every pinned CID, at least one daemon has all blocks. No content is uploaded twice, so a loss
-    /// is permanent and any later check detects it. The check is skipped while a daemon is down.
+    /// Checks safety: for every pinned CID, at least one daemon has all blocks. No content is
+    /// uploaded twice, so a loss is permanent and any later check detects it. The check is skipped
+    /// while a daemon is down.
     pub(super) async fn check_nothing_is_lost(&self, endpoints: &[Endpoint]) -> Result<(), String> {
         let mut unseen = self.with(Fate::Pinned);
         for endpoint in endpoints.iter().cycle().take(endpoints.len() * N_SEARCHES) {
@@ -114,8 +117,8 @@ impl Ledger {
             .map_or(Ok(()), |cid| Err(self.violation(cid, &what)))
     }
 
-    /// Checks liveness: once the faults stop, every pin must reach its replication factor and all unpinned content must
-    /// disappear.
+    /// Checks liveness: once the faults stop, every pin must reach its replication factor and all
+    /// unpinned content must disappear.
     pub(super) async fn wait_for_convergence(
         &self,
         machines: &mut Machines,
@@ -182,8 +185,8 @@ impl Ledger {
                     ));
                 }
             }
-            // If a peer was killed during an upload, the upload's temporary pin can protect blocks from garbage
-            // collection for ten minutes.
+            // If a peer was killed during an upload, the upload's temporary pin can protect blocks
+            // from garbage collection for ten minutes.
             let has_temporary_pins = daemon_pins
                 .iter()
                 .any(|cid| !pinset.contains_key(cid) && !self.0.borrow().contains_key(*cid));

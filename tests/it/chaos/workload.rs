@@ -18,7 +18,8 @@ pub(super) struct Workload<'a> {
     endpoints: &'a [Endpoint],
     ledger: &'a Ledger,
     chance: Chance,
-    /// The CIDs that this client has pinned and not yet tried to unpin. No other client modifies these pins.
+    /// The CIDs that this client has pinned and not yet tried to unpin. No other client modifies
+    /// these pins.
     pins: Vec<String>,
 }
 
@@ -67,7 +68,8 @@ impl<'a> Workload<'a> {
         format!("replication-min={min}&replication-max={max}")
     }
 
-    /// Uploads a file. On success, returns the field at JSON pointer `pointer` in the response's last JSON document.
+    /// Uploads a file. On success, returns the field at JSON pointer `pointer` in the response's
+    /// last JSON document.
     async fn upload(request: RequestBuilder, content: &[u8], pointer: &str) -> Option<String> {
         let body = succeeded(with_file(request, content)).await?;
         Some(
@@ -112,8 +114,9 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Adds a file directly to one IPFS daemon, then pins it through the cluster. Garbage collection on that daemon is
-    /// blocked meanwhile, because the cluster only has to protect the file once it has acknowledged the pin.
+    /// Adds a file directly to one IPFS daemon, then pins it through the cluster. Garbage
+    /// collection on that daemon is blocked meanwhile, because the cluster only has to protect the
+    /// file once it has acknowledged the pin.
     async fn pin_local_content(&mut self, via: &Endpoint) -> Option<String> {
         let content = self.content();
         let factors = self.factors();
@@ -133,8 +136,9 @@ impl<'a> Workload<'a> {
                 .body(json!({ "cid": cid }).to_string()),
         };
         succeeded(request).await?;
-        // Exclude the CID from the checks for lost content if the peer or its daemon had a fault during the upload,
-        // because the peer may have been unable to protect the blocks from garbage collection.
+        // Exclude the CID from the checks for lost content if the peer or its daemon had a fault
+        // during the upload, because the peer may have been unable to protect the blocks from
+        // garbage collection.
         (via.n_faults.get() == n_faults).then_some(cid)
     }
 

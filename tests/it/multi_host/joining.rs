@@ -1,4 +1,5 @@
-//! Tests how machines become a cluster: with `--bootstrap` in the wrong order, and with `up` and `invite`.
+//! Tests how machines become a cluster: with `--bootstrap` in the wrong order, and with `up` and
+//! `invite`.
 
 use test_support::Peer;
 use test_support::hosts::Host;
@@ -93,7 +94,8 @@ async fn four_commands_give_three_hosts_a_cluster_that_shares_files() {
     let file = lab.dir().join("file");
     let content = "added on one host";
     std::fs::write(&file, content).unwrap();
-    // The upload is repeated, because it is refused until the peer has enough metrics to allocate it.
+    // The upload is repeated, because it is refused until the peer has enough metrics to allocate
+    // it.
     let mut cid = String::new();
     let is_added = async || {
         cid = ctl(

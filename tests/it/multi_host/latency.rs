@@ -1,4 +1,5 @@
-//! Tests an upload over a link with a long round-trip time. A TCP proxy adds the delay, so no namespace is needed.
+//! Tests an upload over a link with a long round-trip time. A TCP proxy adds the delay, so no
+//! namespace is needed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +17,12 @@ use super::{add, only_on, start_cluster, wait_for_metrics};
 
 const ONE_WAY_DELAY: Duration = Duration::from_millis(75);
 
-/// Twice the initial receive window of a stream. A stream whose window cannot grow never has this much in flight.
+/// Twice the initial receive window of a stream. A stream whose window cannot grow never has this
+/// much in flight.
 const GROWN_WINDOW: usize = 512 << 10;
 
-/// After this many bytes, the proxy pauses delivery once, so that even a slow sender fills its window.
+/// After this many bytes, the proxy pauses delivery once, so that even a slow sender fills its
+/// window.
 const PAUSE_AFTER: usize = 12 << 20;
 
 /// Maximum length of the pause. It ends as soon as more than [`GROWN_WINDOW`] bytes were in flight.

@@ -17,7 +17,8 @@ async fn containers_with_published_ports_reach_each_other_and_share_files() {
     start_cluster(&mut peers, &first).await;
     wait_until_connected(&peers).await;
 
-    // The second and third peer were never given each other's addresses, and only the second node stores the file.
+    // The second and third peer were never given each other's addresses, and only the second node
+    // stores the file.
     wait_for_metrics(&peers[1..]).await;
     let content = "from one container to another";
     let cid = add(
@@ -33,7 +34,8 @@ async fn containers_with_published_ports_reach_each_other_and_share_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn peers_behind_nat_reach_each_other_through_a_relay() {
     let Some(lab) = lab_with_lan() else { return };
-    // AutoNAT ignores private and documentation addresses, so these look public. They have no route out of the lab.
+    // AutoNAT ignores private and documentation addresses, so these look public. They have no route
+    // out of the lab.
     let hosts = [
         lab.host("lan", "11.0.0.1/24"),
         lab.host_behind_nat("lan", "11.0.0.2/24", &[]),

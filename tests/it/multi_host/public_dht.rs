@@ -1,4 +1,5 @@
-//! Tests how embedded nodes stay in a simulated public DHT of Kubo daemons, and `doctor --cid`. It needs `KUBO_BIN`.
+//! Tests how embedded nodes stay in a simulated public DHT of Kubo daemons, and `doctor --cid`. It
+//! needs `KUBO_BIN`.
 
 use std::fs;
 use std::process::Stdio;

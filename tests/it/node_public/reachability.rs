@@ -1,4 +1,5 @@
-//! Tests which public addresses a node behind a NAT announces, and that its provider records follow them.
+//! Tests which public addresses a node behind a NAT announces, and that its provider records follow
+//! them.
 
 use serde_json::{Value, json};
 use test_support::eventually;

@@ -57,7 +57,8 @@ async fn mfs_root_is_replicated_without_disturbing_the_users_pins() {
         .await
         .unwrap();
 
-    // MFS links to a file whose blocks only another peer has. The link must protect them once the pin is gone.
+    // MFS links to a file whose blocks only another peer has. The link must protect them once the
+    // pin is gone.
     let linked = add_elsewhere(&members, "chunker=size-4", b"only on another peer").await;
     succeed(
         peer,
@@ -138,7 +139,8 @@ async fn mfs_is_restored_on_another_peer_and_after_the_loss_of_the_repository() 
         super::wait_for_replica(&members, at, &root).await;
     }
 
-    // Emptying MFS directly on the daemon looks like the loss of its repository. A later write must not replace the pin.
+    // Emptying MFS directly on the daemon looks like the loss of its repository. A later write must
+    // not replace the pin.
     let peer = &members.peers[0];
     assert_eq!(
         command(

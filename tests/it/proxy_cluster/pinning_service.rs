@@ -1,4 +1,5 @@
-//! Tests that the pinning service follows the local pinset, and keeps a replaced pin for its successor.
+//! Tests that the pinning service follows the local pinset, and keeps a replaced pin for its
+//! successor.
 
 use serde_json::{Value, json};
 use test_support::{Peer, eventually};

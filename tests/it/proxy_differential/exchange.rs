@@ -156,7 +156,8 @@ impl Output {
             .collect()
     }
 
-    /// Shows Kubo's output and the proxy's. Long bodies are shown from shortly before their first difference.
+    /// Shows Kubo's output and the proxy's. Long bodies are shown from shortly before their first
+    /// difference.
     pub(super) fn contrast(&self, proxy: &Self) -> String {
         let n_equal = self
             .body

@@ -1,6 +1,7 @@
 //! Chooses the next command from the seed and from the state of the single Kubo daemon.
 //!
-//! A command that needs a block which that daemon lacks always has `offline` or `timeout`, so none waits for long.
+//! A command that needs a block which that daemon lacks always has `offline` or `timeout`, so none
+//! waits for long.
 
 use cluster_compat::testing::chance::Chance;
 use cluster_compat::types::Cid;
@@ -9,7 +10,8 @@ use super::exchange::{Command, Output, Part};
 use super::reference::{Presence, Reference};
 use super::uploads::{self, Choices as _, PIN_NAMES};
 
-/// Number of CIDs from earlier responses that are kept as arguments. A new one replaces a random one.
+/// Number of CIDs from earlier responses that are kept as arguments. A new one replaces a random
+/// one.
 const MAX_KNOWN_CIDS: usize = 80;
 
 /// Number of exported CARs that are kept, so that content can be imported after it was collected.
@@ -18,7 +20,8 @@ const MAX_CARS: usize = 8;
 /// Number of reads that follow each garbage collection.
 const N_READS_AFTER_GC: usize = 8;
 
-/// Largest tree that is copied within MFS. Without a limit, copies of copies would grow exponentially.
+/// Largest tree that is copied within MFS. Without a limit, copies of copies would grow
+/// exponentially.
 const MAX_COPIED_BYTES: u64 = 20_000;
 
 /// Timeout of commands that wait for a block which no daemon has.
@@ -157,7 +160,8 @@ impl Generator {
         }
     }
 
-    /// Chooses content that an earlier response named. It may have been collected since, or never been stored.
+    /// Chooses content that an earlier response named. It may have been collected since, or never
+    /// been stored.
     async fn any(&mut self) -> Target {
         let cid = self.chance.pick(&self.known_cids);
         self.target(cid).await
@@ -261,8 +265,8 @@ impl Generator {
         import
     }
 
-    /// Only the first argument is ever one that fails. After a later one, Kubo would keep the pins of those before it,
-    /// whereas a failed command leaves no new pin in a cluster.
+    /// Only the first argument is ever one that fails. After a later one, Kubo would keep the pins
+    /// of those before it, whereas a failed command leaves no new pin in a cluster.
     async fn pin_add(&mut self) -> Command {
         let mut add = Command::new("pin/add");
         self.chance.maybe(3, &mut add, "name", &PIN_NAMES);
@@ -325,7 +329,8 @@ impl Generator {
             Some(target) if !self.chance.one_in(8) => target,
             _ => self.any().await,
         };
-        // Kubo would keep the direct pin beside the new recursive one, but the pinset has one pin per CID.
+        // Kubo would keep the direct pin beside the new recursive one, but the pinset has one pin
+        // per CID.
         if self
             .reference
             .pins("direct")
@@ -372,7 +377,8 @@ impl Generator {
             "unknown",
         ];
         match n_args {
-            // If some of several arguments are indirect pins, Kubo reports the results for the wrong arguments.
+            // If some of several arguments are indirect pins, Kubo reports the results for the
+            // wrong arguments.
             2 => ls.set("type", self.chance.pick(&["recursive", "direct"])),
             _ => self.chance.maybe(2, &mut ls, "type", &types),
         }
@@ -393,8 +399,9 @@ impl Generator {
         verify
     }
 
-    /// Walks down from the MFS root. Returns the directory in which the walk ended, with a slash at its end, and the
-    /// path of one of its entries. If the directory is empty, that path does not exist.
+    /// Walks down from the MFS root. Returns the directory in which the walk ended, with a slash at
+    /// its end, and the path of one of its entries. If the directory is empty, that path does not
+    /// exist.
     async fn mfs_walk(&mut self) -> (String, String) {
         let mut directory = "/".to_owned();
         loop {
@@ -405,7 +412,8 @@ impl Generator {
                 self.chance.pick(&entries)
             };
             let path = format!("{directory}{name}");
-            // A change in a directory that has a modification time sets it to the current time, so CIDs would differ.
+            // A change in a directory that has a modification time sets it to the current time, so
+            // CIDs would differ.
             if !is_directory
                 || self.chance.one_in(3)
                 || self.reference.stat(&path).await.get("Mtime").is_some()
@@ -436,7 +444,8 @@ impl Generator {
                 mkdir
             }
             2..5 => {
-                // If a file has a modification time, a write sets it to the current time, and the CIDs would differ.
+                // If a file has a modification time, a write sets it to the current time, and the
+                // CIDs would differ.
                 let has_time = self.reference.stat(&old).await.get("Mtime").is_some();
                 let path = if has_time || self.chance.one_in(2) {
                     new

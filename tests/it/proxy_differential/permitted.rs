@@ -1,5 +1,5 @@
-//! All permitted differences between Kubo's responses and the proxy's, each with its reason. One difference in state is
-//! permitted too: see `Reference::restore_names`.
+//! All permitted differences between Kubo's responses and the proxy's, each with its reason. One
+//! difference in state is permitted too: see `Reference::restore_names`.
 
 use serde_json::Value;
 
@@ -16,8 +16,8 @@ pub(super) fn normalize(command: &Command, mut output: Output) -> Output {
     let has = |name| command.option(name).is_some();
     let body = &mut output.body;
     match command.path {
-        // The blocks that garbage collection removes. A cluster has several replicas of a block, and cached copies.
-        // The reads that follow check what is left.
+        // The blocks that garbage collection removes. A cluster has several replicas of a block,
+        // and cached copies. The reads that follow check what is left.
         "repo/gc" => drop_lines(body, |line| {
             line.get("Key").is_some() && line.get("Error").is_none()
         }),
@@ -28,19 +28,21 @@ pub(super) fn normalize(command: &Command, mut output: Output) -> Output {
         "pin/add" if has("progress") => {
             drop_lines(body, |line| line.is_object() && line["Pins"].is_null())
         }
-        // The pin after "indirect through", if several pins contain the block. Kubo names the first that it finds.
+        // The pin after "indirect through", if several pins contain the block. Kubo names the first
+        // that it finds.
         "pin/ls" if command.has_several_ancestors => {
             let ancestor = regex::bytes::Regex::new("indirect through [[:alnum:]]+").unwrap();
             *body = ancestor
                 .replace_all(body, &b"indirect through a pin"[..])
                 .into_owned();
         }
-        // The time of an archive entry that has none of its own, for which Kubo uses the current time, and the order
-        // of the entries, because Kubo reads sharded directories concurrently.
+        // The time of an archive entry that has none of its own, for which Kubo uses the current
+        // time, and the order of the entries, because Kubo reads sharded directories concurrently.
         "get" => *body = list_archive(body),
         _ => {}
     }
-    // The order of lines that Kubo takes from a hash map, from its datastore or from a concurrent traversal.
+    // The order of lines that Kubo takes from a hash map, from its datastore or from a concurrent
+    // traversal.
     let is_unordered = match command.path {
         "pin/ls" => !(has("arg") && has("stream")),
         "ls" => has("stream"),

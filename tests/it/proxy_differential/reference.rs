@@ -1,4 +1,5 @@
-//! Asks the single Kubo daemon about its state, without changing it and without waiting for the network.
+//! Asks the single Kubo daemon about its state, without changing it and without waiting for the
+//! network.
 
 use std::collections::HashMap;
 
@@ -112,8 +113,8 @@ impl Reference {
         names
     }
 
-    /// Gives back the names that pins had `before` a command. Kubo erases a name if the CID is pinned again without
-    /// one, whereas the cluster keeps it on purpose.
+    /// Gives back the names that pins had `before` a command. Kubo erases a name if the CID is
+    /// pinned again without one, whereas the cluster keeps it on purpose.
     pub(super) async fn restore_names(&self, before: &HashMap<String, (String, bool)>) {
         for (cid, (name, is_recursive)) in self.names().await {
             if let Some((old, _)) = before
@@ -162,8 +163,9 @@ impl Reference {
             .collect()
     }
 
-    /// Converts an MFS path to a path below the CID of the MFS root. Looking into MFS itself would fill the daemon's
-    /// cache of directory entries, and Kubo may rewrite a sharded directory when it flushes that cache.
+    /// Converts an MFS path to a path below the CID of the MFS root. Looking into MFS itself would
+    /// fill the daemon's cache of directory entries, and Kubo may rewrite a sharded directory when
+    /// it flushes that cache.
     async fn immutable_path(&self, path: &str) -> String {
         if path.starts_with("/ipfs/") {
             return path.to_owned();

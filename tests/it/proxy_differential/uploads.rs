@@ -71,7 +71,8 @@ fn push_tree(
     depth: usize,
     has_metadata: bool,
 ) {
-    // Kubo reads a mode without a time as the time zero, which `files/stat` hides and a later write updates.
+    // Kubo reads a mode without a time as the time zero, which `files/stat` hides and a later write
+    // updates.
     let choices = [
         "",
         "?mode=0640&mtime=900000000",

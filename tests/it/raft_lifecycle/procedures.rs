@@ -4,7 +4,8 @@ use test_support::{Peer, SECRET, eventually, service};
 
 use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
 
-/// Takes a backup through the first peer, pins one more CID, and stops the cluster. Returns the backup's path.
+/// Takes a backup through the first peer, pins one more CID, and stops the cluster. Returns the
+/// backup's path.
 async fn back_up_and_stop(cluster: &mut Deployment) -> String {
     let file = cluster.peer(0).path("pins.backup").display().to_string();
     let host = format!("/unix{}", cluster.peer(0).path("rest").display());
@@ -37,8 +38,8 @@ async fn restore(style: Style, importer: usize) {
     let n_in_backup = cluster.n_pins;
     let file = back_up_and_stop(&mut cluster).await;
     cluster.state(importer, &["import", "--force", &file]);
-    // The other peers start before the peer that imported the backup, and must not form an empty cluster while they
-    // wait for it.
+    // The other peers start before the peer that imported the backup, and must not form an empty
+    // cluster while they wait for it.
     for n in ALL.into_iter().filter(|n| *n != importer) {
         cluster.state(n, &["cleanup", "--force"]);
     }
@@ -90,8 +91,8 @@ async fn backup_is_restored_on_new_machines_through_a_peer_with_bootstrap() {
     .await
     .unwrap();
     if !cluster.peer(2).is_running() {
-        // On an overloaded machine, the first peer can found a new cluster before the others contact it. The imported
-        // pinset must not be discarded in that case.
+        // On an overloaded machine, the first peer can found a new cluster before the others
+        // contact it. The imported pinset must not be discarded in that case.
         assert!(
             !cluster.peer(2).path("raft.old.0").exists(),
             "{}",
@@ -287,8 +288,8 @@ async fn peer_with_a_duplicate_identity_and_no_bootstrap_stops() {
     cluster.heal(&ALL).await;
     assert!(!cluster.peer(member).path("raft.old.0").exists());
 
-    // Follow the advice in the log of the peer with the duplicate identity. With a new identity, it joins as a fourth
-    // member.
+    // Follow the advice in the log of the peer with the duplicate identity. With a new identity, it
+    // joins as a fourth member.
     let fresh = Peer::init_raft(&cluster.members.daemons[0], SECRET, |_| {});
     std::fs::copy(fresh.path("identity.json"), twin.path("identity.json")).unwrap();
     assert!(

@@ -1,8 +1,9 @@
-//! Restarts, wipes, restores and removes Raft members in a seeded random order, while clients pin through every peer.
+//! Restarts, wipes, restores and removes Raft members in a seeded random order, while clients pin
+//! through every peer.
 //!
-//! Only one member at a time loses its disk, so a quorum always keeps its data. If a second cluster ever formed, the
-//! pins that it acknowledged would be missing at the end. `LIFECYCLE_SEED` sets the seed and `LIFECYCLE_STEPS` the
-//! number of faults. The seed does not determine the timing.
+//! Only one member at a time loses its disk, so a quorum always keeps its data. If a second cluster
+//! ever formed, the pins that it acknowledged would be missing at the end. `LIFECYCLE_SEED` sets
+//! the seed and `LIFECYCLE_STEPS` the number of faults. The seed does not determine the timing.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -52,8 +53,8 @@ async fn halt(deployment: &mut Deployment, n: usize, rng: &mut Chance) {
     }
 }
 
-/// Brings a removed member back. Without `--bootstrap`, the member exits with a suggested command, which this function
-/// runs.
+/// Brings a removed member back. Without `--bootstrap`, the member exits with a suggested command,
+/// which this function runs.
 async fn readmit(deployment: &mut Deployment, n: usize) {
     if !deployment.lines[n].is_empty() {
         return;
@@ -85,8 +86,8 @@ async fn inject(deployment: &mut Deployment, fault: Fault, rng: &mut Chance) {
             for file in ["peerstore", "raft-member.json"] {
                 std::fs::remove_file(deployment.peer(victim).path(file)).unwrap();
             }
-            // Keep the other members running, because a peer that lost all its data can only learn from another member
-            // that this is not its first start.
+            // Keep the other members running, because a peer that lost all its data can only learn
+            // from another member that this is not its first start.
             return;
         }
         Fault::Remove | Fault::RemoveWhileOffline => {
@@ -94,7 +95,8 @@ async fn inject(deployment: &mut Deployment, fault: Fault, rng: &mut Chance) {
             return readmit(deployment, victim).await;
         }
     }
-    // The hardest case is that the damaged member starts while one or both of the others are offline.
+    // The hardest case is that the damaged member starts while one or both of the others are
+    // offline.
     for other in [second, third].into_iter().take(rng.below(3)) {
         halt(deployment, other, rng).await;
     }

@@ -50,7 +50,8 @@ async fn accidental_founder_stops_when_its_real_cluster_returns() {
     .await
     .unwrap();
     cluster.heal(&ALL).await;
-    // Only a cluster with a leader counts. If the peer restarts during the others' election, it has to stop again.
+    // Only a cluster with a leader counts. If the peer restarts during the others' election, it has
+    // to stop again.
     assert!(
         !cluster.peer(0).logged("Start it again").is_empty(),
         "{}",
@@ -145,8 +146,8 @@ async fn rolling_upgrade_from_an_earlier_release_keeps_the_cluster() {
             cluster.peer(n).use_tested_program();
             cluster.heal(&ALL).await;
             assert!(!cluster.peer(n).path("raft.old.0").exists());
-            // An upgraded peer that loses its Raft directory must rejoin its cluster, even if the other peers have not
-            // been upgraded.
+            // An upgraded peer that loses its Raft directory must rejoin its cluster, even if the
+            // other peers have not been upgraded.
             cluster.stop(&[n]).await;
             remove_directory(&cluster.peer(n).path("raft"));
             cluster.heal(&ALL).await;

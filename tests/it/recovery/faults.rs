@@ -1,4 +1,5 @@
-//! Tests crashes at every step of an import or a cleanup, unusual data directories, and a database that fails to write.
+//! Tests crashes at every step of an import or a cleanup, unusual data directories, and a database
+//! that fails to write.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -184,8 +185,8 @@ async fn unrecoverable_write_failure_stops_the_process() {
             "raft" => Peer::init_raft_program(program.into(), &daemon, SECRET, |_| {}),
             _ => Peer::init_program(program.into(), &daemon, |_| {}),
         };
-        // Even with `--leave`, a peer that exits because of a database failure must not leave its cluster and wipe its
-        // state.
+        // Even with `--leave`, a peer that exits because of a database failure must not leave its
+        // cluster and wipe its state.
         peer.start_with(&["--leave"]).await;
         assert_eq!(
             peer.rest("POST", &format!("/pins/{}", cid(0))).await.status,
@@ -195,8 +196,8 @@ async fn unrecoverable_write_failure_stops_the_process() {
         assert_eq!(before.len(), 1);
 
         fs::write(&trigger, "").unwrap();
-        // Send a write to trigger the database failure. Ignore the response, because the peer may exit before sending
-        // it.
+        // Send a write to trigger the database failure. Ignore the response, because the peer may
+        // exit before sending it.
         drop(send(&peer.client("rest"), "POST", &format!("/pins/{}", cid(1))).await);
         assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
         let line = format!("{database} cannot write any more (MDB_PANIC)");

@@ -1,6 +1,8 @@
-//! The real CRDT core, driven by tasks instead of a thread, and replicated over the simulated network.
+//! The real CRDT core, driven by tasks instead of a thread, and replicated over the simulated
+//! network.
 //!
-//! It has no batching, snapshots, compaction or index. An untrusted peer is a follower, and so writes nothing.
+//! It has no batching, snapshots, compaction or index. An untrusted peer is a follower, and so
+//! writes nothing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,7 +31,8 @@ use super::{Disk, peer_id, simulate};
 const TOPIC: &str = "crdt";
 /// Minimum interval between two announcements, as in the `crdt` crate.
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(50);
-/// How long a block may be unavailable before the core is told so, and how often it is looked for until then.
+/// How long a block may be unavailable before the core is told so, and how often it is looked for
+/// until then.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 const FETCH_EVERY: Duration = Duration::from_secs(1);
 /// Number of DAG nodes that arrive in one round trip.
@@ -91,7 +94,8 @@ impl Replica {
         replica
     }
 
-    /// Passes an event to the core in a transaction of its own. Returns which replacements were applied.
+    /// Passes an event to the core in a transaction of its own. Returns which replacements were
+    /// applied.
     async fn handle(&self, event: Event<'_>) -> Result<Vec<bool>, Error> {
         let _writing = self
             .writing

@@ -1,7 +1,8 @@
-//! A model of the IPFS daemons: blocks, pins, slow downloads from each other, and garbage collection.
+//! A model of the IPFS daemons: blocks, pins, slow downloads from each other, and garbage
+//! collection.
 //!
-//! A DAG is a chain of blocks, so a daemon's part of it is a number. Tests read the daemons' blocks here, not through a
-//! peer.
+//! A DAG is a chain of blocks, so a daemon's part of it is a number. Tests read the daemons' blocks
+//! here, not through a peer.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -69,7 +70,8 @@ struct Daemon {
     repo: Repo,
     /// Cancelled when the daemon stops.
     run: CancellationToken,
-    /// The DAGs that are being downloaded, which a garbage collection spares. One may occur several times.
+    /// The DAGs that are being downloaded, which a garbage collection spares. One may occur several
+    /// times.
     downloads: Vec<Arc<str>>,
     block_time: Duration,
     storage_max: u64,
@@ -234,7 +236,8 @@ impl Ipfs {
         self.with(at, |daemon| daemon.is_lying = true);
     }
 
-    /// Damages the last block of a daemon's replica. The daemon still lists the pin, and notices only if it reads the DAG.
+    /// Damages the last block of a daemon's replica. The daemon still lists the pin, and notices
+    /// only if it reads the DAG.
     pub(crate) fn corrupt(&self, at: usize, content: &Content) {
         self.with(at, |daemon| {
             daemon

@@ -1,4 +1,5 @@
-//! Builds a peer from the bottom up, as the daemon does, on a simulated disk, network and IPFS daemon.
+//! Builds a peer from the bottom up, as the daemon does, on a simulated disk, network and IPFS
+//! daemon.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The simulated world: machines with a disk, an IPFS daemon and a cluster peer, on a network that can be partitioned.
+//! The simulated world: machines with a disk, an IPFS daemon and a cluster peer, on a network that
+//! can be partitioned.
 
 mod consensus;
 mod daemon;
@@ -41,8 +42,8 @@ pub(crate) const fn mins(n: u64) -> Duration {
     Duration::from_mins(n)
 }
 
-/// Runs a simulation on this thread. The same seed gives the same order of events. `SIM_LOG` is a filter for the peers'
-/// log, such as `info`.
+/// Runs a simulation on this thread. The same seed gives the same order of events. `SIM_LOG` is a
+/// filter for the peers' log, such as `info`.
 pub(crate) fn simulate<T>(seed: u64, scenario: impl Future<Output = T>) -> T {
     let clock: fn(&mut Writer<'_>) -> std::fmt::Result = |out| write!(out, "{}", Time::now());
     let log = std::env::var("SIM_LOG").map(|filter| {
@@ -78,7 +79,8 @@ fn address_of(peer: &PeerId) -> Multiaddr {
         .unwrap()
 }
 
-/// A cluster and everything around it. Machines are numbered from 0, and the peer on machine 2 is named `n2`.
+/// A cluster and everything around it. Machines are numbered from 0, and the peer on machine 2 is
+/// named `n2`.
 pub(crate) struct Sim {
     pub(crate) ids: Vec<PeerId>,
     pub(crate) ipfs: Ipfs,
@@ -87,8 +89,8 @@ pub(crate) struct Sim {
 }
 
 impl Sim {
-    /// Creates machines whose peers know each other's addresses. They have the default configuration, except that repair
-    /// is on. Their daemons run, but their peers do not.
+    /// Creates machines whose peers know each other's addresses. They have the default
+    /// configuration, except that repair is on. Their daemons run, but their peers do not.
     pub(crate) fn new(n_machines: usize) -> Self {
         let ids: Vec<PeerId> = (0..n_machines).map(|n| peer_id(0, n)).collect();
         let machine = |n: usize| {
@@ -167,7 +169,8 @@ impl Sim {
         })
     }
 
-    /// Removes one pin behind the back of a machine's write path, as a Go peer or a killed request does.
+    /// Removes one pin behind the back of a machine's write path, as a Go peer or a killed request
+    /// does.
     pub(crate) async fn remove_from_pinset(&self, at: usize, content: &Content) {
         let consensus = &self.machines[at]
             .process
@@ -249,7 +252,8 @@ impl Sim {
         self.ipfs.partition(side);
     }
 
-    /// Heals the network and connects two peers at once, before they can have exchanged any message.
+    /// Heals the network and connects two peers at once, before they can have exchanged any
+    /// message.
     pub(crate) fn reconnect(&self, a: usize, b: usize) {
         self.partition(&[]);
         self.switch.connect(self.ids[a], self.ids[b]);
@@ -268,7 +272,8 @@ impl Sim {
             .cluster
     }
 
-    /// Waits until a condition holds, and returns how long that took. Panics with `what` after `limit`.
+    /// Waits until a condition holds, and returns how long that took. Panics with `what` after
+    /// `limit`.
     pub(crate) async fn until(
         &self,
         what: &str,
@@ -305,7 +310,8 @@ impl Drop for Sim {
         if !std::thread::panicking() {
             self.check_tasks();
         }
-        // The components of a peer refer to each other, so dropping them would not free the databases.
+        // The components of a peer refer to each other, so dropping them would not free the
+        // databases.
         self.machines
             .iter()
             .for_each(|machine| machine.disk.erase());

@@ -1,7 +1,8 @@
 //! An in-memory network with latency and partitions.
 //!
-//! A connection exists once one peer has dialled another, and is cut by a crash or a partition. Gossip reaches every peer
-//! that a path of connections leads to. RPC calls run the real client and server over in-memory streams.
+//! A connection exists once one peer has dialled another, and is cut by a crash or a partition.
+//! Gossip reaches every peer that a path of connections leads to. RPC calls run the real client and
+//! server over in-memory streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -42,8 +42,8 @@ impl Sim {
             .await
     }
 
-    /// Gives the numbered DAGs to a machine's daemon and pins them through its peer. Waits until exactly the allocated
-    /// peers hold them.
+    /// Gives the numbered DAGs to a machine's daemon and pins them through its peer. Waits until
+    /// exactly the allocated peers hold them.
     pub(crate) async fn store(
         &self,
         via: usize,
@@ -75,7 +75,8 @@ impl Sim {
         contents
     }
 
-    /// Returns the machines that a pin is allocated to in one machine's database, in ascending order.
+    /// Returns the machines that a pin is allocated to in one machine's database, in ascending
+    /// order.
     pub(crate) fn allocations(&self, at: usize, content: &Content) -> Vec<usize> {
         let pin = self.disk(at).pinset().get(&content.cid).unwrap();
         let peers = pin.and_then(|pin| pin.allocations).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! A model of the IPFS proxy of a lower cluster, as the daemon of an upper peer.
 //!
-//! The lower cluster is a simulated one of its own. In the model of a Go proxy, it lists each pin as soon as it has
-//! accepted it, and any unpin removes the whole pin.
+//! The lower cluster is a simulated one of its own. In the model of a Go proxy, it lists each pin
+//! as soon as it has accepted it, and any unpin removes the whole pin.
 
 use std::fmt;
 use std::sync::Arc;

@@ -16,7 +16,8 @@ pub(crate) struct Sharded {
 }
 
 impl Sim {
-    /// Defines the shards of a DAG, without giving them to any daemon. Unless `is_whole` is set, they lack its root block.
+    /// Defines the shards of a DAG, without giving them to any daemon. Unless `is_whole` is set,
+    /// they lack its root block.
     pub(crate) fn shard(&self, root: &Content, is_whole: bool) -> Sharded {
         let block = |n: u8| wire::crdt_pb::node_cid(&[&root.cid.to_bytes()[..], &[n]].concat());
         let last = if is_whole { root.cid } else { block(1) };

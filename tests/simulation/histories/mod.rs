@@ -1,6 +1,8 @@
-//! Seeded histories that mix writes with faults and operators' commands. `oracle` has the properties that they check.
+//! Seeded histories that mix writes with faults and operators' commands. `oracle` has the
+//! properties that they check.
 //!
-//! `CLUSTER_HISTORIES=n` runs `n` histories, and `CLUSTER_SEED=n` replays one. With `--nocapture` it prints its steps.
+//! `CLUSTER_HISTORIES=n` runs `n` histories, and `CLUSTER_SEED=n` replays one. With `--nocapture`
+//! it prints its steps.
 
 mod oracle;
 mod stacks;
@@ -22,8 +24,8 @@ use crate::harness::{Content, Disk, Repo, Sim, on, replicas, secs, simulate};
 const HISTORIES: u64 = 6;
 /// Number of steps in one history.
 const STEPS: usize = 16;
-/// One history in this many starts with thousands of pins, and another one has a dozen peers or more. They are slow
-/// in a debug build, so the default run has neither.
+/// One history in this many starts with thousands of pins, and another one has a dozen peers or
+/// more. They are slow in a debug build, so the default run has neither.
 const LARGE_EVERY: u64 = 25;
 
 struct History {
@@ -224,7 +226,8 @@ impl History {
         self.oracle.on_disturbance();
     }
 
-    /// Restores a machine's database, its repository or both from their last image, or takes an image.
+    /// Restores a machine's database, its repository or both from their last image, or takes an
+    /// image.
     async fn image_or_restore(&mut self, at: usize) {
         let image = (self.sim.disk(at).image(), self.sim.ipfs.image(at));
         let Some((disk, repo)) = self.images.insert(at, image) else {

@@ -1,4 +1,5 @@
-//! The properties of a history. They are judged by the blocks in the simulated daemons, not by what a peer reports.
+//! The properties of a history. They are judged by the blocks in the simulated daemons, not by what
+//! a peer reports.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,13 +11,14 @@ use tokio::time::Instant;
 
 use crate::harness::{Content, Sim, mins, secs};
 
-/// How long after a fault a peer may still say `healthy` or "drained": two ping intervals until a peer is offline, and
-/// one more until a report has expired.
+/// How long after a fault a peer may still say `healthy` or "drained": two ping intervals until a
+/// peer is offline, and one more until a report has expired.
 const DETECTION_TIME: Duration = secs(50);
-/// How long a new pin without any replica may pass for a first download: `pin_timeout`, and a report's age.
+/// How long a new pin without any replica may pass for a first download: `pin_timeout`, and a
+/// report's age.
 const FIRST_DOWNLOAD_TIME: time::Duration = time::Duration::from_secs(150);
-/// How long the repairs may take once the faults have ended. It covers the longest backoff of a failed pin, and the grace
-/// period of a peer that has been flapping.
+/// How long the repairs may take once the faults have ended. It covers the longest backoff of a
+/// failed pin, and the grace period of a peer that has been flapping.
 const REPAIR_TIME: Duration = mins(45);
 
 #[derive(Default)]
@@ -46,7 +48,8 @@ impl Oracle {
         self.disturbed_at = Some(Instant::now());
     }
 
-    /// Gives up the content that a fault has just left without a holder, or without a pin in any database.
+    /// Gives up the content that a fault has just left without a holder, or without a pin in any
+    /// database.
     pub(super) fn on_destroyed(&mut self, sim: &Sim) {
         let pinsets: Vec<_> = (0..sim.ids.len()).map(|at| sim.disk(at).pinset()).collect();
         let is_recorded = |content: &Content| {
@@ -125,7 +128,8 @@ impl Oracle {
         }
     }
 
-    /// Truth: a peer that is safe to stop has no pin that the remaining peers lack. There is no detection time.
+    /// Truth: a peer that is safe to stop has no pin that the remaining peers lack. There is no
+    /// detection time.
     pub(super) async fn check_safe_to_stop(&self, sim: &Sim, via: usize, of: usize) {
         let before = self.needing(sim, via, of).await;
         let Ok(at_risk) = sim.at_risk(via, of).await else {
@@ -141,7 +145,8 @@ impl Oracle {
         }
     }
 
-    /// Returns the pins that are allocated to the machine `of`, and that apart from it only drained peers hold.
+    /// Returns the pins that are allocated to the machine `of`, and that apart from it only drained
+    /// peers hold.
     async fn needing(&self, sim: &Sim, via: usize, of: usize) -> BTreeSet<Content> {
         let drained: Vec<_> = sim
             .peer(via)
@@ -165,7 +170,8 @@ impl Oracle {
             .collect()
     }
 
-    /// Progress: every pin that still has a holder regains its replicas, up to its maximum or on all running peers.
+    /// Progress: every pin that still has a holder regains its replicas, up to its maximum or on
+    /// all running peers.
     pub(super) async fn check_progress(&self, sim: &Sim) {
         let running: Vec<usize> = (0..sim.ids.len())
             .filter(|at| sim.is_running(*at))

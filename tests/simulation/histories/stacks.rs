@@ -1,4 +1,5 @@
-//! Stacked clusters: an upper cluster whose daemons are lower clusters. Everything is judged by the blocks at the bottom.
+//! Stacked clusters: an upper cluster whose daemons are lower clusters. Everything is judged by the
+//! blocks at the bottom.
 //!
 //! `STACK_HISTORIES=n` runs `n` seeded histories, and `STACK_SEED=n` replays one.
 
@@ -9,7 +10,8 @@ use tokio::time::sleep;
 
 use crate::harness::{Content, Lower, Sim, mins, on, replicas, secs, simulate};
 
-/// The upper cluster is n0 to n2. The daemon of n1 is the cluster of n3 and n4, and that of n2 is the cluster of n5.
+/// The upper cluster is n0 to n2. The daemon of n1 is the cluster of n3 and n4, and that of n2 is
+/// the cluster of n5.
 async fn stack(kind: Lower) -> Sim {
     let mut sim = Sim::new(6);
     for cluster in [&[0, 1, 2][..], &[3, 4], &[5]] {

@@ -1,5 +1,6 @@
-//! Seeded histories about the question "is it stored?": sharded pins, replaced pins, published names, a follower that
-//! lies, and corrupt replicas. Whatever has released other content, or is reported as stored, must be on a daemon.
+//! Seeded histories about the question "is it stored?": sharded pins, replaced pins, published
+//! names, a follower that lies, and corrupt replicas. Whatever has released other content, or is
+//! reported as stored, must be on a daemon.
 //!
 //! `STORED_HISTORIES=n` runs `n` histories, and `STORED_SEED=n` replays one.
 
@@ -162,7 +163,8 @@ impl History {
             .await;
     }
 
-    /// A secret pins shards that lack the root block, as an older peer lets it. Then a user pins the real file.
+    /// A secret pins shards that lack the root block, as an older peer lets it. Then a user pins
+    /// the real file.
     async fn pin_over_incomplete_shards(&mut self, via: usize) {
         let file = self.new_file(via, false, false);
         self.note(format!(
@@ -184,7 +186,8 @@ impl History {
         }
     }
 
-    /// A sharded file is unpinned on one side of a partition and pinned again on the other, which holds it.
+    /// A sharded file is unpinned on one side of a partition and pinned again on the other, which
+    /// holds it.
     async fn unpin_and_pin_apart(&mut self, via: usize) {
         let file = self.new_file(via, true, true);
         let other = (via + 1) % MEMBERS.len();
@@ -214,7 +217,8 @@ impl History {
         self.kept.extend(is_pinned.then_some(file));
     }
 
-    /// An unpin is killed after it has removed the root, or after it has removed a part as a Go peer does.
+    /// An unpin is killed after it has removed the root, or after it has removed a part as a Go
+    /// peer does.
     async fn kill_unpin(&mut self, via: usize) {
         let Some(File {
             root,
@@ -235,7 +239,8 @@ impl History {
         self.sim.remove_from_pinset(via, removed).await;
     }
 
-    /// All replicas of a file but one rot, and the machine with that one is retired if the cluster allows it.
+    /// All replicas of a file but one rot, and the machine with that one is retired if the cluster
+    /// allows it.
     async fn rot_and_retire(&mut self, at: usize) {
         let file = self.new_file(at, true, false);
         let options = if self.chance.one_in(3) {
@@ -340,7 +345,8 @@ impl History {
         }
     }
 
-    /// In the end each root has its parts, no part lacks a root, and no lost file passes for healthy.
+    /// In the end each root has its parts, no part lacks a root, and no lost file passes for
+    /// healthy.
     async fn finish(&self) {
         sleep(mins(4)).await;
         let sim = &self.sim;

@@ -147,7 +147,8 @@ impl History {
             0
         };
         let ended = match (kind, successor.map(|other| Content::new(other).cid)) {
-            // The users' requests also end the claims of others, which may be renewed on the other side.
+            // The users' requests also end the claims of others, which may be renewed on the other
+            // side.
             _ if self.is_partitioned && party.is_client() => return,
             (1, Some(successor)) => api.release_pin_for(cid, successor, requester).await,
             (2, Some(successor)) => api.release_pin_after(cid, successor, requester).await,
@@ -278,7 +279,8 @@ fn content_stays_while_any_claim_is_live_in_random_histories() {
                     parties(&history.sim, at, &Content::new(n))
                         .into_iter()
                         .partition(Party::is_internal);
-                // A claim on one side of a partition undoes the removal of the whole pin on the other.
+                // A claim on one side of a partition undoes the removal of the whole pin on the
+                // other.
                 assert!(
                     found == expected || has_partitions && found.is_superset(&expected),
                     "{n}: {found:?}, not {expected:?}"

@@ -1,4 +1,5 @@
-//! The requests of upper clusters take effect in order, even while the peers change their choice of coordinator.
+//! The requests of upper clusters take effect in order, even while the peers change their choice of
+//! coordinator.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,7 +30,8 @@ async fn release(sim: &Sim, via: usize, content: &Content) {
         .unwrap();
 }
 
-/// Checks that on every machine, a pin has exactly the claims that were made through the machines `expected`.
+/// Checks that on every machine, a pin has exactly the claims that were made through the machines
+/// `expected`.
 fn assert_owners(sim: &Sim, content: &Content, expected: &[usize], seed: u64) {
     let expected: BTreeSet<Party> = expected
         .iter()

@@ -1,4 +1,5 @@
-//! Every trusted peer learns the sizes and file names of pins, whoever holds the content and whoever was offline.
+//! Every trusted peer learns the sizes and file names of pins, whoever holds the content and
+//! whoever was offline.
 
 use std::sync::Arc;
 

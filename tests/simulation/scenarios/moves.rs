@@ -1,5 +1,5 @@
-//! Drains, moves and rebalances. A replica exists on its new peer before it leaves the old one, whichever peer receives
-//! the command and whichever peer stops in the meantime.
+//! Drains, moves and rebalances. A replica exists on its new peer before it leaves the old one,
+//! whichever peer receives the command and whichever peer stops in the meantime.
 
 use cluster_compat::api::{ClusterApi as _, ErrorKind};
 use cluster_compat::types::{HealthState, PinMove, PinOptions, ProblemKind};
@@ -197,8 +197,9 @@ fn rebalance_moves_pins_from_full_to_empty_peers() {
         let sim = Sim::started_without_repair(3).await;
         (0..3).for_each(|at| sim.ipfs.set_storage_max(at, 1_000_000));
         let contents = sim.store(0, 0..30, on(&[0, 1])).await;
-        // With 30,000 bytes on each of two peers, a perfect balance is 20,000 bytes per peer. Each full peer moves nine
-        // pins of 1,000 bytes, and its remaining excess is within the tolerance.
+        // With 30,000 bytes on each of two peers, a perfect balance is 20,000 bytes per peer. Each
+        // full peer moves nine pins of 1,000 bytes, and its remaining excess is within the
+        // tolerance.
         let planned = rebalance(&sim, true, None).await;
         assert_eq!(planned.len(), 18);
         assert!(

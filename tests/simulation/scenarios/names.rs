@@ -1,4 +1,5 @@
-//! A published name switches only to replicated content, converges, and keeps its versions against other requests.
+//! A published name switches only to replicated content, converges, and keeps its versions against
+//! other requests.
 
 use cluster_compat::api::{ClusterApi, NameApi, Publication, Requester, Result};
 use cluster_compat::go::time::{Duration, Time};

@@ -16,7 +16,8 @@ fn with_metadata(name: &str, value: String) -> PinOptions {
     }
 }
 
-/// Sends some requests of two secrets, through any entrance. It does not matter whether they succeed.
+/// Sends some requests of two secrets, through any entrance. It does not matter whether they
+/// succeed.
 async fn interfere(sim: &Sim, chance: &mut Chance, content: &Content) {
     for _ in 0..chance.below(4) {
         let api = sim

@@ -43,12 +43,14 @@ fn pins_that_wait_for_a_slow_daemon_do_not_hold_up_others() {
     });
 }
 
-/// Returns how long `n_workers` of five peers take to replace the replicas of a sixth, from the first replacement on.
+/// Returns how long `n_workers` of five peers take to replace the replicas of a sixth, from the
+/// first replacement on.
 fn time_to_replace(n_workers: usize, is_drain: bool) -> Duration {
     const N_PINS: usize = 300;
     simulate(0, async {
         let mut sim = Sim::started_with(6, |at, config| {
-            // The rate is scaled down with the pinset, so that the work outlasts the turns of all peers.
+            // The rate is scaled down with the pinset, so that the work outlasts the turns of all
+            // peers.
             config.cluster.repair.max_pins_per_second = 1;
             config.cluster.follower_mode = (n_workers..5).contains(&at);
         })

@@ -1,4 +1,5 @@
-//! A stub IPFS daemon for benchmarks. It streams its pin list from a file, so it is cheap for any number of pins.
+//! A stub IPFS daemon for benchmarks. It streams its pin list from a file, so it is cheap for any
+//! number of pins.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -32,7 +33,8 @@ impl Daemon {
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = self.multiaddr.clone().into();
     }
 
-    /// Starts a daemon that lists `pins`. It accepts every new pin except CIDs with [`REFUSED_CODEC`].
+    /// Starts a daemon that lists `pins`. It accepts every new pin except CIDs with
+    /// [`REFUSED_CODEC`].
     pub async fn start(pins: impl Iterator<Item = Cid>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let list = dir.path().join("pin-ls");
@@ -108,8 +110,8 @@ async fn serve(socket: TcpStream, list: &Path) -> std::io::Result<()> {
                 tokio::io::copy_buf(&mut list, &mut socket).await?;
                 continue;
             }
-            // A `pin/ls` for a single CID is the peer's check before pinning, so report it as not pinned. The peer
-            // queries several CIDs at once only to verify existing pins.
+            // A `pin/ls` for a single CID is the peer's check before pinning, so report it as not
+            // pinned. The peer queries several CIDs at once only to verify existing pins.
             "pin/ls" if cids.len() == 1 => {
                 refuse(&mut socket, &format!("path '{}' is not pinned", cids[0])).await?;
                 continue;

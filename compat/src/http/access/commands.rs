@@ -12,31 +12,34 @@ use crate::http::respond::{Body, Response};
 use crate::types::Scope;
 
 /// Kubo's response to a missing or wrong secret. (Kubo 0.42.0, `core/corehttp/commands.go`)
-const ACCESS_DENIED: &str = "Kubo RPC Access Denied: Please provide a valid authorization token as defined in the \
-                             API.Authorizations configuration.";
+const ACCESS_DENIED: &str = "Kubo RPC Access Denied: Please provide a valid authorization token as \
+    defined in the API.Authorizations configuration.";
 
 /// The Kubo RPC commands that each token scope permits, separated by spaces.
 const COMMANDS: [(Scope, &str); 4] = [
     (
         Scope::Read,
-        "bitswap/stat bitswap/wantlist block/get block/stat cat cid/base32 cid/bases cid/codecs cid/format cid/hashes \
-         commands dag/export dag/get dag/resolve dag/stat files/ls files/read files/stat get id ls name/pubsub/state \
-         name/resolve pin/ls pin/verify provide/stat refs repo/stat repo/version resolve routing/findpeer \
-         routing/findprovs routing/get stats/bitswap stats/bw stats/provide stats/repo stats/reprovide swarm/addrs \
+        "bitswap/stat bitswap/wantlist block/get block/stat cat cid/base32 cid/bases cid/codecs \
+         cid/format cid/hashes commands dag/export dag/get dag/resolve dag/stat files/ls \
+         files/read files/stat get id ls name/pubsub/state name/resolve pin/ls pin/verify \
+         provide/stat refs repo/stat repo/version resolve routing/findpeer routing/findprovs \
+         routing/get stats/bitswap stats/bw stats/provide stats/repo stats/reprovide swarm/addrs \
          swarm/addrs/listen swarm/addrs/local swarm/peers version",
     ),
     (Scope::Add, "add block/put dag/import dag/put pin/add"),
     (
         Scope::Write,
-        "files/chcid files/chmod files/cp files/flush files/mkdir files/mv files/rm files/touch files/write \
-         name/publish object/patch/add-link object/patch/rm-link pin/rm pin/update routing/provide",
+        "files/chcid files/chmod files/cp files/flush files/mkdir files/mv files/rm files/touch \
+         files/write name/publish object/patch/add-link object/patch/rm-link pin/rm pin/update \
+         routing/provide",
     ),
     (
         Scope::Admin,
-        "block/rm bootstrap bootstrap/add bootstrap/list bootstrap/rm bootstrap/rm/all config config/replace \
-         config/show key/gen key/import key/list key/ls key/rename key/rm log/level log/ls log/tail pin/remote/add \
-         pin/remote/ls pin/remote/rm pin/remote/service/add pin/remote/service/ls pin/remote/service/rm ping \
-         provide/clear refs/local repo/gc repo/verify routing/put routing/reprovide shutdown swarm/connect \
+        "block/rm bootstrap bootstrap/add bootstrap/list bootstrap/rm bootstrap/rm/all config \
+         config/replace config/show key/gen key/import key/list key/ls key/rename key/rm \
+         log/level log/ls log/tail pin/remote/add pin/remote/ls pin/remote/rm \
+         pin/remote/service/add pin/remote/service/ls pin/remote/service/rm ping provide/clear \
+         refs/local repo/gc repo/verify routing/put routing/reprovide shutdown swarm/connect \
          swarm/disconnect swarm/peering/add swarm/peering/ls swarm/peering/rm",
     ),
 ];
@@ -55,10 +58,11 @@ pub fn command_scope(command: &str) -> Option<Scope> {
         .map(|(_, scope)| scope)
 }
 
-/// Returns the permission that a Kubo RPC request requires. Undeclared paths require the `admin` scope.
+/// Returns the permission that a Kubo RPC request requires. Undeclared paths require the `admin`
+/// scope.
 pub fn rpc_permission(request: &Request) -> Permission {
-    // Only a CORS preflight needs no credentials. Other OPTIONS requests are checked, because an IPFS proxy in front of
-    // this server sends them to test its client's credentials.
+    // Only a CORS preflight needs no credentials. Other OPTIONS requests are checked, because an
+    // IPFS proxy in front of this server sends them to test its client's credentials.
     let has = |name| request.headers().contains_key(name);
     if request.method() == Method::OPTIONS
         && has(ORIGIN)
@@ -69,8 +73,8 @@ pub fn rpc_permission(request: &Request) -> Permission {
     }
     let path = mux::lossy(&mux::decoded_path(request.uri()));
     let scope = path.strip_prefix("/api/v0/").and_then(|command| {
-        // `pin/add`, `pin/rm` and `pin/ls` accept their argument as a final path segment. After any other command, an
-        // extra segment may be a subcommand, which must not inherit the scope.
+        // `pin/add`, `pin/rm` and `pin/ls` accept their argument as a final path segment. After any
+        // other command, an extra segment may be a subcommand, which must not inherit the scope.
         let parent = command.rsplit_once('/').map(|(parent, _)| parent);
         command_scope(
             parent

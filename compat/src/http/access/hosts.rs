@@ -1,7 +1,8 @@
 //! `allowed_hosts`: the defence against DNS rebinding.
 //!
-//! A web page can point its own domain at this machine, and is then same-origin with the API. Its requests still carry
-//! that domain in the `Host` header. An IP address or `localhost` cannot be rebound, so these are always allowed.
+//! A web page can point its own domain at this machine, and is then same-origin with the API. Its
+//! requests still carry that domain in the `Host` header. An IP address or `localhost` cannot be
+//! rebound, so these are always allowed.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::go::quote::quote;
 use crate::http::conn::{Handler, PeerAddr, Request};
 use crate::http::refusal::{Refusal, Reject};
 
-/// Wraps `handler` to refuse TCP requests whose host is not in `allowed`. An empty list allows every host.
+/// Wraps `handler` to refuse TCP requests whose host is not in `allowed`. An empty list allows
+/// every host.
 pub(crate) fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
     if allowed.is_empty() {
         return handler;
@@ -45,8 +47,9 @@ pub fn requested_host(request: &Request) -> String {
     String::from_utf8_lossy(host.unwrap_or_default()).to_ascii_lowercase()
 }
 
-/// Returns whether a host is a name or an IP address, with or without a port. Servers disagree about what any other
-/// text means, so a reverse proxy could take it for another host than this peer does.
+/// Returns whether a host is a name or an IP address, with or without a port. Servers disagree
+/// about what any other text means, so a reverse proxy could take it for another host than this
+/// peer does.
 pub fn is_host_well_formed(host: &str) -> bool {
     let (name, port) = host
         .rsplit_once(':')
@@ -75,8 +78,8 @@ pub fn is_host_well_formed(host: &str) -> bool {
     is_valid && port.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Checks a request's host against `allowed`. Both must be in lower case. An entry without a port matches every port.
-/// An empty host is allowed, because browsers always send one.
+/// Checks a request's host against `allowed`. Both must be in lower case. An entry without a port
+/// matches every port. An empty host is allowed, because browsers always send one.
 pub fn is_host_allowed(host: &str, allowed: &[String]) -> bool {
     let Some(authority) = host
         .parse::<Authority>()

@@ -34,11 +34,13 @@ use crate::types::{Party, Scope, TOKEN_PREFIX};
 pub enum Permission {
     /// No credentials are required. Used for health checks and CORS preflights.
     Public,
-    /// The caller needs a token with at least this scope, or credentials from the API's configuration.
+    /// The caller needs a token with at least this scope, or credentials from the API's
+    /// configuration.
     Needs(Scope),
 }
 
-/// The authenticated sender of a request. [`Guard`] stores it in the extensions of each request that it has checked.
+/// The authenticated sender of a request. [`Guard`] stores it in the extensions of each request
+/// that it has checked.
 #[derive(Clone)]
 pub enum Caller {
     /// A caller without valid credentials, on an API that requires none.
@@ -60,7 +62,8 @@ impl Caller {
             .filter(|caller| !matches!(caller, Self::Anonymous))
     }
 
-    /// Returns the [`ClusterApi`] that should handle a request: the session of its scoped token, or else `api`.
+    /// Returns the [`ClusterApi`] that should handle a request: the session of its scoped token, or
+    /// else `api`.
     pub fn api_for(request: &Request, api: &Arc<dyn ClusterApi>) -> Arc<dyn ClusterApi> {
         match Self::of(request) {
             Some(Self::Token(session)) => Arc::clone(&session.api),
@@ -68,7 +71,8 @@ impl Caller {
         }
     }
 
-    /// Returns false if the request was made with a scoped token that may not change existing pins or MFS.
+    /// Returns false if the request was made with a scoped token that may not change existing pins
+    /// or MFS.
     pub(crate) fn may_write(request: &Request) -> bool {
         !matches!(Self::of(request), Some(Self::Token(session)) if session.token.scope < Scope::Write)
     }
@@ -84,7 +88,8 @@ impl Caller {
         }
     }
 
-    /// Returns the cutoff for a request of this caller. Other credentials than scoped tokens change only at a restart.
+    /// Returns the cutoff for a request of this caller. Other credentials than scoped tokens change
+    /// only at a restart.
     fn cutoff(&self) -> Option<Cutoff> {
         let Self::Token(session) = self else {
             return None;
@@ -92,8 +97,8 @@ impl Caller {
         Some(Cutoff::new(session.api.session_ended()))
     }
 
-    /// `name` is the published name that the request reads, publishes or rolls back, if it does. It is empty for the list
-    /// of names, which its handler filters.
+    /// `name` is the published name that the request reads, publishes or rolls back, if it does. It
+    /// is empty for the list of names, which its handler filters.
     fn authorise(
         &self,
         needed: Scope,
@@ -108,7 +113,8 @@ impl Caller {
                     Ok(())
                 } else {
                     Err(Refusal::Forbidden(format!(
-                        "the token {:?} has the scope own, and can only add, list and remove its own pins",
+                        "the token {:?} has the scope own, and can only add, list and remove its \
+                         own pins",
                         token.name
                     )))
                 }
@@ -161,7 +167,8 @@ impl Caller {
     }
 }
 
-/// A configured `Authorization` header value and the path prefixes it may access, as in Kubo's `API.Authorizations`.
+/// A configured `Authorization` header value and the path prefixes it may access, as in Kubo's
+/// `API.Authorizations`.
 pub struct Secret {
     name: String,
     digest: [u8; 32],
@@ -187,8 +194,8 @@ impl Secret {
             .map(|(name, header, paths)| Self::new(name, &header, paths.to_vec()))
     }
 
-    /// Returns the secrets that accept the embedded node's `api_token`, as a bearer token or as a basic-auth password.
-    /// An empty token gives no secrets.
+    /// Returns the secrets that accept the embedded node's `api_token`, as a bearer token or as a
+    /// basic-auth password. An empty token gives no secrets.
     pub fn of_api_token(token: &str) -> Vec<Self> {
         use base64::prelude::{BASE64_STANDARD, Engine as _};
         let basic = |text: String| format!("Basic {}", BASE64_STANDARD.encode(text));
@@ -213,8 +220,8 @@ impl Secret {
         (!self.allows(path.as_bytes())).then(|| Party::secret(&self.name))
     }
 
-    /// Returns whether the secret may access `path`. As in Kubo, every secret may access `/api/v0/version`, because the
-    /// `ipfs` command requests it first.
+    /// Returns whether the secret may access `path`. As in Kubo, every secret may access
+    /// `/api/v0/version`, because the `ipfs` command requests it first.
     fn allows(&self, path: &[u8]) -> bool {
         path == b"/api/v0/version"
             || self
@@ -224,7 +231,8 @@ impl Secret {
     }
 }
 
-/// Middleware that authenticates and authorises requests. The default accepts anonymous callers and no tokens.
+/// Middleware that authenticates and authorises requests. The default accepts anonymous callers and
+/// no tokens.
 #[derive(Default)]
 pub struct Guard {
     passwords: Option<Arc<Credentials>>,
@@ -236,7 +244,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Accepts the users in `passwords`, by password or JWT. If it is `Some`, anonymous callers are refused.
+    /// Accepts the users in `passwords`, by password or JWT. If it is `Some`, anonymous callers are
+    /// refused.
     #[must_use]
     pub fn with_passwords(self, passwords: Option<Credentials>) -> Self {
         Self {
@@ -252,7 +261,8 @@ impl Guard {
         self
     }
 
-    /// Accepts the scoped tokens of `cluster`. If `is_required` is true, anonymous callers are refused.
+    /// Accepts the scoped tokens of `cluster`. If `is_required` is true, anonymous callers are
+    /// refused.
     #[must_use]
     pub fn with_tokens(self, cluster: Option<Arc<dyn ClusterApi>>, is_required: bool) -> Self {
         Self {
@@ -262,7 +272,8 @@ impl Guard {
         }
     }
 
-    /// If `serves_names` is true, accepts the tokens that are limited to publishing on the routes of their names.
+    /// If `serves_names` is true, accepts the tokens that are limited to publishing on the routes
+    /// of their names.
     #[must_use]
     pub(crate) fn with_names(self, serves_names: bool) -> Self {
         Self {
@@ -277,7 +288,8 @@ impl Guard {
         Self { own_routes, ..self }
     }
 
-    /// Returns the name that a request reads, publishes or rolls back, or an empty one if it lists the names.
+    /// Returns the name that a request reads, publishes or rolls back, or an empty one if it lists
+    /// the names.
     fn published_name<'a>(&self, method: &Method, path: &'a [u8]) -> Option<&'a str> {
         let rest = str::from_utf8(path)
             .ok()?
@@ -300,8 +312,8 @@ impl Guard {
         self.passwords.is_none() && self.secrets.is_empty() && !self.requires_token
     }
 
-    /// Wraps `handler` so that it only receives requests whose caller has the permission that `permission_of` returns.
-    /// Other requests get the response that `reject` builds.
+    /// Wraps `handler` so that it only receives requests whose caller has the permission that
+    /// `permission_of` returns. Other requests get the response that `reject` builds.
     pub fn layer(
         self,
         handler: Handler,
@@ -406,8 +418,9 @@ impl Guard {
 }
 
 impl Credentials {
-    /// Wraps `handler` so that it requires these credentials, except for OPTIONS requests and `GET /health`. Refused
-    /// requests get status 401, a body built by `document` and the `custom` headers.
+    /// Wraps `handler` so that it requires these credentials, except for OPTIONS requests and
+    /// `GET /health`. Refused requests get status 401, a body built by `document` and the `custom`
+    /// headers.
     pub fn layer(
         self,
         handler: Handler,

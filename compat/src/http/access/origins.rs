@@ -1,8 +1,8 @@
 //! Protection against cross-site request forgery.
 //!
-//! CORS only hides responses: a browser sends a simple cross-origin POST without a preflight. tower-http's
-//! [`CsrfLayer`] detects such a request by its `Sec-Fetch-Site` and `Origin` headers, as Go's
-//! `net/http.CrossOriginProtection` does.
+//! CORS only hides responses: a browser sends a simple cross-origin POST without a preflight.
+//! tower-http's [`CsrfLayer`] detects such a request by its `Sec-Fetch-Site` and `Origin` headers,
+//! as Go's `net/http.CrossOriginProtection` does.
 
 use std::convert::Infallible;
 
@@ -17,7 +17,8 @@ use crate::http::conn::Request;
 use crate::http::cors::Cors;
 use crate::http::refusal::Refusal;
 
-/// Refuses a write from a web page of another origin, unless the CORS configuration allows that origin and method.
+/// Refuses a write from a web page of another origin, unless the CORS configuration allows that
+/// origin and method.
 pub(crate) fn refuse_cross_origin_writes(request: &Request, cors: &Cors) -> Result<(), Refusal> {
     let method = request.method();
     let origin = request.headers().get(ORIGIN);
@@ -31,17 +32,19 @@ pub(crate) fn refuse_cross_origin_writes(request: &Request, cors: &Cors) -> Resu
         quote(&String::from_utf8_lossy(origin.as_bytes()))
     });
     Err(Refusal::Forbidden(format!(
-        "a web page of {origin} may not send {method} requests; cors_allowed_origins and cors_allowed_methods can allow it"
+        "a web page of {origin} may not send {method} requests; cors_allowed_origins and \
+         cors_allowed_methods can allow it"
     )))
 }
 
-/// Returns whether the headers belong to a browser's cross-origin request, regardless of the request's method.
+/// Returns whether the headers belong to a browser's cross-origin request, regardless of the
+/// request's method.
 pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
     if !headers.contains_key(ORIGIN) && !headers.contains_key("sec-fetch-site") {
         return false;
     }
-    // The headers are tested on a dummy POST request, because `CsrfLayer` allows every GET while the IPFS proxy accepts
-    // writes by GET.
+    // The headers are tested on a dummy POST request, because `CsrfLayer` allows every GET while
+    // the IPFS proxy accepts writes by GET.
     let mut probe = http::Request::new(());
     *probe.method_mut() = Method::POST;
     *probe.headers_mut() = headers.clone();

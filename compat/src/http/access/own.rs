@@ -1,9 +1,10 @@
-//! The few routes that a token with the scope `own` may use. Its [`Session`](crate::api::Session) shows only its own
-//! claims on them.
+//! The few routes that a token with the scope `own` may use. Its [`Session`](crate::api::Session)
+//! shows only its own claims on them.
 
 use http::Method;
 
-/// The API that a [`Guard`](super::Guard) protects, as far as tokens with the scope `own` are concerned.
+/// The API that a [`Guard`](super::Guard) protects, as far as tokens with the scope `own` are
+/// concerned.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum OwnRoutes {
     /// An API that refuses them altogether, such as the IPFS proxy.

@@ -1,4 +1,5 @@
-//! The client of a connection: who it is, what its current request holds, and whether it makes progress.
+//! The client of a connection: who it is, what its current request holds, and whether it makes
+//! progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ tokio::task_local! {
 #[derive(Clone)]
 pub(in crate::http) struct Client(pub(in crate::http) Arc<Shared>);
 
-/// The admission state of a connection. No lock is held across an await, or while a pool is locked by the same call.
+/// The admission state of a connection. No lock is held across an await, or while a pool is locked
+/// by the same call.
 #[derive(Default)]
 pub(in crate::http) struct ClientState {
     request: Mutex<RequestState>,

@@ -13,16 +13,20 @@ use super::client::Client;
 use super::pool::Share;
 use crate::http::respond::{Body, BodyError, Response};
 
-/// Memory of one long response: the buffers towards the client, and those towards the daemon or peer that produces it.
+/// Memory of one long response: the buffers towards the client, and those towards the daemon or
+/// peer that produces it.
 pub const TRANSFER_BYTES: u64 = 1 << 20;
 
-/// A response needs no memory until it has sent this many bytes, so that short responses never wait.
+/// A response needs no memory until it has sent this many bytes, so that short responses never
+/// wait.
 const FREE_BYTES: usize = 16 << 10;
 
-/// How long a download keeps its memory while its response has not begun. A daemon may search for content for hours.
+/// How long a download keeps its memory while its response has not begun. A daemon may search for
+/// content for hours.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts a download only when there is memory for it, so that waiting downloads cost the daemon nothing.
+/// Starts a download only when there is memory for it, so that waiting downloads cost the daemon
+/// nothing.
 pub(crate) fn download(mut respond: BoxFuture<'static, Response>) -> BoxFuture<'static, Response> {
     let Some((memory, client)) =
         Client::current().and_then(|client| Some((client.memory()?, client)))
@@ -51,7 +55,8 @@ pub(in crate::http) struct Gate {
 }
 
 impl Gate {
-    /// Creates the gate for the current request. A subscription holds its share only while it has data to send.
+    /// Creates the gate for the current request. A subscription holds its share only while it has
+    /// data to send.
     pub(in crate::http) fn new(is_subscription: bool) -> Self {
         let client = Client::current().filter(|client| client.memory().is_some());
         Self {

@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use crate::config;
 
-/// Idle tokens are forgotten when the table has this many entries, which is more than a cluster can have tokens.
+/// Idle tokens are forgotten when the table has this many entries, which is more than a cluster can
+/// have tokens.
 const MAX_ENTRIES: usize = 16_384;
 
 /// Counts the requests of each token.
@@ -45,7 +46,8 @@ impl TokenLimiter {
         }
     }
 
-    /// Admits a request of the token `name`, or returns the reason for refusing it. A refused request is not counted.
+    /// Admits a request of the token `name`, or returns the reason for refusing it. A refused
+    /// request is not counted.
     pub(super) fn admit(&self, name: &str, now: Instant) -> Result<Option<Running>, String> {
         let (max_rate, max_running) = self.limits.of_token(name);
         if max_rate == 0 && max_running == 0 {
@@ -53,7 +55,8 @@ impl TokenLimiter {
         }
         let refusal = |limit: String| {
             Err(format!(
-                "too many requests: the token {name:?} may {limit} (api.limits); try again in a second"
+                "too many requests: the token {name:?} may {limit} (api.limits); try again in a \
+                 second"
             ))
         };
         let rate = max_rate as f64;

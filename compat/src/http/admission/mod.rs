@@ -6,10 +6,10 @@
 //!                      429 above its limits    slots in a Pool                          for memory
 //! ```
 //!
-//! - A *principal* is a token, a user, a secret, or the address of an anonymous client. Each [`Pool`] is shared fairly
-//!   among principals.
-//! - The task of a connection knows its client, so a pool finds the principal without an argument. Work in any other
-//!   task counts as the peer's own, and is never ended.
+//! - A *principal* is a token, a user, a secret, or the address of an anonymous client. Each
+//!   [`Pool`] is shared fairly among principals.
+//! - The task of a connection knows its client, so a pool finds the principal without an argument.
+//!   Work in any other task counts as the peer's own, and is never ended.
 //! - Capacity is released when the connection closes, at the latest.
 
 mod client;
@@ -42,7 +42,8 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Creates the state from the pool of `memory_limit`, if there is a limit, and from the limits of tokens.
+    /// Creates the state from the pool of `memory_limit`, if there is a limit, and from the limits
+    /// of tokens.
     pub fn new(memory: Option<Pool>, limits: config::Limits) -> Self {
         Self {
             memory,
@@ -71,7 +72,8 @@ impl Principal {
     }
 }
 
-/// Wraps `handler`, which must come after authentication. `error` builds an error response in the format of the API.
+/// Wraps `handler`, which must come after authentication. `error` builds an error response in the
+/// format of the API.
 pub fn layer(
     handler: Handler,
     admission: Option<Arc<Admission>>,
@@ -92,7 +94,8 @@ pub fn layer(
             Ok(running) => running,
             Err(message) => {
                 let mut response = error(StatusCode::TOO_MANY_REQUESTS, &message);
-                // The lowest rate is one request a second, so the next one is allowed within a second.
+                // The lowest rate is one request a second, so the next one is allowed within a
+                // second.
                 response
                     .headers_mut()
                     .insert(RETRY_AFTER, HeaderValue::from_static("1"));
@@ -108,7 +111,8 @@ pub fn layer(
                 );
                 handler(request, peer)
             }
-            // A custom server does not report the end of a response, so the request counts until its response starts.
+            // A custom server does not report the end of a response, so the request counts until
+            // its response starts.
             None => handler(request, peer)
                 .inspect(move |_| drop(running))
                 .boxed(),

@@ -1,12 +1,13 @@
 //! A resource, such as bytes of memory or streams to a peer, that principals share fairly.
 //!
-//! - A quarter of the pool is headroom, which only principals that use little may take. So no single principal can make
-//!   the others wait.
+//! - A quarter of the pool is headroom, which only principals that use little may take. So no
+//!   single principal can make the others wait.
 //! - The waiting principal that uses the least is served first (max-min fairness).
-//! - A waiting request closes the connections of stalled clients: those of its own principal, and those of principals
-//!   that use more. A client is stalled if it does not read its response, or does not send its request body.
-//! - A principal's requests are served in arrival order. While connections are being closed, the newest is served first
-//!   (adaptive LIFO), because the older ones are probably stalled too.
+//! - A waiting request closes the connections of stalled clients: those of its own principal, and
+//!   those of principals that use more. A client is stalled if it does not read its response, or
+//!   does not send its request body.
+//! - A principal's requests are served in arrival order. While connections are being closed, the
+//!   newest is served first (adaptive LIFO), because the older ones are probably stalled too.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -27,8 +28,8 @@ const HEADROOM_DIVISOR: u64 = 4;
 /// How long a client may stall while requests wait.
 const MAX_STALL: Duration = Duration::from_secs(10);
 
-/// For a new request, [`MAX_STALL`] is divided by the length of its principal's queue, down to this value. Clients that
-/// share credentials then get past many stalled ones quickly.
+/// For a new request, [`MAX_STALL`] is divided by the length of its principal's queue, down to this
+/// value. Clients that share credentials then get past many stalled ones quickly.
 const MIN_STALL: Duration = Duration::from_secs(1);
 
 /// How long a waiting request counts as new.
@@ -37,7 +38,8 @@ const NEW_FOR: Duration = Duration::from_secs(3);
 /// Interval between searches for stalled clients.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
-/// Waiting requests take turns to search. Each waits one more interval for this many others in the queues.
+/// Waiting requests take turns to search. Each waits one more interval for this many others in the
+/// queues.
 const WAITERS_PER_CHECK: u32 = 16;
 
 /// A fairly shared resource. Clones refer to the same resource.
@@ -106,7 +108,8 @@ impl Pool {
         })))
     }
 
-    /// Waits for `amount` units. A request for more than one principal may use gets as much as it may use.
+    /// Waits for `amount` units. A request for more than one principal may use gets as much as it
+    /// may use.
     ///
     /// The caller must not hold another share of this pool, or it may wait forever.
     pub async fn take(&self, amount: u64) -> Share {
@@ -151,8 +154,9 @@ impl Pool {
         }
     }
 
-    /// Like [`Self::take`], but a client's request keeps the units until its response is complete, because the response
-    /// may still use them. A request waits only once. Later calls raise its reservation to `amount` at once.
+    /// Like [`Self::take`], but a client's request keeps the units until its response is complete,
+    /// because the response may still use them. A request waits only once. Later calls raise its
+    /// reservation to `amount` at once.
     pub async fn reserve(&self, amount: u64) -> Share {
         let Some(client) = Client::current() else {
             return self.take(amount).await;
@@ -166,7 +170,8 @@ impl Pool {
 }
 
 impl Share {
-    /// Changes the share to `amount` units at once, even if the pool then holds more than its capacity.
+    /// Changes the share to `amount` units at once, even if the pool then holds more than its
+    /// capacity.
     pub fn resize(&self, amount: u64) {
         if let Some((pool, ticket)) = &self.0 {
             pool.0.lock().resize(*ticket, amount);
@@ -184,7 +189,8 @@ impl Share {
 impl Drop for Share {
     fn drop(&mut self) {
         if let Some((pool, ticket)) = &self.0 {
-            // The claim refers to its connection, which may own other shares, so it is dropped outside the lock.
+            // The claim refers to its connection, which may own other shares, so it is dropped
+            // outside the lock.
             let claim = pool.0.lock().release(*ticket);
             drop(claim);
         }
@@ -277,7 +283,8 @@ impl State {
         }
     }
 
-    /// Returns the oldest request that fits, among the next requests of the waiting principals that use the least.
+    /// Returns the oldest request that fits, among the next requests of the waiting principals that
+    /// use the least.
     fn next_to_admit(&self) -> Option<u64> {
         let waiting = || {
             self.accounts
@@ -306,7 +313,8 @@ impl State {
         fitting.min()
     }
 
-    /// Evicts stalled clients unless that was just tried. Returns how long the caller should wait before its next call.
+    /// Evicts stalled clients unless that was just tried. Returns how long the caller should wait
+    /// before its next call.
     fn check(&mut self) -> Duration {
         if self
             .checked_at
@@ -374,7 +382,8 @@ impl State {
         for (principal, n_closed) in &closed {
             let name = principal.name();
             let resource = self.resource;
-            warn!(target: "cluster", "closing {n_closed} stalled connections of {name}, because other requests wait for {resource}");
+            warn!(target: "cluster", "closing {n_closed} stalled connections of {name}, because \
+                other requests wait for {resource}");
         }
         closed.values().sum()
     }

@@ -538,8 +538,8 @@ async fn half_closed_client_gets_its_responses() {
 
 #[tokio::test]
 async fn response_continues_while_half_closed_client_reads() {
-    // The whole response takes longer than the timeout for half-closed clients, but each pause between items is
-    // shorter.
+    // The whole response takes longer than the timeout for half-closed clients, but each pause
+    // between items is shorter.
     let options = ConnOptions {
         half_closed_grace: SHORT_TIMEOUT * 12,
         ..ConnOptions::default()
@@ -569,7 +569,8 @@ async fn work_for_disconnected_client_ends_within_grace_period() {
             .expect("the connection ends")
             .unwrap()
             .unwrap();
-        // The request must also time out if the client half-closes the connection and keeps reading.
+        // The request must also time out if the client half-closes the connection and keeps
+        // reading.
         assert_eq!(half_closed(request, options).await, "");
     }
     // A failed write ends the connection before the timeout for half-closed clients expires.

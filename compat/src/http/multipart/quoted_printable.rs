@@ -2,7 +2,8 @@
 
 use crate::api::{Error, Result};
 
-/// Maximum length of an encoded line (Go: the size of its read buffer). The standard allows only 76 bytes.
+/// Maximum length of an encoded line (Go: the size of its read buffer). The standard allows only 76
+/// bytes.
 const MAX_LINE: usize = 4096;
 
 /// An incremental quoted-printable decoder. It buffers at most one line.

@@ -12,7 +12,8 @@ use crate::api::ErrorKind;
 const FILE: &str = "Content-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\
     Content-Type: application/octet-stream\r\n\r\n";
 
-/// Parses a body in pieces of `step` bytes. Returns the entries with their contents, and the error if there was one.
+/// Parses a body in pieces of `step` bytes. Returns the entries with their contents, and the error
+/// if there was one.
 async fn read_by(
     content_type: &str,
     body: &[u8],
@@ -43,7 +44,8 @@ async fn read_by(
     }
 }
 
-/// Parses a body and formats the result as `path=content … !error`. Asserts that the piece size makes no difference.
+/// Parses a body and formats the result as `path=content … !error`. Asserts that the piece size
+/// makes no difference.
 async fn read(body: &str) -> String {
     let mut texts = Vec::new();
     for step in [1, 2, 3, 5, 8, 4096] {

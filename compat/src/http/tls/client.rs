@@ -39,8 +39,8 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// Creates a client that verifies certificates against the system's roots, including `SSL_CERT_FILE` and
-    /// `SSL_CERT_DIR`.
+    /// Creates a client that verifies certificates against the system's roots, including
+    /// `SSL_CERT_FILE` and `SSL_CERT_DIR`.
     pub fn checking() -> Result<Self, Error> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = Verifier::new(Arc::clone(&provider))?;
@@ -101,7 +101,8 @@ impl Client {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Performs a TLS handshake over `stream` with the server `host`, which is a host name or an IP address.
+    /// Performs a TLS handshake over `stream` with the server `host`, which is a host name or an IP
+    /// address.
     pub async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -203,7 +204,8 @@ fn certificate_error_text(cause: &CertificateError) -> String {
     }
 }
 
-/// Extracts the names of one kind from rustls's list of a certificate's names, and joins them with commas.
+/// Extracts the names of one kind from rustls's list of a certificate's names, and joins them with
+/// commas.
 fn names_of_kind(presented: &[String], kind: &str) -> String {
     let of_kind = presented
         .iter()
@@ -220,7 +222,8 @@ fn names_of_kind(presented: &[String], kind: &str) -> String {
 struct CertVerifier {
     /// The verifier for certificate chains. `None` accepts any certificate.
     trusted: Option<Arc<dyn ServerCertVerifier>>,
-    /// The certificates that `trusted` has as roots. Few connections need them, so they are loaded at first use.
+    /// The certificates that `trusted` has as roots. Few connections need them, so they are loaded
+    /// at first use.
     roots: OnceLock<Vec<CertificateDer<'static>>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -237,11 +240,13 @@ impl ServerCertVerifier for CertVerifier {
         let Some(trusted) = &self.trusted else {
             return Ok(ServerCertVerified::assertion());
         };
-        // As in Go, the name is checked before the chain, because the name error is more useful if both checks fail.
+        // As in Go, the name is checked before the chain, because the name error is more useful if
+        // both checks fail.
         verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
         match trusted.verify_server_cert(certificate, chain, name, ocsp, now) {
-            // `openssl req -x509` marks its certificate as a CA. webpki refuses that from a server, after it has checked
-            // the validity period. Go and curl accept it if the certificate itself is a trusted root.
+            // `openssl req -x509` marks its certificate as a CA. webpki refuses that from a server,
+            // after it has checked the validity period. Go and curl accept it if the certificate
+            // itself is a trusted root.
             Err(rustls::Error::InvalidCertificate(CertificateError::Other(cause)))
                 if cause.0.to_string() == "CaUsedAsEndEntity" =>
             {

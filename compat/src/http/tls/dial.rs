@@ -72,7 +72,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the client's handshake error when the server replies to the ClientHello with the given bytes.
+    /// Returns the client's handshake error when the server replies to the ClientHello with the
+    /// given bytes.
     async fn refusal(response: &'static [u8]) -> String {
         let (here, mut there) = UnixStream::pair().unwrap();
         let server = async {

@@ -7,7 +7,8 @@
 //!
 //! - ALPN is not used. Like the Go implementation, the server only speaks HTTP/1.1.
 //! - Every server handshake has a timeout, and counts towards the listener's connection limit.
-//! - The cryptographic provider is passed explicitly and never installed as the process-wide default.
+//! - The cryptographic provider is passed explicitly and never installed as the process-wide
+//!   default.
 
 mod client;
 mod dial;
@@ -55,7 +56,8 @@ const LINGER: Duration = Duration::from_millis(500);
 /// The response to a client that sends plain HTTP to a TLS port. (Go: `net/http`)
 const PLAIN_HTTP: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
-/// Prefixes that identify a plain HTTP request: those of Go's `tlsRecordHeaderLooksLikeHTTP`, plus DELETE and PATCH.
+/// Prefixes that identify a plain HTTP request: those of Go's `tlsRecordHeaderLooksLikeHTTP`, plus
+/// DELETE and PATCH.
 const REQUESTS: [&[u8; HEADER]; 7] = [
     b"GET /", b"HEAD ", b"POST ", b"PUT /", b"OPTIO", b"DELET", b"PATCH",
 ];
@@ -63,11 +65,13 @@ const REQUESTS: [&[u8; HEADER]; 7] = [
 const HEADER: usize = 5;
 /// Length of the start of a ClientHello: message type, length and protocol version.
 const HELLO: usize = 6;
-/// The length and body of the `protocol_version` alert that clients older than TLS 1.2 get. (Go: `crypto/tls`)
+/// The length and body of the `protocol_version` alert that clients older than TLS 1.2 get. (Go:
+/// `crypto/tls`)
 const PROTOCOL_VERSION_ALERT: [u8; 4] = [0, 2, 2, 70];
 
-/// The enabled cipher suites. For TLS 1.2 the Go implementation lists four RSA suites, of which three are omitted here
-/// because they lack forward secrecy or use a broken cipher mode. It lists no ECDSA suite, so one is added.
+/// The enabled cipher suites. For TLS 1.2 the Go implementation lists four RSA suites, of which
+/// three are omitted here because they lack forward secrecy or use a broken cipher mode. It lists
+/// no ECDSA suite, so one is added.
 const SUITES: [SupportedCipherSuite; 5] = [
     aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256,
     aws_lc_rs::cipher_suite::TLS13_AES_256_GCM_SHA384,
@@ -103,7 +107,8 @@ impl Server {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Performs the server side of a TLS handshake. Returns `None` if it fails or exceeds the timeouts in `options`.
+    /// Performs the server side of a TLS handshake. Returns `None` if it fails or exceeds the
+    /// timeouts in `options`.
     pub async fn accept<S>(&self, stream: S, options: &ConnOptions) -> Option<TlsStream<Rewound<S>>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -135,7 +140,8 @@ impl Server {
                 return refused("client sent an HTTP request to an HTTPS server");
             }
             if header[0] == 0x80 {
-                // An SSL 2 client gets its alert in a TLS 1.0 record, because it sent no record version to echo.
+                // An SSL 2 client gets its alert in a TLS 1.0 record, because it sent no record
+                // version to echo.
                 send_and_close(stream, &[&[21, 3, 1], &PROTOCOL_VERSION_ALERT[..]].concat()).await;
                 return refused("unsupported SSLv2 handshake received");
             }
@@ -162,7 +168,8 @@ impl Server {
     }
 }
 
-/// Returns the TLS handshake timeout: as in Go, the shortest of the configured read and write timeouts.
+/// Returns the TLS handshake timeout: as in Go, the shortest of the configured read and write
+/// timeouts.
 fn limit(options: &ConnOptions) -> Duration {
     let limits = [
         options.read_header_timeout,
@@ -176,13 +183,14 @@ fn limit(options: &ConnOptions) -> Duration {
         .unwrap_or(HANDSHAKE_TIMEOUT)
 }
 
-/// Returns whether a header can start a TLS connection: a handshake or alert record with a major version below 16.
+/// Returns whether a header can start a TLS connection: a handshake or alert record with a major
+/// version below 16.
 fn is_record(header: &[u8]) -> bool {
     matches!(header[0], 21 | 22) && header[1] < 16
 }
 
-/// Sends `message`, then discards input until the client closes or `LINGER` expires. Closing with unread input would
-/// reset the connection and could lose the message.
+/// Sends `message`, then discards input until the client closes or `LINGER` expires. Closing with
+/// unread input would reset the connection and could lose the message.
 async fn send_and_close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, message: &[u8]) {
     let ending = async {
         stream.write_all(message).await?;
@@ -194,7 +202,8 @@ async fn send_and_close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, messag
     let _ = tokio::time::timeout(LINGER, ending).await;
 }
 
-/// A stream that replays the bytes that were read for protocol detection, then continues with the inner stream.
+/// A stream that replays the bytes that were read for protocol detection, then continues with the
+/// inner stream.
 #[derive(Debug)]
 pub struct Rewound<S> {
     start: [u8; HEADER + HELLO],

@@ -1,4 +1,5 @@
-//! Key exchange on P-521, which is the Go implementation's preferred group but is not provided by rustls.
+//! Key exchange on P-521, which is the Go implementation's preferred group but is not provided by
+//! rustls.
 
 use aws_lc_rs::agreement::{
     ECDH_P521, EphemeralPrivateKey, PublicKey, UnparsedPublicKey, agree_ephemeral,

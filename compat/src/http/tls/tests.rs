@@ -29,7 +29,8 @@ fn client(certificate: &str, change: impl FnOnce(&mut CryptoProvider)) -> Client
     Client::trusting(certificate, provider)
 }
 
-/// Spawns a TLS server for one connection. Returns the client's stream and the task, which yields the text it received.
+/// Spawns a TLS server for one connection. Returns the client's stream and the task, which yields
+/// the text it received.
 fn serving(server: &Server, options: ConnOptions) -> (DuplexStream, JoinSet<Option<String>>) {
     let (here, there) = tokio::io::duplex(1 << 16);
     let server = server.clone();
@@ -45,7 +46,8 @@ fn serving(server: &Server, options: ConnOptions) -> (DuplexStream, JoinSet<Opti
     (here, serving)
 }
 
-/// Exchanges a message over TLS. Returns the negotiated TLS version, key exchange group and ALPN protocol.
+/// Exchanges a message over TLS. Returns the negotiated TLS version, key exchange group and ALPN
+/// protocol.
 async fn greet(
     server: &Server,
     client: &Client,
@@ -270,7 +272,8 @@ async fn self_signed_ca_certificate_is_accepted_only_if_trusted_current_and_for_
     }
 }
 
-/// Sends raw bytes to a TLS server, asserts that the handshake fails, and returns the server's output.
+/// Sends raw bytes to a TLS server, asserts that the handshake fails, and returns the server's
+/// output.
 async fn server_output(bytes: &[u8], options: ConnOptions) -> Vec<u8> {
     let server = load("rsa.crt", "rsa.key").unwrap();
     let (mut here, mut serving) = serving(&server, options);

@@ -44,7 +44,8 @@ fn body_parsing_matches_go() {
         (r#"{"origins":[true]}"#.into(), wrong("bool", "origins", "string")),
         (r#"{"origins":[null]}"#.into(), Err("failed to parse multiaddr \"\": empty multiaddr".into())),
         (r#"{"origins":["x"]}"#.into(), Err("failed to parse multiaddr \"x\": must begin with /".into())),
-        // An invalid value takes precedence over a type mismatch in another field, regardless of field order.
+        // An invalid value takes precedence over a type mismatch in another field, regardless of
+        // field order.
         (r#"{"meta":1,"origins":1,"cid":"x"}"#.into(), Err("invalid cid: cid too short".into())),
         (r#"{"origins":1,"meta":1}"#.into(), wrong("number", "origins", "[]api.Multiaddr")),
         (

@@ -1,5 +1,5 @@
-//! Indirect pins: the blocks below the cluster's recursive pins. They are found by walking each DAG on a daemon that has
-//! it.
+//! Indirect pins: the blocks below the cluster's recursive pins. They are found by walking each DAG
+//! on a daemon that has it.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -16,7 +16,8 @@ use crate::api::{ClusterApi, Error, Items, Result};
 use crate::rpc::lines::documents;
 use crate::types::{Cid, PeerId, Pin, PinQuery, PinType, PinTypes, parse_cid};
 
-/// Maximum number of indirect pins in one listing. About 20 bytes of each are kept to avoid duplicates.
+/// Maximum number of indirect pins in one listing. About 20 bytes of each are kept to avoid
+/// duplicates.
 const MAX_INDIRECT_PINS: usize = 10_000_000;
 
 /// One line of the output of `refs`.
@@ -35,7 +36,8 @@ struct Listed {
     kind: String,
 }
 
-/// Lists the blocks below `root` on one daemon. A missing block ends the list with the daemon's message.
+/// Lists the blocks below `root` on one daemon. A missing block ends the list with the daemon's
+/// message.
 pub(super) async fn refs(daemons: &Daemons<'_>, peer: PeerId, root: Cid) -> Result<Items<Cid>> {
     let command = format!("refs?arg={root}&recursive=true&unique=true&offline=true");
     let cids = documents(daemons.output(peer, &command).await?).map(|line| match line? {
@@ -45,7 +47,8 @@ pub(super) async fn refs(daemons: &Daemons<'_>, peer: PeerId, root: Cid) -> Resu
     Ok(cids.boxed())
 }
 
-/// Lists the blocks below a pin. The list is empty if no daemon that can be asked has pinned the whole DAG.
+/// Lists the blocks below a pin. The list is empty if no daemon that can be asked has pinned the
+/// whole DAG.
 async fn blocks_below(api: &dyn ClusterApi, pin: &Pin) -> Result<Items<Cid>> {
     let daemons = Daemons::all(api);
     match daemons.wait_for_one_with_pin(pin).await {
@@ -61,12 +64,14 @@ fn recursive_pins(api: &Arc<dyn ClusterApi>) -> Items<Pin> {
         .boxed()
 }
 
-/// Returns whether a pin is visible to Kubo's clients, and is recursive in the daemons that hold it.
+/// Returns whether a pin is visible to Kubo's clients, and is recursive in the daemons that hold
+/// it.
 pub(super) fn is_walkable(pin: &Pin) -> bool {
     pin.pin_type == PinType::Data && pin.max_depth != 0 && is_visible(pin)
 }
 
-/// Lists all pins page by page. Unlike one long stream, this may be read as slowly as DAGs are walked.
+/// Lists all pins page by page. Unlike one long stream, this may be read as slowly as DAGs are
+/// walked.
 pub(super) fn paged_pins(api: Arc<dyn ClusterApi>) -> Items<Pin> {
     let pages = stream::try_unfold(Some(String::new()), move |cursor| {
         let api = Arc::clone(&api);
@@ -97,12 +102,15 @@ pub(super) fn indirect_pins(api: Arc<dyn ClusterApi>) -> Items<Cid> {
         async move { blocks_below(&*api, &pin).await }
     });
     let distinct = walks.try_flatten().try_filter_map(move |cid| {
-        future::ready(match seen.insert(hashers.each_ref().map(|hasher| hasher.hash_one(cid))) {
-            true if seen.len() > MAX_INDIRECT_PINS => Err(Error::internal(format!(
-                "there are more than {MAX_INDIRECT_PINS} indirect pins; list the others with --type=recursive"
-            ))),
-            is_new => Ok(is_new.then_some(cid)),
-        })
+        future::ready(
+            match seen.insert(hashers.each_ref().map(|hasher| hasher.hash_one(cid))) {
+                true if seen.len() > MAX_INDIRECT_PINS => Err(Error::internal(format!(
+                    "there are more than {MAX_INDIRECT_PINS} indirect pins; list the others with \
+                 --type=recursive"
+                ))),
+                is_new => Ok(is_new.then_some(cid)),
+            },
+        )
     });
     let unpinned = distinct.try_filter(move |cid| {
         let api = Arc::clone(&api);
@@ -133,8 +141,9 @@ pub(super) async fn pinned_through(api: &Arc<dyn ClusterApi>, cid: Cid) -> Resul
     Ok(best)
 }
 
-/// Asks every daemon through which of its pins it holds `cid`, which is much faster than walking all DAGs. Returns `None`
-/// if the answers prove nothing, because a daemon is silent or names a pin that Kubo's clients do not see.
+/// Asks every daemon through which of its pins it holds `cid`, which is much faster than walking
+/// all DAGs. Returns `None` if the answers prove nothing, because a daemon is silent or names a pin
+/// that Kubo's clients do not see.
 async fn ask_daemons(api: &dyn ClusterApi, cid: Cid) -> Option<Vec<Cid>> {
     // A daemon does not report a block as indirect if it has its own recursive pin.
     if api

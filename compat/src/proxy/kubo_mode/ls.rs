@@ -17,7 +17,8 @@ use crate::rpc::call::Call;
 use crate::rpc::reply::{Failure, Reply, enclosed};
 use crate::types::{Cid, Pin, PinTypes};
 
-/// Maximum number of pins that are sorted by CID if the client does not ask for a stream. Further ones follow unsorted.
+/// Maximum number of pins that are sorted by CID if the client does not ask for a stream. Further
+/// ones follow unsorted.
 const MAX_SORTED_PINS: usize = 100_000;
 
 /// One pin, with the fields in the order of Kubo's streamed output.
@@ -184,7 +185,8 @@ pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<
     }
 }
 
-/// Sorts the first [`MAX_SORTED_PINS`] rows by CID and removes their duplicates. Also returns their number.
+/// Sorts the first [`MAX_SORTED_PINS`] rows by CID and removes their duplicates. Also returns their
+/// number.
 async fn sorted(rows: Rows) -> Result<(usize, Rows), Failure> {
     let mut rows = rows.fuse();
     let mut by_cid = BTreeMap::new();

@@ -68,7 +68,8 @@ pub(super) async fn handle(
         return reply::empty();
     };
     call.deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-    // These commands apply the deadline only to fetching, so that a failure never leaves a new pin behind.
+    // These commands apply the deadline only to fetching, so that a failure never leaves a new pin
+    // behind.
     let deadline = call
         .deadline
         .filter(|_| !matches!(command, Command::PinAdd | Command::PinUpdate));
@@ -114,7 +115,8 @@ async fn resolve(api: &dyn ClusterApi, arg: &str, is_offline: bool) -> Result<Ci
     Ok(resolve_like_kubo(api, &path::parse(arg).map_err(Failure::new)?, is_offline).await?)
 }
 
-/// Returns whether Kubo's clients see a pin. They do not see MFS roots, replaced pins or the parts of a sharded pin.
+/// Returns whether Kubo's clients see a pin. They do not see MFS roots, replaced pins or the parts
+/// of a sharded pin.
 fn is_visible(pin: &Pin) -> bool {
     !pin.is_internal()
 }

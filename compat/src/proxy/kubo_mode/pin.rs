@@ -27,7 +27,8 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 const UNPIN_TIMEOUT: Duration = Duration::from_secs(3);
 const UNPIN_POLL_EVERY: Duration = Duration::from_millis(20);
 
-/// How long `pin/update` waits for all replicas of the new pin. After that, the old pin is only hidden from clients.
+/// How long `pin/update` waits for all replicas of the new pin. After that, the old pin is only
+/// hidden from clients.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One line of the output of the commands.
@@ -210,8 +211,8 @@ pub(super) async fn rm(
     })))
 }
 
-/// Ends the client's claims. If that removes the pin, waits briefly until no daemon pins the CID, so that a garbage
-/// collection that follows frees the blocks.
+/// Ends the client's claims. If that removes the pin, waits briefly until no daemon pins the CID,
+/// so that a garbage collection that follows frees the blocks.
 async fn release(context: &Context, pin: &Pin) -> Result<(), Failure> {
     let api = &*context.api;
     claims::release(context, pin.cid)

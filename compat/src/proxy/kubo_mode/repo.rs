@@ -48,7 +48,8 @@ pub(super) async fn stat(context: &Context, call: &Call, format: Format) -> Resu
     )))
 }
 
-/// Handles `repo/gc`. A block that several daemons removed is listed once. A daemon that fails is an error.
+/// Handles `repo/gc`. A block that several daemons removed is listed once. A daemon that fails is
+/// an error.
 pub(super) async fn gc(context: &Context, call: &Call, format: Format) -> Result<Reply, Failure> {
     let shows_errors = call.flag("stream-errors");
     let is_silent = call.flag("silent");

@@ -1,4 +1,5 @@
-//! `pin/verify` in `kubo` mode. It checks every replica of each recursive pin, and a sharded pin through its shards.
+//! `pin/verify` in `kubo` mode. It checks every replica of each recursive pin, and a sharded pin
+//! through its shards.
 
 use std::sync::Arc;
 
@@ -83,7 +84,8 @@ async fn check(api: &dyn ClusterApi, pin: &Pin, format: Format) -> Vec<BadNode> 
         holders.extend(daemons.wait_for_one_with_pin(pin).await);
     }
     if holders.is_empty() {
-        let err = "no replica can be checked: no trusted ipfs-cluster-rs peer that is online has pinned it"
+        let err = "no replica can be checked: no trusted ipfs-cluster-rs peer that is online has \
+            pinned it"
             .to_owned();
         return vec![BadNode {
             cid: format.encoder.text(&pin.cid),

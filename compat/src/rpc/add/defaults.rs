@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use crate::types::{AddParams, DirectoryLimits, ImportOptions, Layout, SizeEstimation};
 
-/// The keys of Kubo's `Import` section that affect CIDs. A profile such as `unixfs-v1-2025` only sets these keys.
+/// The keys of Kubo's `Import` section that affect CIDs. A profile such as `unixfs-v1-2025` only
+/// sets these keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportDefaults {
     pub(super) cid_version: Option<i64>,
@@ -38,8 +39,8 @@ impl Default for ImportDefaults {
 }
 
 impl ImportDefaults {
-    /// Parses the value of the `Import` section. A key that is absent or null has its default, and so does the section.
-    /// The error names the invalid key.
+    /// Parses the value of the `Import` section. A key that is absent or null has its default, and
+    /// so does the section. The error names the invalid key.
     pub fn parse(section: &Value) -> Result<Self, String> {
         if !section.is_object() && !section.is_null() {
             return Err(format!("Import is {section}, not an object"));

@@ -43,7 +43,8 @@ impl AddEvent {
 pub struct Output {
     /// Formats CIDs as the request asks.
     pub encoder: Encoder,
-    /// Whether files and symbolic links are not reported. As in Kubo, directories and progress still are.
+    /// Whether files and symbolic links are not reported. As in Kubo, directories and progress
+    /// still are.
     pub is_silent: bool,
     pub(super) wraps: bool,
     /// The name of the hash function, for the error if it is unknown.
@@ -51,8 +52,8 @@ pub struct Output {
 }
 
 impl Output {
-    /// Returns the name and CID of the root that `event` reports, if it reports one. The name of an unnamed root is
-    /// empty.
+    /// Returns the name and CID of the root that `event` reports, if it reports one. The name of an
+    /// unnamed root is empty.
     pub fn root(event: &ImportEvent) -> Option<(String, Cid)> {
         event
             .output

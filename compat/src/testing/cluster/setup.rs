@@ -35,24 +35,26 @@ impl FakeCluster {
         self.lock().why_overrides.insert(why.cid, why);
     }
 
-    /// Sets the result of [`ClusterApi::summary`](crate::api::ClusterApi::summary). Until a summary is set, that call
-    /// fails as it does on a peer that does not support it.
+    /// Sets the result of [`ClusterApi::summary`](crate::api::ClusterApi::summary). Until a summary
+    /// is set, that call fails as it does on a peer that does not support it.
     pub fn set_summary(&self, summary: Summary) {
         self.lock().summary = Some(summary);
     }
 
-    /// Sets the result of [`ClusterApi::health_summary`](crate::api::ClusterApi::health_summary). Until it is set, that
-    /// call fails as it does on a Go peer.
+    /// Sets the result of [`ClusterApi::health_summary`](crate::api::ClusterApi::health_summary).
+    /// Until it is set, that call fails as it does on a Go peer.
     pub fn set_health_summary(&self, health: HealthSummary) {
         self.lock().health = Some(health);
     }
 
-    /// Sets the pin moves that [`ClusterApi::rebalance`](crate::api::ClusterApi::rebalance) returns.
+    /// Sets the pin moves that [`ClusterApi::rebalance`](crate::api::ClusterApi::rebalance)
+    /// returns.
     pub fn set_moves(&self, moves: Vec<PinMove>) {
         self.lock().moves = moves;
     }
 
-    /// Sets the rows that [`ClusterApi::safe_to_stop`](crate::api::ClusterApi::safe_to_stop) returns.
+    /// Sets the rows that [`ClusterApi::safe_to_stop`](crate::api::ClusterApi::safe_to_stop)
+    /// returns.
     pub fn set_pins_at_risk(&self, pins: Vec<PinAtRisk>) {
         self.lock().pins_at_risk = pins;
     }

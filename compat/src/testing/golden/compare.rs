@@ -1,10 +1,12 @@
-//! Comparison of HTTP responses. Timestamps and volatile counters are masked, and header order is ignored.
+//! Comparison of HTTP responses. Timestamps and volatile counters are masked, and header order is
+//! ignored.
 
 use serde_json::Value;
 
 use super::{Answer, Data, Step};
 
-/// Headers that are not compared. A wrong content length is still detected, because the bodies are compared.
+/// Headers that are not compared. A wrong content length is still detected, because the bodies are
+/// compared.
 const UNCOMPARED: [&str; 2] = ["date", "content-length"];
 
 /// JSON keys whose numeric values vary between runs.
@@ -84,8 +86,8 @@ pub fn difference(step: &Step, expected: &Answer, actual: &Answer) -> Option<Dif
     })
 }
 
-/// Converts the actual response to the form of the expected one: hashes data for which the fixture stores only a hash,
-/// and drops the chunk list if chunks are not compared.
+/// Converts the actual response to the form of the expected one: hashes data for which the fixture
+/// stores only a hash, and drops the chunk list if chunks are not compared.
 fn shape(expected: &Answer, actual: &mut Answer, any_chunks: bool) {
     if let Data::Digest { .. } = expected.body {
         actual.body = actual.body.digest();
@@ -104,8 +106,8 @@ fn shape(expected: &Answer, actual: &mut Answer, any_chunks: bool) {
     }
 }
 
-/// Normalises a response to lines with volatile values masked, so that equivalent responses compare equal. If
-/// `any_order` is set, body lines and chunks are sorted.
+/// Normalises a response to lines with volatile values masked, so that equivalent responses compare
+/// equal. If `any_order` is set, body lines and chunks are sorted.
 pub fn comparable(response: &Answer, any_order: bool) -> Vec<String> {
     lines(
         response,
@@ -183,7 +185,8 @@ fn text(data: &Data, step: &Step) -> String {
 
 /// Splits raw HTTP responses into lines, sorting the headers of each response and masking `Date`.
 fn raw_lines(text: &str) -> Vec<String> {
-    // Each status line must start a new line, even if the previous response's body does not end with a newline.
+    // Each status line must start a new line, even if the previous response's body does not end
+    // with a newline.
     let text = text.replace("HTTP/1.", "\nHTTP/1.");
     let mut lines: Vec<String> = Vec::new();
     let mut head: Option<usize> = None;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::compare::mask_times;
 use super::{Answer, Data, Step};
 
-/// Maps port numbers to placeholder names. For example, `9096 => "cluster"` makes `{cluster}` stand for port 9096.
+/// Maps port numbers to placeholder names. For example, `9096 => "cluster"` makes `{cluster}` stand
+/// for port 9096.
 pub type Ports = BTreeMap<u16, String>;
 
 /// Returns a copy of a step whose request has port numbers in place of the placeholders.

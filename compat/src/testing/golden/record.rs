@@ -10,8 +10,9 @@ use super::replay::{Apis, exchange};
 use super::{Api, Recording, Step};
 use crate::go::time::Time;
 
-/// Sends each step of `requests` and stores its response. Steps are numbered, timestamps are masked, and port numbers
-/// become placeholders. `command` is the command line that is noted as the recording's provenance.
+/// Sends each step of `requests` and stores its response. Steps are numbered, timestamps are
+/// masked, and port numbers become placeholders. `command` is the command line that is noted as the
+/// recording's provenance.
 pub async fn record(
     mut requests: Recording,
     apis: &Apis,

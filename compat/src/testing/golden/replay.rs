@@ -14,7 +14,8 @@ use super::wire::{parse, request, send, send_raw};
 use super::{Answer, Api, Data, Recording, Step};
 use crate::testing::kubo::{FakeKubo, Part, Rule, Seen};
 
-/// Timeout of one HTTP exchange. It also limits how long a step is retried until its response matches.
+/// Timeout of one HTTP exchange. It also limits how long a step is retried until its response
+/// matches.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Interval between attempts of a step that is retried until its response matches.
@@ -79,7 +80,8 @@ impl Replay {
         })
     }
 
-    /// Declares that the server is a real peer, so that the steps that a fake cluster cannot serve are replayed too.
+    /// Declares that the server is a real peer, so that the steps that a fake cluster cannot serve
+    /// are replayed too.
     pub fn whole(mut self) -> Self {
         self.is_real_peer = true;
         self
@@ -96,8 +98,9 @@ impl Replay {
         &self.recording
     }
 
-    /// Replays every step that the server supports. With `BLESS=1`, steps that deviate from Go on purpose (those with a
-    /// `ruling`) are not compared; their responses are saved in the recording instead.
+    /// Replays every step that the server supports. With `BLESS=1`, steps that deviate from Go on
+    /// purpose (those with a `ruling`) are not compared; their responses are saved in the recording
+    /// instead.
     pub async fn run(mut self, daemon: Option<&FakeKubo>) -> Outcome {
         let blesses = std::env::var_os("BLESS").is_some_and(|value| value == "1");
         let mut outcome = Outcome::default();
@@ -158,8 +161,8 @@ impl Replay {
     }
 }
 
-/// Sends a step's request and compares the response. Against a real peer, a step that has `until` set is retried until
-/// the response matches or the timeout expires.
+/// Sends a step's request and compares the response. Against a real peer, a step that has `until`
+/// set is retried until the response matches or the timeout expires.
 async fn run_step(
     addr: SocketAddr,
     step: &Step,
@@ -199,7 +202,8 @@ fn rules(step: &Step) -> Vec<Rule> {
         .map(|exchange| {
             let method_and_path = exchange.request.split('?').next().unwrap_or_default();
             let rule = Rule::new(method_and_path, vec![Part::Bytes(exchange.reply())]);
-            // The proxy may ask the daemon any number of times for the response headers that it copies.
+            // The proxy may ask the daemon any number of times for the response headers that it
+            // copies.
             if is_header_probe(&exchange.request, step) {
                 rule
             } else {
@@ -209,8 +213,8 @@ fn rules(step: &Step) -> Vec<Rule> {
         .collect()
 }
 
-/// Compares the requests that the daemon received with those that the Go implementation sent. Requests that only fetch
-/// headers for the proxy to copy are ignored.
+/// Compares the requests that the daemon received with those that the Go implementation sent.
+/// Requests that only fetch headers for the proxy to copy are ignored.
 fn daemon_request_difference(step: &Step, seen: &[Seen]) -> Option<Difference> {
     if !step.ruling.is_empty() {
         return None;
@@ -254,8 +258,8 @@ fn daemon_request_difference(step: &Step, seen: &[Seen]) -> Option<Difference> {
     })
 }
 
-/// Returns whether the proxy sent a daemon request only to copy the response headers, rather than to forward the step's
-/// request.
+/// Returns whether the proxy sent a daemon request only to copy the response headers, rather than
+/// to forward the step's request.
 fn is_header_probe(line: &str, step: &Step) -> bool {
     let own = format!("{} {}", step.method, step.target);
     (line.starts_with("OPTIONS ") || line == "POST /api/v0/version") && !own.starts_with(line)

@@ -71,8 +71,8 @@ pub async fn send(server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
 /// Idle time after which the response to a raw request is considered complete.
 const RAW_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Sends raw bytes and reads until the server closes the connection or goes idle. Returns the bytes received and
-/// whether the connection was closed.
+/// Sends raw bytes and reads until the server closes the connection or goes idle. Returns the bytes
+/// received and whether the connection was closed.
 pub async fn send_raw(server: SocketAddr, request: &[u8]) -> io::Result<(Vec<u8>, bool)> {
     let mut stream = TcpStream::connect(server).await?;
     // Write errors are ignored, because a server may reject a request before reading all of it.
@@ -87,8 +87,8 @@ pub async fn send_raw(server: SocketAddr, request: &[u8]) -> io::Result<(Vec<u8>
     }
 }
 
-/// Parses an HTTP response, skipping interim 1xx responses other than 101. Returns `None` for malformed or truncated
-/// input.
+/// Parses an HTTP response, skipping interim 1xx responses other than 101. Returns `None` for
+/// malformed or truncated input.
 pub fn parse(reply: &[u8], method: &str) -> Option<Answer> {
     let mut reader = Reader { rest: reply };
     let (version, status, reason, headers) = loop {

@@ -10,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 use super::state::{error_response, query_values, single_chunk_response};
 use super::{FakeKubo, Seen, Shared};
 
-/// Faults that a test injects into the default responses of a [`FakeKubo`], and statistics about stalled requests.
+/// Faults that a test injects into the default responses of a [`FakeKubo`], and statistics about
+/// stalled requests.
 #[derive(Debug, Default)]
 pub struct Faults {
     /// CIDs whose `pin/add` and `pin/rm` requests stall until [`Faults::release`].
@@ -19,13 +20,17 @@ pub struct Faults {
     pub failing: BTreeMap<String, String>,
     /// If set, every `pin/ls` request fails with this message.
     pub list_error: Option<String>,
-    /// If set, a streamed listing of all pins stalls after this many lines until [`Faults::release`].
+    /// If set, a streamed listing of all pins stalls after this many lines until
+    /// [`Faults::release`].
     pub list_stalls_after: Option<usize>,
-    /// If set, the daemon supports `dag/stat` and `refs`. `dag/stat` fails for these CIDs until `refs` repairs them.
+    /// If set, the daemon supports `dag/stat` and `refs`. `dag/stat` fails for these CIDs until
+    /// `refs` repairs them.
     pub damaged: Option<BTreeSet<String>>,
-    /// If set, the daemon poses as the proxy of another cluster and reports this status and error for each CID.
+    /// If set, the daemon poses as the proxy of another cluster and reports this status and error
+    /// for each CID.
     pub cluster_statuses: Option<BTreeMap<String, (&'static str, &'static str)>>,
-    /// The stalled requests whose client disconnected, each identified by its CID or, for a pin listing, its pin type.
+    /// The stalled requests whose client disconnected, each identified by its CID or, for a pin
+    /// listing, its pin type.
     pub aborted: Vec<String>,
     /// Current and peak number of stalled requests, by RPC command.
     pub n_running: BTreeMap<String, (usize, usize)>,
@@ -40,7 +45,8 @@ impl Faults {
         std::mem::take(&mut self.released).cancel();
     }
 
-    /// Returns the response that an injected fault produces for a command, or `None` if no fault applies.
+    /// Returns the response that an injected fault produces for a command, or `None` if no fault
+    /// applies.
     pub(super) fn response(&mut self, command: &str, cid: &str) -> Option<Vec<u8>> {
         let success = |body: &str| Some(single_chunk_response(format!("{body}\n")));
         match (command, &mut self.damaged) {
@@ -62,7 +68,8 @@ impl Faults {
 }
 
 impl FakeKubo {
-    /// Locks the daemon's state and returns its faults. Drop the guard before calling any other method of the daemon.
+    /// Locks the daemon's state and returns its faults. Drop the guard before calling any other
+    /// method of the daemon.
     pub fn faults(&self) -> impl std::ops::DerefMut<Target = Faults> + '_ {
         MutexGuard::map(self.state(), |state| &mut state.faults)
     }
@@ -98,8 +105,8 @@ impl Stall {
         })
     }
 
-    /// Serves a request that a fault stalls. A pin or unpin takes effect after the stall; a pin listing is computed
-    /// before it.
+    /// Serves a request that a fault stalls. A pin or unpin takes effect after the stall; a pin
+    /// listing is computed before it.
     pub(super) async fn serve<S>(
         self,
         socket: &mut S,
@@ -115,7 +122,8 @@ impl Stall {
             return socket.write_all(&response).await;
         };
         let response = shared.state().execute(request);
-        // The headers and each chunk end with this byte sequence. The terminating chunk is always held back.
+        // The headers and each chunk end with this byte sequence. The terminating chunk is always
+        // held back.
         let ends = (0..response.len()).filter(|end| response[..*end].ends_with(b"\n\r\n"));
         let (first, rest) = response.split_at(ends.take(n_lines + 1).last().unwrap_or(0));
         socket.write_all(first).await?;

@@ -11,7 +11,8 @@ use crate::types::{Cid, parse_cid};
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// Scripted responses for the recorded step that is being replayed. They have priority over `rules`.
+    /// Scripted responses for the recorded step that is being replayed. They have priority over
+    /// `rules`.
     pub(super) recorded: Vec<Rule>,
     pub(super) rules: Vec<Rule>,
     pub(super) faults: Faults,
@@ -68,7 +69,8 @@ fn bad_request(text: &str) -> Vec<u8> {
 }
 
 impl State {
-    /// Logs a request and decides how to respond to it. Scripted responses have priority over injected faults.
+    /// Logs a request and decides how to respond to it. Scripted responses have priority over
+    /// injected faults.
     pub(super) fn dispatch(&mut self, seen: &Seen) -> Action {
         self.seen.push(seen.clone());
         if let Some(rule) = self
@@ -202,7 +204,8 @@ impl State {
         chunked_response("200 OK", true, &lines)
     }
 
-    /// Pins the roots listed in a CAR header. Each root is a CBOR tag 42 followed by a CID of 34 or 36 bytes.
+    /// Pins the roots listed in a CAR header. Each root is a CBOR tag 42 followed by a CID of 34 or
+    /// 36 bytes.
     fn import(&mut self, body: &[u8]) -> Vec<u8> {
         let mut lines = Vec::new();
         let mut rest = find(body, b"gversion\x01").map_or(body, |end| &body[..end]);
@@ -250,7 +253,8 @@ impl State {
                 .filter(|(_, pin_type)| is_selected(pin_type))
                 .collect()
         } else {
-            // Indirect and unknown pin types match every filter, so that tests can check how clients treat them.
+            // Indirect and unknown pin types match every filter, so that tests can check how
+            // clients treat them.
             let is_shown = |pin_type: &str| {
                 is_selected(pin_type) || !["recursive", "direct"].contains(&pin_type)
             };
@@ -262,8 +266,8 @@ impl State {
                 })
                 .collect()
         };
-        // Kubo stops at the first CID that is not pinned. If it has already sent output, it reports the error in a
-        // trailer.
+        // Kubo stops at the first CID that is not pinned. If it has already sent output, it reports
+        // the error in a trailer.
         let error = cids
             .get(selected.len())
             .map(|cid| format!("path '{cid}' is not pinned"));
@@ -333,8 +337,8 @@ impl State {
         single_chunk_response(format!("{{\"Pins\":[\"{from}\",\"{to}\"]}}\n"))
     }
 
-    /// Stores each multipart file as a block under the CID in its file name. Like Kubo, responds with CIDv1 keys that
-    /// use the requested codec.
+    /// Stores each multipart file as a block under the CID in its file name. Like Kubo, responds
+    /// with CIDv1 keys that use the requested codec.
     fn block_put(&mut self, body: &[u8], codec: &str) -> Vec<u8> {
         let code = match codec {
             "dag-pb" => 0x70,

@@ -1,4 +1,5 @@
-//! The `activity` command: what each member's IPFS daemon is fetching, and how many operations are queued.
+//! The `activity` command: what each member's IPFS daemon is fetching, and how many operations are
+//! queued.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Activity, Waiting};
@@ -57,7 +58,8 @@ impl Text for Activity {
         } = self.waiting;
         put!(
             out,
-            "{name} | Fetching: {} | Waiting: {new} new, {retries} retries, {unpins} unpins | Failed: {failed}",
+            "{name} | Fetching: {} | Waiting: {new} new, {retries} retries, {unpins} unpins | \
+             Failed: {failed}",
             self.fetching.len()
         );
         if let Some(at) = self.next_retry {

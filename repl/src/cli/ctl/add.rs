@@ -34,7 +34,8 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 /// Multicodec code of DAG-CBOR, the codec of shards and cluster DAGs.
 pub(super) const DAG_CBOR: u64 = 0x71;
 
-/// An added file or directory. With `quiet`, its text output is only the CID; the JSON output is unaffected.
+/// An added file or directory. With `quiet`, its text output is only the CID; the JSON output is
+/// unaffected.
 struct Added {
     output: AddedOutput,
     quiet: bool,
@@ -111,10 +112,11 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let is_last_only = flags.bool("quieter");
     let quiet = flags.bool("quiet") || is_last_only;
     let is_buffered = flags.bool("no-stream");
-    // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that it is pinned.
+    // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that
+    // it is pinned.
     let mut buffered: Vec<Added> = Vec::new();
-    // `--wait` waits for the last root, for all roots of a CAR file, or for all shards and the cluster DAG of a sharded
-    // add.
+    // `--wait` waits for the last root, for all roots of a CAR file, or for all shards and the
+    // cluster DAG of a sharded add.
     let mut awaited: Vec<Cid> = Vec::new();
     let mut result = Ok(());
     let tally = std::sync::Arc::clone(&files.tally);
@@ -147,8 +149,8 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
                     quiet,
                 };
                 if is_last_only {
-                    // Only the root of the added content is to be printed, so ignore shards, which the peer may still
-                    // report after the root.
+                    // Only the root of the added content is to be printed, so ignore shards, which
+                    // the peer may still report after the root.
                     if !is_shard_metadata {
                         buffered = vec![added];
                     }
@@ -239,7 +241,8 @@ async fn warn_shared_expiry(request: &Request<'_>, root: &AddedOutput, output: &
     }
 }
 
-/// Returns whether an item in the `add` response describes a shard or a cluster DAG (the node that links all shards).
+/// Returns whether an item in the `add` response describes a shard or a cluster DAG (the node that
+/// links all shards).
 pub(super) fn is_shard_metadata(output: &AddedOutput, name: &str) -> bool {
     let is_numbered = output
         .name
@@ -249,8 +252,8 @@ pub(super) fn is_shard_metadata(output: &AddedOutput, name: &str) -> bool {
         && (is_numbered || output.name.strip_suffix("-clusterDAG") == Some(name))
 }
 
-/// Converts the flags into add parameters and the URL query to send. Layout and format are sent unchecked, because the
-/// peer validates them.
+/// Converts the flags into add parameters and the URL query to send. Layout and format are sent
+/// unchecked, because the peer validates them.
 pub(super) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Failure> {
     let flags = request.flags;
     let user_allocations = super::peer_names::ids(flags.string("allocations"))?;
@@ -293,7 +296,8 @@ pub(super) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Fa
     Ok((params, query))
 }
 
-/// Creates the progress bar of a transfer on standard error. It shows the remaining time if `total` is known.
+/// Creates the progress bar of a transfer on standard error. It shows the remaining time if `total`
+/// is known.
 pub(super) fn progress_bar(total: Option<u64>) -> ProgressBar {
     let template = match total {
         Some(_) => "{bar:30} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left",

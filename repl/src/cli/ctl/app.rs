@@ -98,7 +98,8 @@ With --local, only the contacted peer retries.
                 "version",
                 " ",
                 "Retrieve cluster version",
-                "\nShows the version of the contacted peer. Use -v for the version of this program.\n",
+                "\nShows the version of the contacted peer. Use -v for the version of this \
+                 program.\n",
                 vec![],
             ),
             group("health", "Cluster monitoring information", health()),
@@ -180,7 +181,8 @@ Each event has an ID. Use --after to resume where an earlier run ended.
                 vec![
                     Flag::string(
                         "type",
-                        "comma-separated types of events: pinned, unpinned, reallocated, state, error, peer_up, peer_down, alert, write",
+                        "comma-separated types of events: pinned, unpinned, reallocated, state, \
+                         error, peer_up, peer_down, alert, write",
                         "",
                     ),
                     Flag::string("cid", "comma-separated CIDs", ""),
@@ -195,8 +197,8 @@ Each event has an ID. Use --after to resume where an earlier run ended.
                 "\nRuns the shell of ipfs-cluster-repl, connected to the same peer.\n",
                 script_flags(),
             ),
-            // These commands from old ipfs-cluster releases are still accepted, and run the commands that replaced
-            // them.
+            // These commands from old ipfs-cluster releases are still accepted, and run the
+            // commands that replaced them.
             command(
                 "sync",
                 "[CID]",
@@ -256,7 +258,8 @@ fn globals() -> Vec<Flag> {
         Flag::bool("https, s", "use https to connect to the API"),
         Flag::bool(
             "no-check-certificate",
-            "do not verify server TLS certificate. only valid with --https flag, credentials or an https:// host",
+            "do not verify server TLS certificate. only valid with --https flag, credentials or \
+             an https:// host",
         ),
         Flag::string(
             "encoding, enc",
@@ -733,7 +736,8 @@ fn gc() -> Command {
         "gc",
         "",
         "run garbage collection on IPFS repos of cluster peers",
-        "\nCollects garbage in the repositories of all daemons, or of the contacted peer's (--local).\n",
+        "\nCollects garbage in the repositories of all daemons, or of the contacted peer's \
+         (--local).\n",
         vec![local()],
     )
 }

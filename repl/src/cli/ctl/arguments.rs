@@ -1,5 +1,6 @@
-//! The kinds of the positional arguments of all commands of ctl and the shell. Name lookup, completion and the
-//! expansion of local paths follow from them. They are not a field of `Command`, because that struct is released.
+//! The kinds of the positional arguments of all commands of ctl and the shell. Name lookup,
+//! completion and the expansion of local paths follow from them. They are not a field of `Command`,
+//! because that struct is released.
 
 use crate::cli::complete::SHELLS;
 

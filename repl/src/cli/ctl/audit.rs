@@ -55,7 +55,8 @@ impl Totals {
             ..
         } = self;
         format!(
-            "Pins with missing or surplus copies: {n_unhealthy}{all} | Missing: {missing} | Surplus: {surplus}{zones}"
+            "Pins with missing or surplus copies: {n_unhealthy}{all} | Missing: {missing} | \
+             Surplus: {surplus}{zones}"
         )
     }
 }
@@ -123,7 +124,8 @@ impl Text for AuditRow {
         } = self;
         put_line!(
             out,
-            "{cid} | {name} | Wanted: {} | Held: {held} | Missing: {missing} | Surplus: {surplus} | Peers: [{}]{}",
+            "{cid} | {name} | Wanted: {} | Held: {held} | Missing: {missing} | Surplus: \
+             {surplus} | Peers: [{}]{}",
             replication_factor(self),
             peers(self),
             if self.shared_zone {

@@ -15,8 +15,9 @@ use crate::cli::table::{Command, Flag};
 
 const ERROR_CONTEXT: &str = "making the backup";
 
-const UNSUPPORTED: &str = "this peer does not offer backups: it runs the Go implementation or an older release. \
-                           Contact another peer, or stop this one and run `ipfs-cluster-service state export -f FILE`";
+const UNSUPPORTED: &str = "this peer does not offer backups: it runs the Go implementation or an \
+    older release. Contact another peer, or stop this one and run `ipfs-cluster-service state \
+    export -f FILE`";
 
 const NO_CONTENT: &str =
     "Note: a backup saves no content, only the list of pins. \"archive create\" saves both.";
@@ -79,7 +80,8 @@ pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         .map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?;
     if summary.n_pins == 0 && !request.flags.bool("allow-empty") && may_hold_pins(path) {
         let cause = format!(
-            "the pinset is empty, so {} was not replaced; choose another file, or use --allow-empty",
+            "the pinset is empty, so {} was not replaced; choose another file, or use \
+             --allow-empty",
             path.display()
         );
         return Err(Failure::new(ERROR_CONTEXT, cause));

@@ -87,7 +87,8 @@ pub(super) async fn open(path: &Path) -> Result<(Vec<Cid>, Sections<'static>), S
     Ok((roots, sections))
 }
 
-/// Joins CAR files into one upload that has the roots and the blocks of all. It is named after the first with a root.
+/// Joins CAR files into one upload that has the roots and the blocks of all. It is named after the
+/// first with a root.
 ///
 /// Also returns the name of the file that lists each root.
 pub(super) async fn join(

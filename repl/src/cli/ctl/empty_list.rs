@@ -1,7 +1,7 @@
 //! Explains to the user why the list of pin statuses is empty.
 //!
-//! The Go implementation omits peers whose IPFS daemon does not respond. If all daemons are down, the list therefore
-//! looks like that of an empty cluster.
+//! The Go implementation omits peers whose IPFS daemon does not respond. If all daemons are down,
+//! the list therefore looks like that of an empty cluster.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of failing members named in the error message.
 const MAX_NAMED: usize = 5;
 
-/// If nothing was listed, names the members whose IPFS daemons do not respond. If no daemon responds, the command fails
-/// with exit code 2, as for an error response.
+/// If nothing was listed, names the members whose IPFS daemons do not respond. If no daemon
+/// responds, the command fails with exit code 2, as for an error response.
 pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     if output.has_items() {
         return Ok(());

@@ -43,7 +43,8 @@ pub(super) fn flags() -> Vec<Flag> {
     ]
 }
 
-/// Builds the query from the flags. Returns `None` if they need nothing but the pinset, which every peer can list.
+/// Builds the query from the flags. Returns `None` if they need nothing but the pinset, which every
+/// peer can list.
 pub(super) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<FileQuery>, Failure> {
     let mut parameters = query::parameters(flags)?;
     parameters.set("filter", types.to_string());
@@ -62,7 +63,8 @@ pub(super) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<FileQ
     )
 }
 
-/// Lists the pins that match a query, with `--long` together with their sizes, kinds and file names.
+/// Lists the pins that match a query, with `--long` together with their sizes, kinds and file
+/// names.
 pub(super) async fn list(
     request: &Request<'_>,
     query: &FileQuery,

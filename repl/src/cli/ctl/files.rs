@@ -1,4 +1,5 @@
-//! The sources of an `add` upload: local files, directories and symbolic links, standard input, and URLs.
+//! The sources of an `add` upload: local files, directories and symbolic links, standard input, and
+//! URLs.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::Metadata;
@@ -33,13 +34,15 @@ const DESCRIPTOR_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 /// Size of the buffer for reading a file.
 pub(super) const READ_BYTES: usize = 256 * 1024;
 
-/// Maximum number of files and directories that are scanned to compute the total for the progress bar.
+/// Maximum number of files and directories that are scanned to compute the total for the progress
+/// bar.
 const MAX_SCANNED: usize = 100_000;
 
 /// Maximum number of skipped hidden files that are named.
 const MAX_NAMED: usize = 10;
 
-/// Progress bar template for the time after the last byte is sent, while the peer still writes blocks.
+/// Progress bar template for the time after the last byte is sent, while the peer still writes
+/// blocks.
 const SENT_TEMPLATE: &str = "{spinner} {bytes} sent, waiting for the peer, {elapsed}";
 
 /// Options that control which files are uploaded.
@@ -67,7 +70,8 @@ pub(super) struct Tally {
     pub(super) n_bytes: u64,
     pub(super) n_links: u64,
     n_hidden: usize,
-    /// The first [`MAX_NAMED`] skipped paths. Those of `.well-known` come first, because sites need it.
+    /// The first [`MAX_NAMED`] skipped paths. Those of `.well-known` come first, because sites need
+    /// it.
     hidden: Vec<String>,
 }
 
@@ -165,12 +169,14 @@ impl Files {
         })
     }
 
-    /// Fails if different files would get the same name, because the peer would keep only the last of them.
+    /// Fails if different files would get the same name, because the peer would keep only the last
+    /// of them.
     pub(super) fn check_names(&self) -> Result<(), String> {
         let mut entries: Vec<NamedOrigin> = Vec::new();
         for source in self.pending.iter().rev() {
             match source {
-                // The entries of a directory without a name, such as `..`, stand beside the other arguments.
+                // The entries of a directory without a name, such as `..`, stand beside the other
+                // arguments.
                 Source::Local { path, .. } if path.file_name().is_none() => {
                     entries.extend(name_clash::entries_of(path, self.options.hidden)?);
                 }
@@ -182,8 +188,8 @@ impl Files {
         name_clash::check(entries, self.options.hidden)
     }
 
-    /// Returns a warning for each argument that is a symbolic link. Fails for a link that stands for an open file, such
-    /// as the shell passes for `<(command)`.
+    /// Returns a warning for each argument that is a symbolic link. Fails for a link that stands
+    /// for an open file, such as the shell passes for `<(command)`.
     pub(super) fn link_warnings(&self) -> Result<Vec<String>, String> {
         let warn = |path: &Path| {
             if DESCRIPTOR_PATHS
@@ -191,11 +197,13 @@ impl Files {
                 .any(|start| path.starts_with(start))
             {
                 Err(format!(
-                    "{path:?} is a link to an open file; pass the content on standard input, with the path -"
+                    "{path:?} is a link to an open file; pass the content on standard input, \
+                     with the path -"
                 ))
             } else {
                 Ok(format!(
-                    "Warning: {path:?} is a symbolic link, so only the link is stored. To store the content, give the path that it points to."
+                    "Warning: {path:?} is a symbolic link, so only the link is stored. To store \
+                     the content, give the path that it points to."
                 ))
             }
         };
@@ -206,7 +214,8 @@ impl Files {
             .collect()
     }
 
-    /// Replaces each argument that is a symbolic link by its target. Links inside directories stay links.
+    /// Replaces each argument that is a symbolic link by its target. Links inside directories stay
+    /// links.
     pub(super) fn follow_links(&mut self) -> Result<(), String> {
         for source in &mut self.pending {
             if let Source::Local { path, .. } = source
@@ -232,8 +241,8 @@ impl Files {
         })
     }
 
-    /// Returns the total size of the local files. Returns `None` if the upload includes a URL or standard input, or has
-    /// too many files to scan in advance.
+    /// Returns the total size of the local files. Returns `None` if the upload includes a URL or
+    /// standard input, or has too many files to scan in advance.
     pub(super) fn local_bytes(&self) -> Option<u64> {
         let mut total = 0;
         let mut n_seen = 0;
@@ -304,7 +313,8 @@ impl Files {
 }
 
 impl Stdin {
-    /// Returns whether `-` selects standard input: no file is named `-`, and the input has a name or some content.
+    /// Returns whether `-` selects standard input: no file is named `-`, and the input has a name
+    /// or some content.
     async fn is_selected(&mut self) -> bool {
         std::fs::symlink_metadata(STDIN).is_err()
             && (self.name.is_some()
@@ -412,7 +422,8 @@ fn file_metadata(path: &Path) -> Result<Metadata, String> {
         Ok(file_metadata)
     } else {
         Err(format!(
-            "unrecognized file type for {}: a socket, pipe or device cannot be stored; move it or leave it out",
+            "unrecognized file type for {}: a socket, pipe or device cannot be stored; move it \
+             or leave it out",
             path.display()
         ))
     }
@@ -458,7 +469,8 @@ pub(super) fn io_error(what: &str, path: &Path, error: &io::Error) -> api::Error
     api::Error::internal(format!("{what} {}: {}", path.display(), error_text(error)))
 }
 
-/// Returns whether an argument is a URL. As in the Go implementation, any scheme that starts with `http` counts.
+/// Returns whether an argument is a URL. As in the Go implementation, any scheme that starts with
+/// `http` counts.
 fn has_http_scheme(argument: &str) -> bool {
     argument.split_once(':').is_some_and(|(scheme, _)| {
         scheme.to_ascii_lowercase().starts_with("http")
@@ -482,8 +494,8 @@ fn url_base(url: &str) -> String {
     }
 }
 
-/// Requests a URL and returns the response body as a stream. Like Go's HTTP client, it removes a gzip content encoding,
-/// which object stores apply even if the request does not ask for it.
+/// Requests a URL and returns the response body as a stream. Like Go's HTTP client, it removes a
+/// gzip content encoding, which object stores apply even if the request does not ask for it.
 async fn fetch(url: &str) -> Result<BoxStream<'static, Result<Bytes, String>>, String> {
     let response = reqwest::get(url)
         .await
@@ -532,7 +544,8 @@ fn decompress(
     .boxed()
 }
 
-/// Formats a download error like Go's HTTP client. TLS and HTTP errors keep the wording of the Rust libraries.
+/// Formats a download error like Go's HTTP client. TLS and HTTP errors keep the wording of the Rust
+/// libraries.
 fn web_error(url: &str, error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(found) = cause.source() {

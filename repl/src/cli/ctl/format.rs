@@ -1,4 +1,5 @@
-//! Text output of ctl for each type of API response, identical byte for byte to the Go implementation.
+//! Text output of ctl for each type of API response, identical byte for byte to the Go
+//! implementation.
 //!
 //! Go: `cmd/ipfs-cluster-ctl/formatters.go`.
 
@@ -21,15 +22,16 @@ pub trait Text {
     /// Appends the response as complete lines. Relative times are computed from `now`.
     fn text(&self, now: Time, out: &mut Lines);
 
-    /// Returns the response as table rows, or `None` if it has no tabular form. A response that is displayed on its own
-    /// may include more detail.
+    /// Returns the response as table rows, or `None` if it has no tabular form. A response that is
+    /// displayed on its own may include more detail.
     fn rows(&self, _is_alone: bool) -> Option<Rows> {
         None
     }
 }
 
-/// A buffer for text output that escapes all control characters, including line feeds. Names and errors can therefore
-/// neither control a terminal nor forge a line. Only [`Lines::line`] and [`Lines::end_line`] end a line.
+/// A buffer for text output that escapes all control characters, including line feeds. Names and
+/// errors can therefore neither control a terminal nor forge a line. Only [`Lines::line`] and
+/// [`Lines::end_line`] end a line.
 #[derive(Default)]
 pub struct Lines(String);
 
@@ -419,7 +421,8 @@ fn relative(now: Time, then: Time) -> String {
     const WEEK: i64 = 7 * DAY;
     const MONTH: i64 = 30 * DAY;
     const YEAR: i64 = 12 * MONTH;
-    /// For each range of durations: its exclusive upper bound, the unit to divide by (0 for none), and the label.
+    /// For each range of durations: its exclusive upper bound, the unit to divide by (0 for none),
+    /// and the label.
     const STEPS: [(i64, i64, &str); 15] = [
         (2 * SECOND, 0, "1 second"),
         (MINUTE, SECOND, "seconds"),

@@ -55,7 +55,8 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
         swarm.insert(id.clone(), shown.collect());
     }
     let mut out = String::from(
-        "digraph cluster {\n/* The nodes of the connectivity graph */\n/* The cluster-service peers */\n",
+        "digraph cluster {\n/* The nodes of the connectivity graph */\n/* The cluster-service \
+         peers */\n",
     );
 
     let self_id = graph.cluster_id.to_string();
@@ -156,12 +157,14 @@ fn write_node(out: &mut String, node: &str, name: &str, short: &str, id: &str, s
     let border = if *is_self { " peripheries=\"2\"" } else { "" };
     let _ = writeln!(
         out,
-        "{node} [label=< <B> {name} </B> <BR/> <B> {short} </B> > group=\"{id}\" color=\"{colour}\" \
-         style=\"filled\" colorscheme=\"x11\" fontcolor=\"black\" fontname=\"Arial\" shape=\"{shape}\"{border} ]"
+        "{node} [label=< <B> {name} </B> <BR/> <B> {short} </B> > group=\"{id}\" \
+         color=\"{colour}\" style=\"filled\" colorscheme=\"x11\" fontcolor=\"black\" \
+         fontname=\"Arial\" shape=\"{shape}\"{border} ]"
     );
 }
 
-/// Escapes a text for an HTML-like label, where markup could add attributes or load a local file as an image.
+/// Escapes a text for an HTML-like label, where markup could add attributes or load a local file as
+/// an image.
 fn escape(text: &str) -> String {
     one_line(text)
         .replace('&', "&amp;")

@@ -1,4 +1,5 @@
-//! The `health` commands (connectivity graph, metrics, alerts, bandwidth, Raft state, `assume-synced`) and `ipfs gc`.
+//! The `health` commands (connectivity graph, metrics, alerts, bandwidth, Raft state,
+//! `assume-synced`) and `ipfs gc`.
 
 use std::io::Write as _;
 

@@ -49,7 +49,8 @@ impl Named for Why {
     }
 }
 
-/// Returns every name that stands for a pin: its own, its file names, and the published names that it is a version of.
+/// Returns every name that stands for a pin: its own, its file names, and the published names that
+/// it is a version of.
 pub(crate) fn every_name(pin: &Pin, file: Option<&FileInfo>) -> Vec<String> {
     let names = super::file_info::all_names(pin, file)
         .into_iter()
@@ -116,8 +117,8 @@ pub(crate) async fn pins_of(client: &RestClient, cids: &[Cid]) -> client::Result
     Ok(found)
 }
 
-/// Gives the responses about pins without a name the pins' file names. The names only decorate a result that has
-/// already arrived, so after a failed lookup they stay blank.
+/// Gives the responses about pins without a name the pins' file names. The names only decorate a
+/// result that has already arrived, so after a failed lookup they stay blank.
 pub(crate) fn named<T: Named>(client: &RestClient, items: Items<T>) -> Items<T> {
     let start = (items.ready_chunks(MAX_CIDS), Some(client.clone()));
     let batches = stream::unfold(start, |(mut batches, mut client)| async move {
@@ -155,7 +156,8 @@ async fn fill<T: Named>(client: &RestClient, items: Vec<&mut T>) -> client::Resu
     Ok(())
 }
 
-/// Returns what a prompt calls each of `cids`: all names of the pin or the removed pin, or else the CID.
+/// Returns what a prompt calls each of `cids`: all names of the pin or the removed pin, or else the
+/// CID.
 pub(crate) async fn describe(
     client: &RestClient,
     cids: &[Cid],

@@ -38,7 +38,8 @@ impl LocalFile {
         })
     }
 
-    /// Returns the next piece. At the end, it fails if the pieces are cut off or mix two versions of the file.
+    /// Returns the next piece. At the end, it fails if the pieces are cut off or mix two versions
+    /// of the file.
     pub(super) async fn read(&mut self) -> api::Result<Option<Bytes>> {
         let mut chunk = BytesMut::with_capacity(READ_BYTES);
         let n = self
@@ -64,7 +65,8 @@ impl LocalFile {
         )))
     }
 
-    /// Returns whether the file has not shrunk and still begins with what was read, as a growing log does.
+    /// Returns whether the file has not shrunk and still begins with what was read, as a growing
+    /// log does.
     async fn is_consistent(&mut self) -> io::Result<bool> {
         let now = self.file.metadata().await?;
         if now.len() == self.opened.len() && now.modified().ok() == self.opened.modified().ok() {

@@ -113,7 +113,8 @@ pub(super) async fn safe_to_stop(
     };
     if are_all_tolerable {
         output.note(
-            "No pin would lack more than one replica or lose its last. --allow-shortfall accepts that.",
+            "No pin would lack more than one replica or lose its last. --allow-shortfall accepts \
+             that.",
         );
     }
     Err(Failure::Line(

@@ -1,16 +1,21 @@
-//! The commands of `ipfs-cluster-ctl`, which send requests to a peer's REST API and print the responses.
+//! The commands of `ipfs-cluster-ctl`, which send requests to a peer's REST API and print the
+//! responses.
 //!
 //! ```text
 //! arguments ─ app (table) ─ Request ─ commands ─ RestClient ─ Output ─ exit code
 //! ```
 //!
 //! - Responses go to standard output, including error responses. Local errors go to standard error.
-//! - Exit codes: 0 (success), 1 (local or connection error), 2 (error response), 3 (unknown command), 4 (`audit` found
-//!   missing replicas, or a peer is not safe to stop), 62 (`--wait` timed out).
-//!   `health summary` exits with 4 if data is unavailable, 5 if the cluster is degraded and 6 if its health is unknown.
-//!   `pin restore` exits with 4 if content is missing and 5 if a pin could not be restored.
-//! - All arguments are parsed before the first request is sent, except for the lookup of pin and peer names.
-//! - These modules do not import the shell. The shell runs them with an [`Output`] that writes to its pipeline.
+//! - Exit codes: 0 (success), 1 (local or connection error), 2 (error response), 3 (unknown
+//!   command), 4 (`audit` found missing replicas, or a peer is not safe to stop), 62 (`--wait`
+//!   timed out).
+//!   `health summary` exits with 4 if data is unavailable, 5 if the cluster is degraded and 6 if
+//!   its health is unknown. `pin restore` exits with 4 if content is missing and 5 if a pin could
+//!   not be restored.
+//! - All arguments are parsed before the first request is sent, except for the lookup of pin and
+//!   peer names.
+//! - These modules do not import the shell. The shell runs them with an [`Output`] that writes to
+//!   its pipeline.
 
 mod activity;
 mod add;
@@ -162,7 +167,8 @@ pub async fn run_command(
 /// Creates the dialer for libp2p API addresses from the optional cluster secret.
 pub type DialerOf<'a> = &'a (dyn Fn(Option<[u8; 32]>) -> Dialer + Sync);
 
-/// Creates an API client from the global flags. The flags are validated in the same order as in the Go implementation.
+/// Creates an API client from the global flags. The flags are validated in the same order as in the
+/// Go implementation.
 pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClient, Failure> {
     let secret = hex_secret(globals.string("secret"))
         .map_err(|error| Failure::new("parsing secret", error))?;
@@ -192,7 +198,8 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
         "" if !globals.is_argument("host") => app::DEFAULT_HOST,
         list => list,
     };
-    // A comma in a password splits the URL, and an error about one of the pieces would quote the password.
+    // A comma in a password splits the URL, and an error about one of the pieces would quote the
+    // password.
     let may_split_password = list
         .split_once(',')
         .is_some_and(|(_, rest)| rest.contains('@'));
@@ -250,7 +257,8 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
     }
 }
 
-/// Returns the reason why a libp2p endpoint is unusable, or `None` if it is usable or is not a libp2p endpoint.
+/// Returns the reason why a libp2p endpoint is unusable, or `None` if it is usable or is not a
+/// libp2p endpoint.
 fn libp2p_endpoint_error(host: &Multiaddr, secret_len: usize) -> Option<String> {
     let text = host.to_string();
     if multiaddr_peer(host).is_none() && !text.starts_with("/dnsaddr/") {

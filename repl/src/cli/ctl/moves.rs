@@ -1,4 +1,5 @@
-//! Commands that move replicas: `peers drain`, `peers undrain`, `peers replace`, `pin move`, `rebalance` and `moves`.
+//! Commands that move replicas: `peers drain`, `peers undrain`, `peers replace`, `pin move`,
+//! `rebalance` and `moves`.
 
 use std::fmt::Write as _;
 
@@ -326,7 +327,8 @@ impl Text for MoveProgress {
         } = self;
         put_line!(
             out,
-            "{peer} | {peername} | Left: {left} | Done: {done} | Failed: {failed} | Cancelled: {cancelled}"
+            "{peer} | {peername} | Left: {left} | Done: {done} | Failed: {failed} | Cancelled: \
+             {cancelled}"
         );
         if !reason.is_empty() {
             put_line!(out, "  Last failure: {reason}");

@@ -1,4 +1,5 @@
-//! Finds the files of an upload that would replace each other, because they get the same name in one directory.
+//! Finds the files of an upload that would replace each other, because they get the same name in
+//! one directory.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -25,7 +26,8 @@ pub(super) fn entries_of(directory: &Path, hidden: bool) -> Result<Vec<NamedOrig
     Ok(names.into_iter().map(entry).collect())
 }
 
-/// Fails if two of the `entries` have the same name. The peer merges directories, so their own entries decide.
+/// Fails if two of the `entries` have the same name. The peer merges directories, so their own
+/// entries decide.
 pub(super) fn check(entries: Vec<NamedOrigin>, hidden: bool) -> Result<(), String> {
     let mut by_name: BTreeMap<Vec<u8>, Vec<OsString>> = BTreeMap::new();
     for (name, origin) in entries {
@@ -42,8 +44,8 @@ pub(super) fn check(entries: Vec<NamedOrigin>, hidden: bool) -> Result<(), Strin
         };
         if !origins.iter().all(is_directory) {
             return Err(format!(
-                "{first:?} and {second:?} would both be stored as {:?}; upload them separately, or upload a directory \
-                 that contains both",
+                "{first:?} and {second:?} would both be stored as {:?}; upload them separately, \
+                 or upload a directory that contains both",
                 String::from_utf8_lossy(&name)
             ));
         }

@@ -1,4 +1,5 @@
-//! Resolves names, abbreviated CIDs and content paths in the arguments of a command, for ctl and the shell.
+//! Resolves names, abbreviated CIDs and content paths in the arguments of a command, for ctl and
+//! the shell.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -31,14 +32,16 @@ const ERROR_CONTEXT: &str = "finding the pin";
 pub(crate) enum Lookup {
     /// Nothing else.
     Abbreviation,
-    /// A published name, or else any name of a pin or a file. The user must not get the wrong one of two.
+    /// A published name, or else any name of a pin or a file. The user must not get the wrong one
+    /// of two.
     Pin,
     /// Like `Pin`, but a published name is an error, and so is a pin that several files share.
     Removal,
 }
 
 impl Lookup {
-    /// Returns how `text`, the argument at index `n` of a command, is looked up, or `None` if it is used as it is.
+    /// Returns how `text`, the argument at index `n` of a command, is looked up, or `None` if it is
+    /// used as it is.
     pub(crate) fn of(run: &Run, n: usize, text: &str) -> Option<Self> {
         let command = &run.path[..];
         // An expiry time removes the pin, although later.
@@ -59,8 +62,8 @@ impl Lookup {
 
 /// Returns the arguments of a command, with names and abbreviated CIDs replaced by full CIDs.
 ///
-/// An argument that matches no pin gets a note. It is left unchanged, so that the command rejects it as the Go
-/// implementation does.
+/// An argument that matches no pin gets a note. It is left unchanged, so that the command rejects
+/// it as the Go implementation does.
 pub(super) async fn resolve_pins(
     client: &RestClient,
     run: &Run,
@@ -90,7 +93,8 @@ pub(super) async fn resolve_pins(
     Ok(args)
 }
 
-/// Returns the pin that `text` stands for, if there is one. If there are several, lists them and fails.
+/// Returns the pin that `text` stands for, if there is one. If there are several, lists them and
+/// fails.
 pub(crate) async fn find_pin(
     client: &RestClient,
     text: &str,
@@ -108,8 +112,9 @@ pub(crate) async fn find_pin(
     }
 }
 
-/// Resolves a CID or a name with an optional path. Also returns what the user called the content: the last part of the
-/// argument. A published name wins over the pins whose names begin with it and a slash.
+/// Resolves a CID or a name with an optional path. Also returns what the user called the content:
+/// the last part of the argument. A published name wins over the pins whose names begin with it and
+/// a slash.
 pub(crate) async fn content_path(
     client: &RestClient,
     argument: &OsStr,
@@ -146,7 +151,8 @@ pub(crate) async fn content_path(
     if let Some(root) = published(client, &String::from_utf8_lossy(first)).await? {
         return Ok((ContentPath::below(root, &text[first.len()..]), name));
     }
-    // A name may contain slashes, so each split of the argument into a name and a path is a possible reading.
+    // A name may contain slashes, so each split of the argument into a name and a path is a
+    // possible reading.
     let mut readings: Vec<(usize, Vec<Cid>)> = Vec::new();
     for end in (1..=text.len())
         .rev()
@@ -171,8 +177,8 @@ pub(crate) async fn content_path(
     }
     match possible[..] {
         [] => Err(failure(
-            "starts with neither a CID nor a name; \"ls\" lists what is stored. Go peers and older Rust peers know \
-             neither file names nor published names",
+            "starts with neither a CID nor a name; \"ls\" lists what is stored. Go peers and \
+             older Rust peers know neither file names nor published names",
         )),
         [(root, end)] => Ok((ContentPath::below(root, &text[end..]), name)),
         _ => {
@@ -282,7 +288,8 @@ async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<
     Ok(found)
 }
 
-/// Fails if several files share a pin, because a user who names one of them may not know of the others.
+/// Fails if several files share a pin, because a user who names one of them may not know of the
+/// others.
 async fn refuse_shared(client: &RestClient, cid: Cid) -> Result<(), Failure> {
     let file = client.file(cid).await?.file;
     if file.other_names.is_empty() {
@@ -330,8 +337,8 @@ pub(super) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output
         "listed above".to_owned()
     };
     let cause = format!(
-        "{text:?} {AMBIGUOUS}, {listed} with the time when each was last pinned or restored; give the CID of one \
-         in place of its name"
+        "{text:?} {AMBIGUOUS}, {listed} with the time when each was last pinned or restored; \
+         give the CID of one in place of its name"
     );
     Failure::new(ERROR_CONTEXT, cause)
 }

@@ -1,4 +1,5 @@
-//! The `orphans` commands: list and remove pins that an IPFS daemon holds although the pinset does not assign them.
+//! The `orphans` commands: list and remove pins that an IPFS daemon holds although the pinset does
+//! not assign them.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Orphan};

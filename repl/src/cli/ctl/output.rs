@@ -1,4 +1,5 @@
-//! Writes the results of ctl commands as text or JSON, or passes them to the shell, and maps failures to exit codes.
+//! Writes the results of ctl commands as text or JSON, or passes them to the shell, and maps
+//! failures to exit codes.
 
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
@@ -81,15 +82,16 @@ enum Destination<'a> {
 const PLAIN_PORT_ERROR: &str = "server gave HTTP response to HTTPS client";
 
 /// The advice that follows [`PLAIN_PORT_ERROR`].
-const PLAIN_PORT_ADVICE: &str = "This port does not use TLS. Credentials imply --https; add --force-http to send them \
-                                 unencrypted. Also remove --https or https:// if you gave them.";
+const PLAIN_PORT_ADVICE: &str = "This port does not use TLS. Credentials imply --https; add \
+    --force-http to send them unencrypted. Also remove --https or https:// if you gave them.";
 
 /// The error with which a CRDT peer refuses to remove a peer that is not offline.
 const NO_REMOVAL_ERROR: &str = "crdt consensus component cannot remove peers";
 
 /// The advice that follows [`NO_REMOVAL_ERROR`].
-const NO_REMOVAL_ADVICE: &str = "Stop the peer, and try again when \"peers ls\" shows it as missing (after 30 \
-                                 seconds by default). If it is not listed at all, nothing is left to remove.";
+const NO_REMOVAL_ADVICE: &str = "Stop the peer, and try again when \"peers ls\" shows it as \
+    missing (after 30 seconds by default). If it is not listed at all, nothing is left to \
+    remove.";
 
 /// Length at which a line of a stored file is printed although it has not ended.
 const MAX_LINE_BYTES: usize = 1 << 20;
@@ -144,7 +146,8 @@ impl<'a> Output<'a> {
         matches!(self.to, Destination::Sink(_))
     }
 
-    /// Returns whether results must be exactly what the Go implementation prints, because a program may read them.
+    /// Returns whether results must be exactly what the Go implementation prints, because a program
+    /// may read them.
     pub(super) fn is_verbatim(&self) -> bool {
         self.is_json()
             || match &self.to {
@@ -153,7 +156,8 @@ impl<'a> Output<'a> {
             }
     }
 
-    /// Records that the command has a name as an argument, which the Go implementation would refuse.
+    /// Records that the command has a name as an argument, which the Go implementation would
+    /// refuse.
     pub(super) fn use_names(&mut self) {
         self.has_names = true;
     }
@@ -314,8 +318,8 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Prints the next piece of a stored file, or with `None` ends it. A terminal and the shell's stages get escaped text
-    /// line by line, so `rest` keeps an unfinished line between calls.
+    /// Prints the next piece of a stored file, or with `None` ends it. A terminal and the shell's
+    /// stages get escaped text line by line, so `rest` keeps an unfinished line between calls.
     pub(super) fn content(
         &mut self,
         rest: &mut Vec<u8>,
@@ -368,8 +372,8 @@ impl<'a> Output<'a> {
                 if is_no_space(&error.message) {
                     error.code = 500;
                 }
-                // The Go implementation does not print the detailed reason of an error. To keep standard output
-                // identical, the reason goes to standard error.
+                // The Go implementation does not print the detailed reason of an error. To keep
+                // standard output identical, the reason goes to standard error.
                 let (message, reason) = split_reason(&error.message);
                 let written = if self.is_json {
                     self.document(&ErrorResponse {
@@ -377,8 +381,8 @@ impl<'a> Output<'a> {
                         message,
                     })
                 } else {
-                    // A plain-text error response ends in a line feed. Keep it, because the Go implementation prints it
-                    // too.
+                    // A plain-text error response ends in a line feed. Keep it, because the Go
+                    // implementation prints it too.
                     let (text, end) = message
                         .strip_suffix('\n')
                         .map_or((message, ""), |text| (text, "\n"));
@@ -407,7 +411,8 @@ impl<'a> Output<'a> {
     }
 }
 
-/// Converts an error of standard output. A broken pipe is not reported, because the reader has chosen to stop.
+/// Converts an error of standard output. A broken pipe is not reported, because the reader has
+/// chosen to stop.
 fn write_failure(error: &std::io::Error) -> Failure {
     match error.kind() {
         std::io::ErrorKind::BrokenPipe => Failure::Gone,

@@ -39,7 +39,8 @@ impl From<Unresolved> for Failure {
     }
 }
 
-/// Resolves the peers of one command. It fetches the names once, and only if some text is not a peer ID.
+/// Resolves the peers of one command. It fetches the names once, and only if some text is not a
+/// peer ID.
 pub(crate) struct PeerResolver<'a> {
     client: &'a RestClient,
     names: Option<HashMap<PeerId, String>>,
@@ -69,9 +70,10 @@ impl<'a> PeerResolver<'a> {
         find_peer(text, names).map_err(Unresolved::Name)
     }
 
-    /// Returns the command with IDs in place of the peers in its flags and arguments. Commands that take single peers
-    /// accept names themselves, so only their abbreviations are expanded. With `is_eager`, the names in removals, drains
-    /// and moves are resolved too, so that a confirmation or a dry run can show the peer.
+    /// Returns the command with IDs in place of the peers in its flags and arguments. Commands that
+    /// take single peers accept names themselves, so only their abbreviations are expanded. With
+    /// `is_eager`, the names in removals, drains and moves are resolved too, so that a confirmation
+    /// or a dry run can show the peer.
     pub(crate) async fn resolve(&mut self, run: &Run, is_eager: bool) -> Result<Run, Unresolved> {
         let path = run.path.clone();
         let globals = run.globals.clone();
@@ -116,7 +118,8 @@ impl<'a> PeerResolver<'a> {
     }
 }
 
-/// Resolves the peers of a ctl command. If Go refuses the same command, its error follows the explanation.
+/// Resolves the peers of a ctl command. If Go refuses the same command, its error follows the
+/// explanation.
 pub(super) async fn resolve_peers(
     client: &RestClient,
     run: &Run,
@@ -151,7 +154,8 @@ pub(super) fn ids(list: &str) -> Result<Option<Vec<PeerId>>, Failure> {
         .transpose()
 }
 
-/// Warns if a pin did not get all the peers of `--allocations`. An empty `allocated` means every peer.
+/// Warns if a pin did not get all the peers of `--allocations`. An empty `allocated` means every
+/// peer.
 pub(super) fn warn_unallocated(
     wanted: Option<&[PeerId]>,
     allocated: &[PeerId],
@@ -164,8 +168,9 @@ pub(super) fn warn_unallocated(
     let missing: Vec<String> = missing.map(PeerId::to_string).collect();
     if !allocated.is_empty() && !missing.is_empty() {
         output.note(&format!(
-            "Warning: not allocated to {}. A peer of --allocations is chosen only if it is an online member that takes \
-             pins, and if the replication factor has room for it. \"pin move\" moves a replica.",
+            "Warning: not allocated to {}. A peer of --allocations is chosen only if it is an \
+             online member that takes pins, and if the replication factor has room for it. \"pin \
+             move\" moves a replica.",
             missing.join(", ")
         ));
     }
@@ -198,7 +203,8 @@ pub(crate) async fn expired_names(client: &RestClient) -> HashMap<PeerId, String
     )
 }
 
-/// Returns the escaped names of all members, including offline ones. The result is empty for a Go peer.
+/// Returns the escaped names of all members, including offline ones. The result is empty for a Go
+/// peer.
 pub(crate) async fn member_names(client: &RestClient) -> HashMap<PeerId, String> {
     let (summary, missing) = tokio::join!(
         tokio::time::timeout(MEMBERS_TIMEOUT, client.health_summary()),
@@ -217,8 +223,8 @@ pub(crate) async fn member_names(client: &RestClient) -> HashMap<PeerId, String>
         .collect()
 }
 
-/// Returns the names that a user may type. A member's name is not made ambiguous by a peer that is no member, such as
-/// the one that it replaced.
+/// Returns the names that a user may type. A member's name is not made ambiguous by a peer that is
+/// no member, such as the one that it replaced.
 async fn all_names(client: &RestClient) -> client::Result<HashMap<PeerId, String>> {
     let (mut names, pings, expired) = tokio::join!(
         member_names(client),

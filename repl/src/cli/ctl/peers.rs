@@ -1,4 +1,5 @@
-//! Commands about the contacted peer and the cluster's members: `id`, `version`, `peers ls` and `peers rm`.
+//! Commands about the contacted peer and the cluster's members: `id`, `version`, `peers ls` and
+//! `peers rm`.
 
 use std::time::Duration;
 
@@ -28,8 +29,8 @@ pub(super) async fn version(request: &Request<'_>, output: &mut Output<'_>) -> R
 /// Runs the `peers ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.stream(request.client.peers()).await?;
-    // Ignore errors when fetching the lists of missing and drained peers, because a Go peer does not have those
-    // endpoints.
+    // Ignore errors when fetching the lists of missing and drained peers, because a Go peer does
+    // not have those endpoints.
     for missing in request.client.missing_peers().await.unwrap_or_default() {
         let since = missing.missing_since.to_string();
         output.note(&format!(
@@ -78,16 +79,17 @@ pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         let at_least = if failure.is_some() { "at least " } else { "" };
         let pins = if found.n_pins == 1 { "pin" } else { "pins" };
         output.note(&format!(
-            "Warning: {name} may have the last replica of {at_least}{} {pins}, for example {example}. Keep its IPFS \
-             repository until \"audit\" shows that other peers have the content.",
+            "Warning: {name} may have the last replica of {at_least}{} {pins}, for example \
+             {example}. Keep its IPFS repository until \"audit\" shows that other peers have the \
+             content.",
             found.n_pins
         ));
     }
     request.client.peer_rm(peer).await?;
     if let Some(cause) = failure {
         output.note(&format!(
-            "Warning: {name} was removed without a complete check for last replicas: {}. Run \"audit\" before you \
-             delete its IPFS repository.",
+            "Warning: {name} was removed without a complete check for last replicas: {}. Run \
+             \"audit\" before you delete its IPFS repository.",
             one_line(&cause)
         ));
     }
@@ -102,7 +104,8 @@ struct LastReplicas {
 }
 
 impl LastReplicas {
-    /// Counts the pins if `peer` is offline. A running peer is removed only in Raft mode, which can move its pins first.
+    /// Counts the pins if `peer` is offline. A running peer is removed only in Raft mode, which can
+    /// move its pins first.
     async fn count(&mut self, request: &Request<'_>, peer: PeerId) -> client::Result<()> {
         let offline = match request.client.missing_peers().await {
             // A Go peer lacks the route.

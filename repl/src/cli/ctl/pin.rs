@@ -14,7 +14,8 @@ use super::peer_names;
 use super::query;
 use super::request::{Request, cid, metadata};
 
-/// Delay before the first status request after a write, and the polling interval of `--wait`. Go: `main.go:42`.
+/// Delay before the first status request after a write, and the polling interval of `--wait`. Go:
+/// `main.go:42`.
 pub(super) const POLL_INTERVAL: StdDuration = StdDuration::from_secs(1);
 
 /// Runs the `pin add` command.
@@ -59,13 +60,15 @@ pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         match request.client.allocation(cid).await {
             Ok(left) => {
                 output.note(&format!(
-                    "The other claims have ended, but {cid} stays pinned as version {number} of {name}."
+                    "The other claims have ended, but {cid} stays pinned as version {number} of \
+                     {name}."
                 ));
                 return output.show(&left);
             }
             Err(error) if error.code == 404 => output.note(&format!(
-                "This peer does not protect published names, so it has also removed version {number} of {name}. \
-                 To undo that, run \"pin restore {cid}\" with a recent Rust peer."
+                "This peer does not protect published names, so it has also removed version \
+                 {number} of {name}. To undo that, run \"pin restore {cid}\" with a recent Rust \
+                 peer."
             )),
             Err(error) => return Err(error.into()),
         }
@@ -220,8 +223,8 @@ fn path(argument: &str) -> Result<String, Failure> {
     parse_path(argument).map_err(|error| Failure::new("", error))
 }
 
-/// Reports the result of a pin or unpin: prints the pin or its status. With `--wait`, first waits until the pin has the
-/// status `target`.
+/// Reports the result of a pin or unpin: prints the pin or its status. With `--wait`, first waits
+/// until the pin has the status `target`.
 async fn finish_write(
     request: &Request<'_>,
     output: &mut Output<'_>,
@@ -265,7 +268,8 @@ async fn finish_write(
     request.show(status, output).await
 }
 
-/// Converts an `--expire-in` duration to an expiry time. An empty string gives the zero time, which means never.
+/// Converts an `--expire-in` duration to an expiry time. An empty string gives the zero time, which
+/// means never.
 pub(super) fn expire_at(expire_in: &str) -> Result<Time, Failure> {
     if expire_in.is_empty() {
         return Ok(Time::ZERO);

@@ -178,7 +178,8 @@ pub(super) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     Ok(())
 }
 
-/// Returns what follows `/ipfs/` or `ipfs://`, unless the text names a local file, as on a mounted `/ipfs`.
+/// Returns what follows `/ipfs/` or `ipfs://`, unless the text names a local file, as on a mounted
+/// `/ipfs`.
 fn without_scheme(text: &str) -> Option<&str> {
     let rest = text
         .strip_prefix("/ipfs/")
@@ -188,7 +189,8 @@ fn without_scheme(text: &str) -> Option<&str> {
         .then(|| rest.trim_end_matches('/'))
 }
 
-/// Creates a version of content that needs no upload. Returns it with a sentence about its size, if that is known.
+/// Creates a version of content that needs no upload. Returns it with a sentence about its size, if
+/// that is known.
 async fn publish_cid(
     request: &Request<'_>,
     output: &mut Output<'_>,
@@ -283,7 +285,8 @@ async fn publish_files(
     }
     if tally.n_links > 0 {
         output.note(&format!(
-            "Warning: the gateway does not follow symbolic links, and the build has {}. `cp -rL` makes a copy without them.",
+            "Warning: the gateway does not follow symbolic links, and the build has {}. `cp -rL` \
+             makes a copy without them.",
             tally.n_links
         ));
     }
@@ -376,7 +379,8 @@ fn name_and_version(
     }
 }
 
-/// Waits until a version that was just published or rolled back to is no longer pending, and returns its new state.
+/// Waits until a version that was just published or rolled back to is no longer pending, and
+/// returns its new state.
 async fn wait_for_switch(
     request: &Request<'_>,
     output: &mut Output<'_>,
@@ -395,7 +399,10 @@ async fn wait_for_switch(
             Ok(found) => found.versions,
             Err(error) if error.code == 404 => Vec::new(),
             Err(error) => {
-                output.note(&format!("Version {number} of {name} is stored. The cluster switches to it when it has its replicas."));
+                output.note(&format!(
+                    "Version {number} of {name} is stored. The cluster switches \
+                    to it when it has its replicas."
+                ));
                 return Err(error.into());
             }
         };
@@ -424,8 +431,8 @@ async fn wait_for_switch(
         }
         if limit.0 > 0 && start.elapsed() >= limit.to_std() {
             let cause = format!(
-                "version {number} of {name} lacks its minimum of replicas after {limit}; the name switches when it \
-                 has them, and `why {}` explains the delay",
+                "version {number} of {name} lacks its minimum of replicas after {limit}; the \
+                 name switches when it has them, and `why {}` explains the delay",
                 wanted.cid
             );
             return Err(Failure::Line(

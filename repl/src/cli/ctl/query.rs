@@ -25,12 +25,14 @@ pub(super) fn flags() -> Vec<Flag> {
         ),
         Flag::string(
             "match",
-            "how --name is compared: exact, prefix or partial; iexact, iprefix and ipartial ignore case",
+            "how --name is compared: exact, prefix or partial; iexact, iprefix and ipartial \
+             ignore case",
             "",
         ),
         Flag::string(
             "text",
-            "only pins with this text in their name, file name or metadata, or whose CID begins with it",
+            "only pins with this text in their name, file name or metadata, or whose CID begins \
+             with it",
             "",
         ),
         Flag::list("metadata", "only pins with this metadata: key=value"),
@@ -101,7 +103,8 @@ pub(super) fn warn_ignored(given: &Values, output: &mut Output<'_>) {
     }
 }
 
-/// Tells a person that `--name` and `--sort name` pass over the pins that a list shows under their file names.
+/// Tells a person that `--name` and `--sort name` pass over the pins that a list shows under their
+/// file names.
 pub(super) fn warn_of_file_names(flags: &Values, output: &mut Output<'_>) {
     if output.is_verbatim() {
         return;

@@ -1,5 +1,5 @@
-//! The commands `pin removed`, `pin restore` and `pin forget`, which work on the pins that peers remember after their
-//! removal.
+//! The commands `pin removed`, `pin restore` and `pin forget`, which work on the pins that peers
+//! remember after their removal.
 
 use cluster_compat::client;
 use cluster_compat::go::time::{Duration, Time};
@@ -26,7 +26,8 @@ const NOT_FORGOTTEN: u8 = 2;
 /// Exit code if all pins were restored, but the content of some is on no daemon.
 const CONTENT_IS_MISSING: u8 = 4;
 
-/// Exit code if some pins were not restored. It is not 2, because the shell discards buffered results after that code.
+/// Exit code if some pins were not restored. It is not 2, because the shell discards buffered
+/// results after that code.
 const NOT_RESTORED: u8 = 5;
 
 /// Declares the `removed`, `restore` and `forget` subcommands of `pin`.
@@ -134,7 +135,8 @@ pub(super) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
             ));
         }
         (None, true) => {
-            let usage = "pin restore needs CIDs or a duration such as --since 1h; \"pin removed\" lists the pins";
+            let usage = "pin restore needs CIDs or a duration such as --since 1h; \"pin removed\" \
+                lists the pins";
             return Err(Failure::new("", usage));
         }
     };
@@ -157,7 +159,8 @@ pub(super) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
         .map_or(Ok(()), |failure| Err(Failure::Line(failure)))
 }
 
-/// Restores the pins one after another. An error that concerns only one CID becomes the result for that CID.
+/// Restores the pins one after another. An error that concerns only one CID becomes the result for
+/// that CID.
 fn restore_each(client: client::RestClient, cids: Vec<Cid>) -> client::Items<RestoredPin> {
     let restore = move |cid: Cid| {
         let client = client.clone();
@@ -253,7 +256,8 @@ async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>
             Some([only]) => return Ok(only.pin.cid),
             Some([]) => {
                 format!(
-                    "{text:?} is neither a CID nor the name of a removed pin; \"pin removed --long\" lists them"
+                    "{text:?} is neither a CID nor the name of a removed pin; \"pin removed \
+                     --long\" lists them"
                 )
             }
             Some(several) => return Err(ambiguous(text, several.to_vec(), output)),
@@ -263,7 +267,8 @@ async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>
     texts.iter().map(resolve).collect()
 }
 
-/// Returns whether `text` is a name of the removed pin, or its CID as the shell's tables abbreviate it.
+/// Returns whether `text` is a name of the removed pin, or its CID as the shell's tables abbreviate
+/// it.
 fn is_meant(record: &RemovedPin, text: &str) -> bool {
     let is_named = |name: &&str| *name == text || Some(*name) == text.strip_suffix('/');
     all_names(&record.pin, record.file.as_ref())
@@ -318,7 +323,8 @@ fn describe(content: ContentState) -> (&'static str, &'static str) {
         ContentState::Present => ("present", ""),
         ContentState::Missing => (
             "missing",
-            "no daemon has all of it; the pin stays incomplete unless another IPFS node provides it",
+            "no daemon has all of it; the pin stays incomplete unless another IPFS node provides \
+             it",
         ),
         _ => ("unknown", "some daemons could not be checked"),
     }

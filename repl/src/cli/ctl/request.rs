@@ -34,7 +34,8 @@ impl Request<'_> {
         (0..self.args.len()).map(|n| cid(&self.arg(n))).collect()
     }
 
-    /// Prints a response that the Go implementation also prints. For a person, a blank name becomes the file name.
+    /// Prints a response that the Go implementation also prints. For a person, a blank name becomes
+    /// the file name.
     pub(super) async fn show<T: Named + Text + Serialize>(
         &self,
         item: T,

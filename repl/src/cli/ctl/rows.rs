@@ -155,8 +155,8 @@ pub(super) fn pin(pin: &Pin, is_alone: bool) -> Rows {
     Rows::card(fields)
 }
 
-/// Returns one status row per peer. In a list of pins, `remote` peers (those that the pin is not allocated to) are
-/// omitted, unless they still hold a replica or all peers are `remote`.
+/// Returns one status row per peer. In a list of pins, `remote` peers (those that the pin is not
+/// allocated to) are omitted, unless they still hold a replica or all peers are `remote`.
 pub(super) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
     let is_remote = |status: TrackerStatus| status == TrackerStatus::REMOTE;
     let has_others = info.peer_map.values().any(|short| !is_remote(short.status));

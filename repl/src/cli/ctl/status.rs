@@ -1,4 +1,5 @@
-//! The `status`, `recover` and `sync` commands, which show the state of pins on each peer and retry failed pins.
+//! The `status`, `recover` and `sync` commands, which show the state of pins on each peer and retry
+//! failed pins.
 
 use cluster_compat::client::status_filter;
 use cluster_compat::types::{PinTypes, TrackerStatus};

@@ -14,7 +14,8 @@ use super::output::{Failure, Output};
 use super::request::Request;
 use crate::cli::exit;
 
-/// How often the summary is requested again while its state is unknown, as it is at first for a large pinset.
+/// How often the summary is requested again while its state is unknown, as it is at first for a
+/// large pinset.
 const MAX_RETRIES: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
@@ -45,8 +46,8 @@ pub(super) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> R
     }))
 }
 
-/// Warns on standard error if pins are unavailable, because a status filter cannot match a replica on an offline peer.
-/// Prints nothing if the peer has no health summary.
+/// Warns on standard error if pins are unavailable, because a status filter cannot match a replica
+/// on an offline peer. Prints nothing if the peer has no health summary.
 pub(super) async fn hint_at_unavailable_pins(request: &Request<'_>, output: &mut Output<'_>) {
     let has_matches = output.has_items();
     if let Some(message) = unavailable_pins_message(&request.client, has_matches).await {
@@ -56,7 +57,8 @@ pub(super) async fn hint_at_unavailable_pins(request: &Request<'_>, output: &mut
     }
 }
 
-/// Returns the health summary's message about unavailable pins, if a status filter may have hidden them.
+/// Returns the health summary's message about unavailable pins, if a status filter may have hidden
+/// them.
 pub(crate) async fn unavailable_pins_message(
     client: &RestClient,
     has_matches: bool,

@@ -28,7 +28,8 @@ const OTHER: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
-/// Serves the REST API of `cluster` and returns its address. The server stops when the guard is dropped.
+/// Serves the REST API of `cluster` and returns its address. The server stops when the guard is
+/// dropped.
 pub(super) async fn serve(cluster: &FakeCluster) -> (String, tokio_util::sync::DropGuard) {
     let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap())
         .await

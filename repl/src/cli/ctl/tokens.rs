@@ -1,4 +1,5 @@
-//! Scoped API tokens: `token create`, `token ls`, `token revoke`, and the token that ctl itself sends.
+//! Scoped API tokens: `token create`, `token ls`, `token revoke`, and the token that ctl itself
+//! sends.
 
 use std::io::Read as _;
 
@@ -70,7 +71,8 @@ A token with --publish can only publish, list and roll back the given names.
         "revoke",
         "<name, id or secret>",
         "Revoke a token",
-        "\nThe token stops working on running peers within seconds, and on offline peers when they return.\nIts running requests end too.\n",
+        "\nThe token stops working on running peers within seconds, and on offline peers when \
+         they return.\nIts running requests end too.\n",
         vec![],
     );
     group(
@@ -141,7 +143,8 @@ pub(super) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Re
             "token revoke takes the name, the id or the secret of one token",
         ));
     }
-    // If the user gave a secret, send only the token ID in it, because a reverse proxy may log the URL path.
+    // If the user gave a secret, send only the token ID in it, because a reverse proxy may log the
+    // URL path.
     let revocation = request
         .client
         .revoke_token(token_id_of(&given).unwrap_or(&given))
@@ -151,15 +154,16 @@ pub(super) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Re
     Ok(())
 }
 
-/// Returns the token that `--token` or `--token-file` gives, or an empty string. A flag takes precedence over the
-/// environment variable of the other flag.
+/// Returns the token that `--token` or `--token-file` gives, or an empty string. A flag takes
+/// precedence over the environment variable of the other flag.
 pub(super) fn given(globals: &Values) -> Result<String, String> {
     let [token, file] =
         ["token", "token-file"].map(|flag| (globals.string(flag), globals.is_argument(flag)));
     choose(token, file)
 }
 
-/// Returns the token that `CLUSTER_TOKEN` or `CLUSTER_TOKEN_FILE` gives, or an empty string. Performs blocking I/O.
+/// Returns the token that `CLUSTER_TOKEN` or `CLUSTER_TOKEN_FILE` gives, or an empty string.
+/// Performs blocking I/O.
 pub fn from_env() -> Result<String, String> {
     let [token, path] =
         ["CLUSTER_TOKEN", "CLUSTER_TOKEN_FILE"].map(|name| std::env::var(name).unwrap_or_default());
@@ -180,7 +184,8 @@ fn choose(
     }
 }
 
-/// Reads a token from a file. The errors quote neither the content nor a token that was given as the path.
+/// Reads a token from a file. The errors quote neither the content nor a token that was given as
+/// the path.
 pub(super) fn read_file(path: &str) -> Result<String, String> {
     let mut bytes = Vec::new();
     let limit = MAX_FILE_BYTES as u64 + 1;
@@ -283,8 +288,8 @@ impl Text for ListedToken {
     }
 }
 
-/// Prints only the secret, so that a script can capture it. There is no table form, because a table might truncate the
-/// secret.
+/// Prints only the secret, so that a script can capture it. There is no table form, because a table
+/// might truncate the secret.
 impl Text for CreatedToken {
     fn text(&self, _: Time, out: &mut Lines) {
         put_line!(out, "{}", self.token);

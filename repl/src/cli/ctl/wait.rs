@@ -1,4 +1,5 @@
-//! Implements `--wait`. On a terminal, a progress line shows how many peers have finished and how far the others are.
+//! Implements `--wait`. On a terminal, a progress line shows how many peers have finished and how
+//! far the others are.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -57,7 +58,8 @@ pub(super) async fn wait_quietly(
 /// Updates the progress line with each peer's state until the future is dropped.
 async fn update_progress(client: &RestClient, wait: &Wait, bar: &ProgressBar) -> Infallible {
     loop {
-        // Ignore a failed status request here, because the task that waits for the pin reports the same error.
+        // Ignore a failed status request here, because the task that waits for the pin reports the
+        // same error.
         if let Ok(status) = client.status(wait.cid, false).await {
             let fetching = client.fetch_percentages(wait.cid).await.unwrap_or_default();
             bar.set_message(progress_line(&status, &fetching, wait.target));
@@ -97,7 +99,8 @@ fn progress_line(
     text
 }
 
-/// Appends the error message of each peer on which the pin failed to the error that `--wait` reports.
+/// Appends the error message of each peer on which the pin failed to the error that `--wait`
+/// reports.
 async fn with_peer_errors(client: &RestClient, wait: &Wait, error: WaitError) -> Failure {
     let status = client.status(wait.cid, false).await.unwrap_or_default();
     let failed = status

@@ -57,7 +57,8 @@ pub(super) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     })
 }
 
-/// Requests the progress of the peers that are fetching the content. The report does without it if that fails.
+/// Requests the progress of the peers that are fetching the content. The report does without it if
+/// that fails.
 pub(crate) async fn progress(client: &RestClient, why: &Why) -> Vec<FetchPercentage> {
     if why
         .peers
@@ -238,7 +239,8 @@ fn pinset_line(pin: &Pin, view: &View) -> String {
     }
 }
 
-/// Formats a party that needs the pin, with the name, replication factors and expiry that it has asked for.
+/// Formats a party that needs the pin, with the name, replication factors and expiry that it has
+/// asked for.
 fn claim_line(claim: &Claim, view: &View) -> String {
     let mut details = Vec::new();
     if !claim.options.name.is_empty() {
@@ -292,7 +294,8 @@ fn name(peer: &WhyPeer, view: &View) -> String {
     }
 }
 
-/// Returns a table row for each peer. In a cluster of more than 10 peers, peers unrelated to the pin are omitted.
+/// Returns a table row for each peer. In a cluster of more than 10 peers, peers unrelated to the
+/// pin are omitted.
 fn peers(why: &Why, with_errors: bool) -> Rows {
     let matters = |peer: &&WhyPeer| {
         peer.allocated || peer.held == Some(true) || !peer.error.is_empty() || why.peers.len() <= 10
@@ -365,8 +368,8 @@ fn chosen(why: &Why, view: &View) -> Vec<String> {
         .map_or(&why.metrics, |choice| &choice.metrics);
     let mut names: Vec<&str> = metrics.iter().map(|metric| metric.name.as_str()).collect();
     names.dedup();
-    // Initially, a Go peer may report only its own metrics. Without metrics of an allocated peer, the allocation cannot
-    // be explained.
+    // Initially, a Go peer may report only its own metrics. Without metrics of an allocated peer,
+    // the allocation cannot be explained.
     let is_known = |peer: &PeerId| {
         metrics
             .iter()
@@ -423,7 +426,8 @@ fn chosen(why: &Why, view: &View) -> Vec<String> {
             )
         }
         None => format!(
-            "by {by}; these are the current metrics, because the original ones are not stored (* was chosen)"
+            "by {by}; these are the current metrics, because the original ones are not stored (* \
+             was chosen)"
         ),
     }];
     lines.extend(names.iter().map(|name| {
@@ -508,7 +512,8 @@ pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Ve
     let wanted = usize::try_from(pin.options.replication_factor_min).unwrap_or(0);
     if found.is_empty() && n_allocated < wanted {
         return vec![format!(
-            "{n_allocated} of {wanted} replicas have a peer. To allocate more, run repin {cid} in the shell"
+            "{n_allocated} of {wanted} replicas have a peer. To allocate more, run repin {cid} \
+             in the shell"
         )];
     }
     if found.is_empty() {
@@ -520,14 +525,16 @@ pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Ve
         .collect()
 }
 
-/// Explains a running attempt that has received nothing. `has_replica` says whether another peer holds the pin.
+/// Explains a running attempt that has received nothing. `has_replica` says whether another peer
+/// holds the pin.
 const fn no_block_remedy(has_replica: bool) -> &'static str {
     if has_replica {
-        "is being fetched, but no block has arrived yet, although another peer has a replica. If that lasts, run \
-         ipfs-cluster-service doctor there to check that the IPFS daemons are connected"
+        "is being fetched, but no block has arrived yet, although another peer has a replica. If \
+         that lasts, run ipfs-cluster-service doctor there to check that the IPFS daemons are \
+         connected"
     } else {
-        "is being fetched, but no block has arrived yet. If that lasts, no reachable IPFS node has the content. \
-         Start a peer that has it, or add the files again with add --no-pin"
+        "is being fetched, but no block has arrived yet. If that lasts, no reachable IPFS node \
+         has the content. Start a peer that has it, or add the files again with add --no-pin"
     }
 }
 
@@ -537,7 +544,8 @@ fn was_seen_recently(peer: &WhyPeer, view: &View) -> bool {
         .is_some_and(|at| view.now.unix().saturating_sub(at.unix()) < RECENT_PING_SECS)
 }
 
-/// Suggests a remedy for an allocated peer that does not hold the pin. `has_replica` says whether another peer does.
+/// Suggests a remedy for an allocated peer that does not hold the pin. `has_replica` says whether
+/// another peer does.
 fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) -> String {
     let error = peer.error.to_lowercase();
     let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
@@ -557,47 +565,74 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
         ""
     };
     match peer.status {
-        TrackerStatus::PIN_QUEUED => format!("is queued; in the shell: watch status {cid} --until pinned"),
+        TrackerStatus::PIN_QUEUED => {
+            format!("is queued; in the shell: watch status {cid} --until pinned")
+        }
         TrackerStatus::PINNING => {
             format!("is being fetched; in the shell: watch status {cid} --until pinned")
         }
         _ if !peer.member && was_seen_recently(peer, view) => {
-            "the peer is online, but the contacted peer cannot reach it; check their addresses and firewalls"
+            "the peer is online, but the contacted peer cannot reach it; check their addresses \
+             and firewalls"
                 .to_owned()
         }
         _ if !peer.member => {
-            let seen = peer.last_seen.map(|at| format!(", last seen {}", relative(view.now, at)));
+            let seen = peer
+                .last_seen
+                .map(|at| format!(", last seen {}", relative(view.now, at)));
             let seen = seen.unwrap_or_default();
             let alternative = if has_replica && pin.is_pin_everywhere() {
                 "remove it with peers rm if it is gone for good".to_owned()
             } else if has_replica {
                 format!("run repin {cid} in the shell to allocate the pin to another peer")
             } else {
-                "add the content again with add --no-pin, because no reachable peer has a replica".to_owned()
+                "add the content again with add --no-pin, because no reachable peer has a replica"
+                    .to_owned()
             };
             format!("the peer is offline{seen}. Start it, or {alternative}")
         }
         TrackerStatus::UNEXPECTEDLY_UNPINNED => {
             format!("the IPFS daemon has lost it; recover {cid} pins it again")
         }
-        // A Raft peer stays a member while it is down. The refused connection is to the peer, not to its daemon.
+        // A Raft peer stays a member while it is down. The refused connection is to the peer, not
+        // to its daemon.
         TrackerStatus::CLUSTER_ERROR if mentions(&["failed to dial"]) => {
             "the peer cannot be reached. Start it, or run peers replace if it is lost".to_owned()
         }
-        _ if mentions(&["connection refused", "no such file or directory", "connect:"]) => {
-            format!("the IPFS daemon does not respond. Start it; {next}. To retry now, run recover {cid}")
+        _ if mentions(&[
+            "connection refused",
+            "no such file or directory",
+            "connect:",
+        ]) =>
+        {
+            format!(
+                "the IPFS daemon does not respond. Start it; {next}. To retry now, run recover \
+                {cid}"
+            )
         }
         // The health summary has no advice for a peer that has room, but too little for this pin.
         _ if is_no_space(&peer.error) => {
-            format!("it has no space left. {} Afterwards, run recover {cid}", SpaceRemedy::Grow.advice())
+            format!(
+                "it has no space left. {} Afterwards, run recover {cid}",
+                SpaceRemedy::Grow.advice()
+            )
         }
         _ if mentions(&["queue is full"]) => {
             format!("its pin queue is full; wait, or raise max_pin_queue_size; {next}")
         }
-        _ if mentions(&["context canceled", "deadline exceeded", "timed out", "no peer"]) => format!(
-            "no reachable IPFS node has the content. Start a peer that has it, or add the files again with \
-             add --no-pin; {next}. To retry now, run recover {cid}. To remove the pin{for_whom}, run pin rm {cid}"
-        ),
+        _ if mentions(&[
+            "context canceled",
+            "deadline exceeded",
+            "timed out",
+            "no peer",
+        ]) =>
+        {
+            format!(
+                "no reachable IPFS node has the content. Start a peer that has it, or add the \
+                 files again with add --no-pin; {next}. To retry now, run recover {cid}. To \
+                 remove the pin{for_whom}, run pin rm {cid}"
+            )
+        }
         TrackerStatus::CLUSTER_ERROR => {
             "the peer does not respond; peers shows whether it is online".to_owned()
         }

@@ -39,7 +39,8 @@ pub(crate) async fn run(
     {
         let name = excerpt(name, 40);
         return Err(CommandError::Usage(format!(
-            "\"{name}\" is not a valid connection name; use letters, digits and - _ . but not \"all\""
+            "\"{name}\" is not a valid connection name; use letters, digits and - _ . but not \
+             \"all\""
         )));
     }
     let address = address(text).map_err(CommandError::Usage)?;
@@ -84,8 +85,8 @@ pub(crate) const FIRST_HOST_NAME: &str = "main";
 /// Timeout for fetching the name of the peer to which the session initially connected.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Gives the session's first connection the name of its peer, because the prompt shows connection names once there are
-/// two connections.
+/// Gives the session's first connection the name of its peer, because the prompt shows connection
+/// names once there are two connections.
 async fn rename_first_host(hosts: &mut [Host]) {
     let [first] = hosts else { return };
     if let Ok(Ok(id)) = tokio::time::timeout(NAME_TIMEOUT, first.client.id()).await {

@@ -1,4 +1,5 @@
-//! Runs ctl commands inside the shell, adding support for multiple CIDs, `--dry-run` and progress during `--wait`.
+//! Runs ctl commands inside the shell, adding support for multiple CIDs, `--dry-run` and progress
+//! during `--wait`.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -42,8 +43,9 @@ pub(crate) async fn run(
         ["pin", "add" | "rm" | "ls" | "edit" | "move"] | ["recover" | "sync"] => 1,
         // In a dry run, a command ends at its first request.
         ["orphans", "rm"] | ["moves", "cancel"] | ["pin", "restore" | "forget"] if is_dry_run => 1,
-        // The CIDs are sent in the URL, so they are split into batches. The last batch must not be a single CID,
-        // because its status would be displayed in the detailed layout instead of as table rows.
+        // The CIDs are sent in the URL, so they are split into batches. The last batch must not be
+        // a single CID, because its status would be displayed in the detailed layout instead of as
+        // table rows.
         ["status"] if run.args.len() % MAX_CIDS == 1 => MAX_CIDS - 1,
         ["status"] => MAX_CIDS,
         _ => usize::MAX,

@@ -26,7 +26,8 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     if first == Some(second) {
         return Err(CommandError::Usage("diff needs two different peers".into()));
     }
-    // The contacted peer can compare itself with another peer, which avoids downloading the status of every pin.
+    // The contacted peer can compare itself with another peer, which avoids downloading the status
+    // of every pin.
     let mut items = match (first == contacted, contacted == Some(second)) {
         (true, _) => client.differing(second),
         (_, true) => client.differing(first.unwrap_or(second)),
@@ -62,8 +63,8 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     Ok(())
 }
 
-/// Returns one row for each of the two peers if they report different statuses for a pin. It does not count as a
-/// difference if the pin is allocated to only one of them.
+/// Returns one row for each of the two peers if they report different statuses for a pin. It does
+/// not count as a difference if the pin is allocated to only one of them.
 fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) -> Option<Rows> {
     if info.agree(first, second) {
         return None;

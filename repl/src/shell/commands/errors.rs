@@ -21,7 +21,8 @@ use crate::shell::host::Host;
 use crate::shell::parse::quote;
 use crate::shell::pipe::Pipe;
 
-/// Maximum number of distinct error causes. Errors with further causes are counted under "other causes".
+/// Maximum number of distinct error causes. Errors with further causes are counted under "other
+/// causes".
 const MAX_GROUPS: usize = 200;
 
 /// Maximum number of CIDs stored for `errors retry`. Each takes about 100 bytes.
@@ -44,8 +45,8 @@ pub(crate) struct ErrorGroup {
     cids: Vec<Cid>,
 }
 
-/// Runs the `errors` command. `groups` stores the numbered error groups last shown, so that `errors retry N` can find
-/// group `N`.
+/// Runs the `errors` command. `groups` stores the numbered error groups last shown, so that
+/// `errors retry N` can find group `N`.
 pub(crate) async fn run(
     host: &mut Host,
     groups: &mut Vec<ErrorGroup>,
@@ -118,8 +119,8 @@ async fn fetch_groups(host: &mut Host) -> Result<Vec<ErrorGroup>, CommandError> 
     Ok(groups)
 }
 
-/// Removes the pin-specific parts of an error message (CIDs, peer IDs and retry counters), so that errors can be
-/// grouped.
+/// Removes the pin-specific parts of an error message (CIDs, peer IDs and retry counters), so that
+/// errors can be grouped.
 fn cause(error: &str) -> String {
     static IDS: LazyLock<Option<Regex>> = LazyLock::new(|| {
         Regex::new(r"\b(Qm[1-9A-HJ-NP-Za-km-z]{44}|ba[a-z2-7]{50,}|12D3Koo\w{45,})\b").ok()
@@ -171,7 +172,8 @@ fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
     Ok(())
 }
 
-/// Prints the problems of the health summary. If other programs or stages read the output, they go to standard error.
+/// Prints the problems of the health summary. If other programs or stages read the output, they go
+/// to standard error.
 async fn report_health(host: &Host, has_no_groups: bool, pipe: &mut Pipe) {
     let summary = match health::fetch(&host.client).await {
         Ok(summary) => summary,
@@ -197,7 +199,8 @@ async fn report_health(host: &Host, has_no_groups: bool, pipe: &mut Pipe) {
     }
 }
 
-/// Says what could not be checked, and reports the offline peers and dead daemons that any peer can name.
+/// Says what could not be checked, and reports the offline peers and dead daemons that any peer can
+/// name.
 async fn report_without_summary(host: &Host, cause: &str, pipe: &mut Pipe) {
     pipe.warn(&format!("Health is unknown: {}.", clean(cause)));
     pipe.warn("Replicas, disk space and quorum could not be checked. To check replicas: audit");
@@ -272,7 +275,8 @@ async fn retry(
     if is_dry_run {
         let (client, dry_run) = client.rehearsing();
         for cid in cids {
-            // In a dry run, the client records the recover request instead of sending it, so its result is ignored.
+            // In a dry run, the client records the recover request instead of sending it, so its
+            // result is ignored.
             let _ = client.recover(cid, false).await;
             if !pipe.print_line(&dry_run.take().join("\n")) {
                 return Err(CommandError::OutputClosed);

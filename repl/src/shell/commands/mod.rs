@@ -1,4 +1,5 @@
-//! The shell's commands. Each takes only the state that it needs, such as a connection and the output pipeline.
+//! The shell's commands. Each takes only the state that it needs, such as a connection and the
+//! output pipeline.
 
 pub(crate) mod connect;
 pub(crate) mod ctl;

@@ -1,4 +1,5 @@
-//! The shell's `peers` table, which has a row for every member, including those that are offline or drained.
+//! The shell's `peers` table, which has a row for every member, including those that are offline or
+//! drained.
 
 use std::collections::BTreeSet;
 

@@ -30,7 +30,8 @@ const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 /// Maximum number of concurrent pin requests when a filter needs both the status and the pin.
 const MAX_CONCURRENT_READS: usize = 32;
 
-/// The arguments of `pins`: the `where` condition, and the pipeline stages that implement `sort` and `limit`.
+/// The arguments of `pins`: the `where` condition, and the pipeline stages that implement `sort`
+/// and `limit`.
 struct Query<'a> {
     condition: &'a [Word],
     stages: Vec<Vec<Word>>,
@@ -119,7 +120,8 @@ pub(crate) async fn pins(
         return Err(CommandError::Usage(error));
     }
     if filter.needs_size() {
-        // This fails if the peer knows no sizes. Without it, a negated condition would match every pin.
+        // This fails if the peer knows no sizes. Without it, a negated condition would match every
+        // pin.
         let one = PinQuery {
             limit: Some(1),
             ..PinQuery::default()
@@ -158,8 +160,8 @@ pub(crate) async fn pins(
     print_query_result(host, pins.boxed(), pipe, &matches).await
 }
 
-/// Prints each pin that matches a filter on status, error text or copies. A table has a row for each peer if the
-/// filter tests the status of peers, and otherwise a row for each pin.
+/// Prints each pin that matches a filter on status, error text or copies. A table has a row for
+/// each peer if the filter tests the status of peers, and otherwise a row for each pin.
 async fn print_by_status(
     host: &mut Host,
     client: &RestClient,
@@ -173,8 +175,8 @@ async fn print_by_status(
     let shows_pins = !filter.tests_peer_status() && matches!(pipe.format(), Format::Table);
     let items = match filter.query(now) {
         Some(query) => client.every_status(&query, &wanted, false),
-        // Ask the server to filter by status instead of by peer: most statuses apply to few pins, whereas one peer may
-        // hold all pins.
+        // Ask the server to filter by status instead of by peer: most statuses apply to few pins,
+        // whereas one peer may hold all pins.
         None => client.status_all(&wanted, false),
     };
     let with_pins = items.map(|item| async {
@@ -195,7 +197,8 @@ async fn print_by_status(
         if !needs_pin && !shows_pins && !info.name.is_empty() {
             return Ok(Some((info, None)));
         }
-        // The pin may have been removed since its status was read, or be in the course of its removal.
+        // The pin may have been removed since its status was read, or be in the course of its
+        // removal.
         let found = labels::pins_of(client, &[cid]).await?.pop();
         let is_missed = found.is_none() && (shows_pins || filter.needs_pin());
         Ok::<_, cluster_compat::client::Error>((!is_missed).then_some((info, found)))
@@ -242,7 +245,8 @@ async fn print_by_status(
     Ok(())
 }
 
-/// Waits for the next item, flushing the pipeline while the stream is idle. Fails if the output is closed.
+/// Waits for the next item, flushing the pipeline while the stream is idle. Fails if the output is
+/// closed.
 async fn next<S: Stream + Unpin>(
     items: &mut S,
     pipe: &mut Pipe,
@@ -256,7 +260,8 @@ async fn next<S: Stream + Unpin>(
     }
 }
 
-/// Returns whether the format shows file names in place of blank names. The others are read by programs.
+/// Returns whether the format shows file names in place of blank names. The others are read by
+/// programs.
 fn shows_labels(pipe: &Pipe) -> bool {
     matches!(pipe.format(), Format::Table | Format::Csv)
 }
@@ -362,8 +367,8 @@ pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Com
     print_query_result(host, labels::pins(&client, &query), pipe, &|_| true).await
 }
 
-/// Waits until the metrics have expired for the offline peers that the pin is allocated to. Until then, the allocator
-/// would choose those peers again.
+/// Waits until the metrics have expired for the offline peers that the pin is allocated to. Until
+/// then, the allocator would choose those peers again.
 async fn wait_for_metric_expiry(screen: &Screen, client: &RestClient, cid: Cid) -> CommandResult {
     screen.start_spinner();
     loop {
@@ -388,7 +393,8 @@ async fn wait_for_metric_expiry(screen: &Screen, client: &RestClient, cid: Cid) 
     }
 }
 
-/// Runs the `repin` command, which reallocates the missing replicas of each pin and keeps its options and its date.
+/// Runs the `repin` command, which reallocates the missing replicas of each pin and keeps its
+/// options and its date.
 pub(crate) async fn repin(
     host: &mut Host,
     screen: &Screen,

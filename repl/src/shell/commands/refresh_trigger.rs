@@ -7,10 +7,12 @@ use cluster_compat::types::{Event, EventFilter, EventKind};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::Instant;
 
-/// Minimum interval between refreshes triggered by events, because a busy cluster has hundreds of events per second.
+/// Minimum interval between refreshes triggered by events, because a busy cluster has hundreds of
+/// events per second.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A subscription to the peer's events. If the stream fails or is unsupported, only the timer triggers refreshes.
+/// A subscription to the peer's events. If the stream fails or is unsupported, only the timer
+/// triggers refreshes.
 pub(crate) struct RefreshTrigger {
     events: Option<Items<Event>>,
 }
@@ -30,7 +32,8 @@ impl RefreshTrigger {
             () = pause => {}
             () = self.next() => {
                 tokio::time::sleep_until(start + max_wait.min(MIN_INTERVAL)).await;
-                // Discard the events that arrived in the meantime, because the coming refresh covers them.
+                // Discard the events that arrived in the meantime, because the coming refresh
+                // covers them.
                 while let Some(events) = &mut self.events
                     && let Some(event) = events.next().now_or_never()
                 {

@@ -31,7 +31,8 @@ pub(crate) fn set_variable(
     {
         let name = excerpt(name, 40);
         return Err(CommandError::Usage(format!(
-            "\"{name}\" is not a valid variable name; use letters, digits and _, and do not start with a digit"
+            "\"{name}\" is not a valid variable name; use letters, digits and _, and do not \
+             start with a digit"
         )));
     }
     variables.insert(name.to_owned(), value.to_owned());

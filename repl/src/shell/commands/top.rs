@@ -1,7 +1,8 @@
 //! The `top` command: a full-screen, live dashboard of the cluster.
 //!
-//! A background task polls the contacted peer every [`POLL_INTERVAL`], and the screen shows the latest result. The cost
-//! does not grow with the pinset, because the statuses come from the trackers' tables of pending and failed operations.
+//! A background task polls the contacted peer every [`POLL_INTERVAL`], and the screen shows the
+//! latest result. The cost does not grow with the pinset, because the statuses come from the
+//! trackers' tables of pending and failed operations.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -346,7 +347,8 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
         loop {
             match sample(&client).await {
                 Ok(sample) => drop(tx.send_replace(sample)),
-                // If a poll of the cluster fails, keep showing the last successful result together with the error.
+                // If a poll of the cluster fails, keep showing the last successful result together
+                // with the error.
                 Err(error) => tx.send_modify(|sample| {
                     sample.health = HealthState::Unknown;
                     sample.failure = Some(crate::shell::error::describe_call_error(&error))
@@ -366,8 +368,8 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
         }
         let drawn = terminal.draw(|frame| draw(frame, &shown, &controls, screen.colour));
         drawn.map_err(|error| CommandError::Message(format!("top: {error}")))?;
-        // Waiting for a key blocks this thread, but the task that polls the cluster continues on the runtime's worker
-        // threads.
+        // Waiting for a key blocks this thread, but the task that polls the cluster continues on
+        // the runtime's worker threads.
         let key =
             event::poll(KEY_TIMEOUT).and_then(|has_event| has_event.then(event::read).transpose());
         match key.map_err(|error| CommandError::Message(format!("top: {error}")))? {
@@ -454,7 +456,8 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
 
     let shown = controls.sorted(&sample.peers);
     let n_peers = shown.len();
-    // The peers get the rows that they need, as long as that leaves up to half of the screen for the problems.
+    // The peers get the rows that they need, as long as that leaves up to half of the screen for
+    // the problems.
     let height = usize::from(body.height);
     let reserved = (sample.problems.len().max(1) + 1).min(height / 2);
     let n_rows = u16::try_from((n_peers + 2).min(height - reserved)).unwrap_or(0);

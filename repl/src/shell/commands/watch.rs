@@ -1,4 +1,5 @@
-//! The `watch` command: reruns a command periodically and on cluster events, and marks the lines that changed.
+//! The `watch` command: reruns a command periodically and on cluster events, and marks the lines
+//! that changed.
 
 use std::collections::HashSet;
 use std::io::Write as _;
@@ -29,8 +30,8 @@ use crate::shell::screen::Screen;
 /// Minimum interval between runs of the watched command.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A guard for the terminal's alternate screen. Dropping it, also on Ctrl-C, restores the normal screen and prints the
-/// last output there.
+/// A guard for the terminal's alternate screen. Dropping it, also on Ctrl-C, restores the normal
+/// screen and prints the last output there.
 struct AlternateScreen(Screen, String);
 
 impl AlternateScreen {
@@ -79,7 +80,8 @@ pub(crate) struct WatchArgs<'a> {
     pub(crate) clock: fn() -> Time,
 }
 
-/// A running `watch` command. The caller runs [`Watch::statement`] and passes each result to [`Watch::step`].
+/// A running `watch` command. The caller runs [`Watch::statement`] and passes each result to
+/// [`Watch::step`].
 pub(crate) struct Watch {
     /// The watched command with its pipeline stages, but without the final program or redirection.
     pub(crate) statement: Statement,
@@ -162,8 +164,8 @@ impl Watch {
         })
     }
 
-    /// Displays the output and result of one run of the watched command, then waits until the next run is due. Returns
-    /// `Break` with the final result if `watch` should stop.
+    /// Displays the output and result of one run of the watched command, then waits until the next
+    /// run is due. Returns `Break` with the final result if `watch` should stop.
     pub(crate) async fn step(
         &mut self,
         output: String,
@@ -205,7 +207,8 @@ impl Watch {
         ControlFlow::Continue(())
     }
 
-    /// Restores the terminal and closes the output file or program. `outcome` is the result that ended the watch.
+    /// Restores the terminal and closes the output file or program. `outcome` is the result that
+    /// ended the watch.
     pub(crate) fn finish(self, outcome: CommandResult) -> CommandResult {
         drop(self.alternate);
         match (self.pipe, &outcome) {
@@ -218,7 +221,8 @@ impl Watch {
         outcome
     }
 
-    /// Redraws the terminal, or else prints the output if it has changed. Returns `false` if the output is closed.
+    /// Redraws the terminal, or else prints the output if it has changed. Returns `false` if the
+    /// output is closed.
     fn display(&mut self, output: String) -> bool {
         let mut is_open = true;
         if let Some(AlternateScreen(_, last)) = &mut self.alternate {
@@ -242,7 +246,8 @@ impl Watch {
     }
 }
 
-/// Returns the words of the watched command, with their quoting preserved and the flags of `watch` removed.
+/// Returns the words of the watched command, with their quoting preserved and the flags of `watch`
+/// removed.
 fn watched_words(words: &[Word], run: &Run) -> Vec<Word> {
     let mut rest = words.iter().skip(1);
     let args = run.args.iter().filter_map(|arg| {
@@ -252,8 +257,8 @@ fn watched_words(words: &[Word], run: &Run) -> Vec<Word> {
     args.cloned().collect()
 }
 
-/// Returns whether the output satisfies `--until`. If `until` names a status, all peers must have that status.
-/// Otherwise the output must contain the text.
+/// Returns whether the output satisfies `--until`. If `until` names a status, all peers must have
+/// that status. Otherwise the output must contain the text.
 fn satisfies_until(text: &str, until: &str) -> bool {
     let states: HashSet<&str> = text
         .split_whitespace()
@@ -281,7 +286,8 @@ fn strip_relative_times(line: &str) -> String {
     )
 }
 
-/// Draws the lines that fit on the screen, and marks with `*` those that the previous output did not have.
+/// Draws the lines that fit on the screen, and marks with `*` those that the previous output did
+/// not have.
 fn draw(screen: &Screen, title: &str, text: &str, before: Option<&str>) {
     let columns = screen.columns().unwrap_or(80);
     let previous_lines: HashSet<String> = before

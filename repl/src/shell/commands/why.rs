@@ -1,4 +1,5 @@
-//! The shell's `why` command, which prints ctl's report for several CIDs, in colour and fitted to the terminal.
+//! The shell's `why` command, which prints ctl's report for several CIDs, in colour and fitted to
+//! the terminal.
 
 use cluster_compat::api::ClusterApi;
 use cluster_compat::types::parse_cid;

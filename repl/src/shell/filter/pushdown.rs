@@ -1,4 +1,5 @@
-//! Predicate pushdown: converts a filter to queries on the peer's index, so that the shell need not read every pin.
+//! Predicate pushdown: converts a filter to queries on the peer's index, so that the shell need not
+//! read every pin.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::PinQuery;
@@ -7,7 +8,8 @@ use super::{Comparison, Field, Filter, Node, Op, Value};
 use crate::render::view::Names;
 
 impl Filter {
-    /// Returns an index query whose result includes every match of the filter, or `None` if all pins must be read.
+    /// Returns an index query whose result includes every match of the filter, or `None` if all
+    /// pins must be read.
     pub(crate) fn query(&self, now: Time) -> Option<PinQuery> {
         let mut query = PinQuery::default();
         for node in self.tests() {
@@ -44,8 +46,8 @@ impl Filter {
         (query != PinQuery::default()).then_some(query)
     }
 
-    /// Like [`Filter::query`], but also converts `peer=X` to two queries: pins allocated to that peer, and pins
-    /// allocated everywhere. An empty list means that all pins must be read.
+    /// Like [`Filter::query`], but also converts `peer=X` to two queries: pins allocated to that
+    /// peer, and pins allocated everywhere. An empty list means that all pins must be read.
     pub(crate) fn queries(&self, now: Time, names: &Names) -> Vec<PinQuery> {
         if let Some(query) = self.query(now) {
             return vec![query];
@@ -73,7 +75,8 @@ impl Filter {
         ]
     }
 
-    /// Returns the conditions that are joined by `and` at the top level. Every matching pin satisfies all of them.
+    /// Returns the conditions that are joined by `and` at the top level. Every matching pin
+    /// satisfies all of them.
     fn tests(&self) -> &[Node] {
         match &self.node {
             Node::All(nodes) => nodes,

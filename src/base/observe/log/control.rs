@@ -35,7 +35,8 @@ struct Line {
 }
 
 impl Control {
-    /// Returns the control of the process's log, or `None` if [`init`](super::init) has not been called.
+    /// Returns the control of the process's log, or `None` if [`init`](super::init) has not been
+    /// called.
     pub fn get() -> Option<&'static Self> {
         CONTROL.get()
     }
@@ -47,7 +48,8 @@ impl Control {
         });
     }
 
-    /// Returns the name of a facility's level. A facility without a level of its own has the default level.
+    /// Returns the name of a facility's level. A facility without a level of its own has the
+    /// default level.
     pub fn level(&self, facility: &str) -> Result<String, String> {
         let of_facility = |levels: &Levels| {
             levels
@@ -77,8 +79,8 @@ impl Control {
             .map_err(|cause| cause.to_string())
     }
 
-    /// Yields the lines that `facilities` log from now on at `level` or above, as JSON. If the reader is too slow, a
-    /// warning takes the place of the lines that it missed.
+    /// Yields the lines that `facilities` log from now on at `level` or above, as JSON. If the
+    /// reader is too slow, a warning takes the place of the lines that it missed.
     pub fn follow(
         &self,
         facilities: &'static [&'static str],

@@ -106,7 +106,8 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Copies the blocks. One that cannot be read or verified is recorded in `left`, and its file is kept.
+    /// Copies the blocks. One that cannot be read or verified is recorded in `left`, and its file
+    /// is kept.
     pub(super) fn copy(self, left: &mut Leftovers) -> Result<(), String> {
         let Self {
             kubo,
@@ -225,7 +226,8 @@ impl Source {
             Some(_) => "its content does not match its hash",
             None => "its hash function is not supported",
         })?;
-        // Kubo does not record the codec. The store uses it only to look for inlined blocks and to recognise leaves.
+        // Kubo does not record the codec. The store uses it only to look for inlined blocks and to
+        // recognise leaves.
         let codec = match data.first() {
             Some(0x12) => ipld::DAG_PB,
             Some(0x80..=0xbf) => ipld::DAG_CBOR,

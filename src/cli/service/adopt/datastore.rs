@@ -1,4 +1,5 @@
-//! The rows of Kubo's LevelDB that are taken over: pins, the MFS root, IPNS records and filestore references.
+//! The rows of Kubo's LevelDB that are taken over: pins, the MFS root, IPNS records and filestore
+//! references.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Gives the node Kubo's peer ID, swarm key, IPNS keys and IPNS records. No key that the node had is destroyed.
+//! Gives the node Kubo's peer ID, swarm key, IPNS keys and IPNS records. No key that the node had
+//! is destroyed.
 
 use std::path::{Path, PathBuf};
 
@@ -31,7 +32,8 @@ pub(super) fn check(kubo: &Repository, config: &Config) -> Result<(), String> {
         .is_ok_and(|own| kubo.dir.canonicalize().is_ok_and(|other| own == other))
     {
         return Err(format!(
-            "{} is also the directory of the embedded node; move it, or change ipfs_connector.embedded.folder",
+            "{} is also the directory of the embedded node; move it, or change \
+             ipfs_connector.embedded.folder",
             kubo.dir.display()
         ));
     }
@@ -48,7 +50,8 @@ pub(super) fn check(kubo: &Repository, config: &Config) -> Result<(), String> {
     }
     match other_identity(kubo, &identity_path(config))? {
         Some(own) if !config.blockstore.directories.is_empty() => Err(format!(
-            "blockstore.directories belong to the IPFS node {}, so its peer ID cannot change; use `pin import`",
+            "blockstore.directories belong to the IPFS node {}, so its peer ID cannot change; \
+             use `pin import`",
             own.id
         )),
         _ => Ok(()),

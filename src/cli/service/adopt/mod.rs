@@ -1,12 +1,15 @@
-//! The `adopt` command: makes a stopped Kubo's repository the embedded node's. See `docs/design/adoption.md`.
+//! The `adopt` command: makes a stopped Kubo's repository the embedded node's. See
+//! `docs/design/adoption.md`.
 //!
 //! ```text
 //! repository, datastore ─▶ identity (peer ID, keys, swarm key) ─▶ blocks ─▶ roots (pins, MFS) ─▶ settings
 //! ```
 //!
 //! Invariants:
-//! - Nothing of Kubo's is changed, except that `--delete-blocks` deletes a block file after the block is durable here.
-//! - The node refuses to start until the last step, so it cannot collect blocks whose pins are still to come.
+//! - Nothing of Kubo's is changed, except that `--delete-blocks` deletes a block file after the
+//!   block is durable here.
+//! - The node refuses to start until the last step, so it cannot collect blocks whose pins are
+//!   still to come.
 //! - Every step can be repeated.
 
 mod blocks;
@@ -100,7 +103,8 @@ fn in_file<E: Display>(path: &Path) -> impl FnOnce(E) -> String {
     move |cause| format!("{}: {cause}", path.display())
 }
 
-/// Runs `job` with the rights of the user who started the program, because Kubo often has a user of its own.
+/// Runs `job` with the rights of the user who started the program, because Kubo often has a user of
+/// its own.
 fn as_caller<T>(job: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     owner::as_caller(|| Ok(job())).map_err(|cause| cause.to_string())?
 }
@@ -203,7 +207,8 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     }
 }
 
-/// Opens the node's block store without its limit, which is raised afterwards, and without garbage collection.
+/// Opens the node's block store without its limit, which is raised afterwards, and without garbage
+/// collection.
 fn open_store(kubo: &Repository, config: &Config) -> Result<Repo, String> {
     let mut args = RepoArgs::new(
         &config.embedded,

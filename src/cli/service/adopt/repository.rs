@@ -14,7 +14,8 @@ use super::datastore::Datastore;
 use super::{Leftovers, as_caller, in_file};
 use crate::daemon::lock::Lock;
 
-/// The repository versions from Kubo 0.12, which first stored blocks by their multihash, to Kubo 0.42.
+/// The repository versions from Kubo 0.12, which first stored blocks by their multihash, to Kubo
+/// 0.42.
 const VERSIONS: std::ops::RangeInclusive<u32> = 12..=18;
 
 const LOCK: &str = "repo.lock";
@@ -43,7 +44,8 @@ impl RepoLock {
         }
         let lock =
             Lock::take_file(dir, LOCK).map_err(|cause| format!("{cause}; stop Kubo first"))?;
-        // A kill leaves the file behind, and Kubo's user must be able to open it. Only root needs this and can do it.
+        // A kill leaves the file behind, and Kubo's user must be able to open it. Only root needs
+        // this and can do it.
         if let Ok(owner) = dir.metadata() {
             let _ = std::os::unix::fs::lchown(dir.join(LOCK), Some(owner.uid()), Some(owner.gid()));
         }
@@ -59,7 +61,8 @@ impl Drop for RepoLock {
 }
 
 impl Repository {
-    /// Locks the repository, and reads everything but its blocks. `scratch` is a directory for temporary files.
+    /// Locks the repository, and reads everything but its blocks. `scratch` is a directory for
+    /// temporary files.
     pub(super) fn open(dir: &Path, scratch: &Path, left: &mut Leftovers) -> Result<Self, String> {
         let read =
             |name: &str| fs::read_to_string(dir.join(name)).map_err(in_file(&dir.join(name)));
@@ -74,8 +77,8 @@ impl Repository {
             .is_ok_and(|version| VERSIONS.contains(&version))
         {
             return Err(format!(
-                "the repository has version {:?}, but only {VERSIONS:?} can be read; migrate an older one with Kubo, or \
-                 use `pin import`",
+                "the repository has version {:?}, but only {VERSIONS:?} can be read; migrate an \
+                 older one with Kubo, or use `pin import`",
                 version.trim()
             ));
         }
@@ -126,7 +129,8 @@ impl Repository {
     }
 }
 
-/// Returns the paths of the blocks and of the other data, if `datastore_spec` describes flatfs with LevelDB.
+/// Returns the paths of the blocks and of the other data, if `datastore_spec` describes flatfs with
+/// LevelDB.
 fn layout(spec: &Value) -> Result<(String, String), String> {
     let mounts = spec["mounts"]
         .as_array()
@@ -137,14 +141,20 @@ fn layout(spec: &Value) -> Result<(String, String), String> {
             .find(|mount| mount["mountpoint"] == point && mount["type"] == kind)?;
         mount["path"].as_str().map(str::to_owned)
     };
-    path("/blocks", "flatfs").zip(path("/", "levelds")).filter(|_| mounts.len() == 2).ok_or_else(|| {
-        let kinds: Vec<&str> = mounts.iter().map(|mount| mount["type"].as_str().unwrap_or("unknown")).collect();
-        format!(
-            "the repository's datastore is {}, but only flatfs with levelds can be adopted; start Kubo, and use \
-             `ipfs-cluster-ctl pin import`",
-            kinds.join(" with ")
-        )
-    })
+    path("/blocks", "flatfs")
+        .zip(path("/", "levelds"))
+        .filter(|_| mounts.len() == 2)
+        .ok_or_else(|| {
+            let kinds: Vec<&str> = mounts
+                .iter()
+                .map(|mount| mount["type"].as_str().unwrap_or("unknown"))
+                .collect();
+            format!(
+                "the repository's datastore is {}, but only flatfs with levelds can be adopted; \
+             start Kubo, and use `ipfs-cluster-ctl pin import`",
+                kinds.join(" with ")
+            )
+        })
 }
 
 #[cfg(test)]

@@ -25,7 +25,8 @@ fn is_empty_directory(cid: &Cid) -> bool {
     ipld::hash::verify(cid, ::node::EMPTY_DIRECTORY).is_ok()
 }
 
-/// Stores the pins and the MFS root in the node. One that lacks blocks is stored too, so that the node fetches them.
+/// Stores the pins and the MFS root in the node. One that lacks blocks is stored too, so that the
+/// node fetches them.
 pub(super) fn install(kubo: &Repository, repo: &Repo, left: &mut Leftovers) -> Result<(), String> {
     let pins = Mutex::new(kubo.data.pins.iter());
     on_threads(N_WRITERS, || {
@@ -78,8 +79,8 @@ fn set_mfs(repo: &Repo, root: Cid, left: &mut Leftovers) -> Result<(), Error> {
         return repo.set_mfs_root(root);
     }
     left.remarks.push(format!(
-        "the place of Kubo's MFS, because the node has files of its own; it is pinned, and `ipfs files cp /ipfs/{root} \
-         /kubo` shows it"
+        "the place of Kubo's MFS, because the node has files of its own; it is pinned, and `ipfs \
+         files cp /ipfs/{root} /kubo` shows it"
     ));
     add_pin(
         repo,
@@ -91,7 +92,8 @@ fn set_mfs(repo: &Repo, root: Cid, left: &mut Leftovers) -> Result<(), Error> {
     )
 }
 
-/// Returns roots that lack blocks, each with one of those. A DAG that several roots share counts for one of them.
+/// Returns roots that lack blocks, each with one of those. A DAG that several roots share counts
+/// for one of them.
 fn incomplete(
     kubo: &Repository,
     mfs: Option<Cid>,
@@ -120,8 +122,8 @@ fn incomplete(
     Ok(lacking)
 }
 
-/// Makes Kubo's pins the pinset of a new peer. A cluster that exists has chosen its pinset, so it only gets a list.
-/// Returns what the user must know about that.
+/// Makes Kubo's pins the pinset of a new peer. A cluster that exists has chosen its pinset, so it
+/// only gets a list. Returns what the user must know about that.
 pub(super) async fn offer_to_cluster(
     context: &Context,
     kubo: &Repository,

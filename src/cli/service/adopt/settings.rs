@@ -1,4 +1,5 @@
-//! Switches the peer's configuration to the embedded node, with Kubo's denylists and its place in the network.
+//! Switches the peer's configuration to the embedded node, with Kubo's denylists and its place in
+//! the network.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -48,7 +49,8 @@ pub(super) async fn load(context: &Context) -> Result<Config, Failure> {
     let mut config = super::super::node::config(context).await?;
     if let Some(source) = config.source.as_deref().map(display_source) {
         let cause = format!(
-            "the configuration comes from {source}, so it cannot be switched; use a local service.json"
+            "the configuration comes from {source}, so it cannot be switched; use a local \
+             service.json"
         );
         return Err(Failure::new(OPERATION, cause));
     }
@@ -61,7 +63,8 @@ pub(super) async fn load(context: &Context) -> Result<Config, Failure> {
     Ok(config)
 }
 
-/// Copies the lists from the three directories in which Kubo finds them, and checks them. Returns whether there are any.
+/// Copies the lists from the three directories in which Kubo finds them, and checks them. Returns
+/// whether there are any.
 pub(super) async fn copy_denylists(kubo: &Repository, folder: &Path) -> Result<bool, String> {
     let user =
         std::env::var_os("XDG_CONFIG_HOME").map_or_else(|| paths::home(".config"), PathBuf::from);
@@ -93,7 +96,8 @@ pub(super) async fn copy_denylists(kubo: &Repository, folder: &Path) -> Result<b
         .map_err(|cause| format!("{cause}; correct Kubo's list"))
 }
 
-/// Collects the name of the copy and the text of each list below `dir`. Like Kubo, it follows no links to directories.
+/// Collects the name of the copy and the text of each list below `dir`. Like Kubo, it follows no
+/// links to directories.
 fn read_denylists(
     dir: &Path,
     prefix: &str,

@@ -1,5 +1,5 @@
-//! Checks whether a web page of a stranger, opened in a browser that reaches this peer, can read the pinset or private
-//! content.
+//! Checks whether a web page of a stranger, opened in a browser that reaches this peer, can read
+//! the pinset or private content.
 
 use cluster_compat::config::{Config, HttpApi};
 use cluster_compat::http::cors::{Cors, CorsOptions, NO_ORIGIN};

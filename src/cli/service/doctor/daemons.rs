@@ -28,7 +28,8 @@ pub(super) async fn check(config: &Config, own_id: PeerId, client: &RestClient) 
         .filter(|member| member.error.is_empty() && member.ipfs.error.is_empty())
         .partition(|member| member.id == Some(own_id));
     if own.is_empty() {
-        let text = "the connections between the IPFS nodes are not checked, because the local one is not listed";
+        let text = "the connections between the IPFS nodes are not checked, because the local one \
+            is not listed";
         return vec![Finding::warning(
             "network",
             text,
@@ -67,8 +68,9 @@ async fn connection(
             "the IPFS node cannot connect to that of {peer}\nEither the IPFS port is blocked, or one node is \
              private and the other is public or has another key."
         ),
-        "Open the IPFS port (4001 by default) between the machines, and run doctor on both. In a private cluster, \
-         give every member the same swarm.key and restart it: a public node serves the content to anyone.",
+        "Open the IPFS port (4001 by default) between the machines, and run doctor on both. In a \
+         private cluster, give every member the same swarm.key and restart it: a public node \
+         serves the content to anyone.",
     )
 }
 

@@ -16,7 +16,8 @@ const SUBJECT: &str = "database";
 /// Maximum number of files whose permissions are checked. A blockstore can have millions.
 const MAX_FILES: usize = 10_000;
 
-/// Performs blocking I/O. The database of a running peer is open already, so only the permissions are checked.
+/// Performs blocking I/O. The database of a running peer is open already, so only the permissions
+/// are checked.
 pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
     if let Some(path) = first_inaccessible(config) {
         let uid = rustix::process::getuid().as_raw();
@@ -58,8 +59,8 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
     })
 }
 
-/// Searches the peer's data, breadth first, for a file that this user cannot read or a directory that it cannot write.
-/// The files of the database must be writable too.
+/// Searches the peer's data, breadth first, for a file that this user cannot read or a directory
+/// that it cannot write. The files of the database must be writable too.
 fn first_inaccessible(config: &Config) -> Option<PathBuf> {
     let database = database_path(config);
     let mut queue = VecDeque::from([database.clone(), config.peerstore_path()]);

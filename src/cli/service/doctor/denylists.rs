@@ -1,4 +1,5 @@
-//! Checks that the configured denylists apply, and looks for lists of Kubo that the embedded node does not read.
+//! Checks that the configured denylists apply, and looks for lists of Kubo that the embedded node
+//! does not read.
 
 use std::path::PathBuf;
 
@@ -12,9 +13,10 @@ pub(super) async fn check(config: &Config, env: &Env) -> Vec<Finding> {
     let folder = &config.folder;
     let paths = &config.network.denylists;
     if !config.embedded.present && local::node_socket(config).is_none() {
-        let text = "ipfs_connector.network.denylists cannot apply, because the peer has no embedded IPFS node";
-        let fix = "Put the lists into the directory denylists of Kubo's repository, restart Kubo, and remove the key. \
-                   A peer that you start with `daemon --embedded` does apply them.";
+        let text = "ipfs_connector.network.denylists cannot apply, because the peer has no \
+            embedded IPFS node";
+        let fix = "Put the lists into the directory denylists of Kubo's repository, restart Kubo, \
+            and remove the key. A peer that you start with `daemon --embedded` does apply them.";
         return (!paths.is_empty())
             .then(|| Finding::failure(SUBJECT, text, fix))
             .into_iter()
@@ -22,7 +24,8 @@ pub(super) async fn check(config: &Config, env: &Env) -> Vec<Finding> {
     }
     let mut findings = Vec::new();
     if let Err(cause) = node::check_denylists(folder, paths).await {
-        let fix = "Correct the list. The peer skips an invalid line, and does not start if it cannot read a list.";
+        let fix = "Correct the list. The peer skips an invalid line, and does not start if it \
+            cannot read a list.";
         findings.push(Finding::failure(SUBJECT, cause.to_string(), fix));
     }
     for directory in kubo_directories(env) {

@@ -1,6 +1,7 @@
 //! Reports whether a running peer's embedded IPFS node is connected to the public DHT.
 //!
-//! A node that is cut off is only a warning, because the cluster still stores and replicates its pins.
+//! A node that is cut off is only a warning, because the cluster still stores and replicates its
+//! pins.
 
 use std::time::Duration;
 
@@ -74,7 +75,8 @@ fn findings(status: &ConnectivityStatus) -> Vec<Finding> {
     std::iter::once(state(status)).chain(router).collect()
 }
 
-/// Makes a warning from the node's sentences, of which the first is the problem and the others are its remedy.
+/// Makes a warning from the node's sentences, of which the first is the problem and the others are
+/// its remedy.
 fn warning(lead: &str, sentences: &str) -> Finding {
     let (problem, fix) = sentences.split_once(". ").unwrap_or((sentences, ""));
     Finding::warning("network", format!("{lead}{problem}."), fix)

@@ -1,4 +1,5 @@
-//! The check of the files that a Go peer has left in the directory. It reads them in full, and changes nothing.
+//! The check of the files that a Go peer has left in the directory. It reads them in full, and
+//! changes nothing.
 
 use cluster_compat::config::{Config, Consensus};
 use gostore::Fault;
@@ -63,8 +64,8 @@ fn raft_log(config: &Config, is_running: bool) -> Result<Option<Finding>, Error>
     }
     let (position, pins) = gostore::raft::read(&path, &takeover::scratch(config))?;
     let text = format!(
-        "{} has {} pins, and its log ends at term {} and index {}. The cluster restarts once {} of its {} members run \
-         ipfs-cluster-rs",
+        "{} has {} pins, and its log ends at term {} and index {}. The cluster restarts once {} \
+         of its {} members run ipfs-cluster-rs",
         path.display(),
         count(pins)?,
         position.term,

@@ -68,20 +68,25 @@ pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
     findings
 }
 
-/// Checks that a stopped peer's ports are free, or that a running peer accepts connections from other peers.
+/// Checks that a stopped peer's ports are free, or that a running peer accepts connections from
+/// other peers.
 pub(super) async fn ports(config: &Config, peer: PeerId, is_running: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     if is_running {
         for addr in fixed_listeners(&config.cluster) {
-            findings.push(match probe(peer, &dialable(addr), config.cluster.secret).await {
-                Ok(()) => Finding::ok("ports", format!("the peer accepts connections on {addr}")),
-                Err(obstacle) => Finding::failure(
-                    "ports",
-                    format!("{addr}: {obstacle}"),
-                    "Restart the peer if its configuration has changed. Give doctor the same CLUSTER_* \
-                     environment variables as the peer.",
-                ),
-            });
+            findings.push(
+                match probe(peer, &dialable(addr), config.cluster.secret).await {
+                    Ok(()) => {
+                        Finding::ok("ports", format!("the peer accepts connections on {addr}"))
+                    }
+                    Err(obstacle) => Finding::failure(
+                        "ports",
+                        format!("{addr}: {obstacle}"),
+                        "Restart the peer if its configuration has changed. Give doctor the same \
+                     CLUSTER_* environment variables as the peer.",
+                    ),
+                },
+            );
         }
     } else {
         findings.push(match check_ports(config) {
@@ -129,7 +134,8 @@ pub(super) fn disks(config: &Config) -> Vec<Finding> {
 }
 
 fn disk(directory: &Path) -> Finding {
-    // A directory that the peer has not created yet will be on the file system of its closest existing ancestor.
+    // A directory that the peer has not created yet will be on the file system of its closest
+    // existing ancestor.
     let existing = directory
         .ancestors()
         .find(|path| path.exists())
@@ -156,14 +162,16 @@ fn free_space(directory: &Path, n_bytes: u64) -> Finding {
     }
 }
 
-/// Returns the RPC socket of a running peer's embedded node, or `None` if the peer uses another daemon.
+/// Returns the RPC socket of a running peer's embedded node, or `None` if the peer uses another
+/// daemon.
 pub(super) fn node_socket(config: &Config) -> Option<Multiaddr> {
     let socket = node::socket_address(&config.folder)?;
     let path = socket.iter().find_map(|part| match part {
         Protocol::Unix(path) => Some(Path::new("/").join(&*path)),
         _ => None,
     })?;
-    // `daemon --embedded` runs the node without a section in the configuration. An earlier run may have left a socket.
+    // `daemon --embedded` runs the node without a section in the configuration. An earlier run may
+    // have left a socket.
     let is_stale = || {
         UnixStream::connect(&path).is_err_and(|cause| cause.kind() == ErrorKind::ConnectionRefused)
     };
@@ -245,8 +253,8 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
         Err(cause) => vec![Finding::failure(
             "daemon",
             format!("{name} does not respond: {cause}"),
-            "Start Kubo, or correct node_multiaddress and api_auth in ipfs_connector.ipfshttp. A peer that you \
-             start with `daemon --embedded` needs no Kubo.",
+            "Start Kubo, or correct node_multiaddress and api_auth in ipfs_connector.ipfshttp. A \
+             peer that you start with `daemon --embedded` needs no Kubo.",
         )],
     }
 }
@@ -264,8 +272,8 @@ fn raise(setting: &str) -> String {
     format!("Raise {setting}, or unpin content and run `ipfs-cluster-ctl ipfs gc`.")
 }
 
-/// Returns the advice for a full embedded node. It reports less than its configured limit if its disk is smaller, if it
-/// cannot write, or once it counts as full.
+/// Returns the advice for a full embedded node. It reports less than its configured limit if its
+/// disk is smaller, if it cannot write, or once it counts as full.
 fn embedded_fix(config: &Config, setting: &str, stat: &IpfsRepoStat) -> String {
     let further = config
         .blockstore
@@ -277,8 +285,8 @@ fn embedded_fix(config: &Config, setting: &str, stat: &IpfsRepoStat) -> String {
         return raise(setting);
     }
     format!(
-        "The configured limit of {} is not reached. Free space on the disk or enlarge it, and look for a write \
-         fault with `ipfs-cluster-ctl health summary`.",
+        "The configured limit of {} is not reached. Free space on the disk or enlarge it, and \
+         look for a write fault with `ipfs-cluster-ctl health summary`.",
         size::bytes(configured)
     )
 }
@@ -302,7 +310,8 @@ fn storage(daemon: &str, fix: &str, stat: &IpfsRepoStat) -> Vec<Finding> {
     vec![Finding::ok("daemon", format!("{daemon} responds")), usage]
 }
 
-/// Checks that the clock is set, and is not behind the time at which the configuration at `path` was written.
+/// Checks that the clock is set, and is not behind the time at which the configuration at `path`
+/// was written.
 pub(super) fn clock(path: &Path) -> Finding {
     let now = SystemTime::now();
     let fix = "Set the clock, for example with `timedatectl set-ntp true`.";

@@ -1,4 +1,5 @@
-//! The checks of the other members: whether this machine reaches them, and whether their clocks agree with its own.
+//! The checks of the other members: whether this machine reaches them, and whether their clocks
+//! agree with its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -69,11 +70,12 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
             Ok(answer) => (client, view) = (Some(answer.0), Some(answer.1)),
             Err(cause) => {
                 let text = format!(
-                    "the list of members, their clocks and their IPFS nodes are not checked, because the REST API \
-                     is unusable: {cause}"
+                    "the list of members, their clocks and their IPFS nodes are not checked, \
+                     because the REST API is unusable: {cause}"
                 );
-                let fix = "If the API requires a token, set CLUSTER_TOKEN or CLUSTER_TOKEN_FILE. Otherwise read the peer's \
-                           log, which reports problems with members, and request /health/ready.";
+                let fix = "If the API requires a token, set CLUSTER_TOKEN or CLUSTER_TOKEN_FILE. \
+                    Otherwise read the peer's log, which reports problems with members, and \
+                    request /health/ready.";
                 report.add([Finding::warning("members", text, fix)]);
             }
         }
@@ -127,7 +129,8 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
             .is_some_and(|view| view.members.contains(peer));
         // A stopped peer has no list of members, so every peer that it will dial counts as one.
         let is_member = !is_running || is_listed;
-        // The peerstore file of a peer that has run can list peers of other clusters, which mDNS has found.
+        // The peerstore file of a peer that has run can list peers of other clusters, which mDNS
+        // has found.
         let is_only_saved = has_run && !is_listed && !named.contains(peer);
         member(
             config,
@@ -150,7 +153,8 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
     }
 }
 
-/// Asks the running peer through its REST API, with credentials from the configuration. Reports its readiness.
+/// Asks the running peer through its REST API, with credentials from the configuration. Reports its
+/// readiness.
 async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, View), String> {
     let rest = &config.restapi;
     if !rest.present || rest.tls_paths(&config.folder).is_some() {
@@ -175,15 +179,21 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
     }
     match client.check_ready().await {
         Ok(()) => report.add([Finding::ok("peer", "it is ready for requests")]),
-        Err(cause) if cause.code == 503 && cause.message.contains("has not received the pinset") => report.add([Finding::failure(
-            "peer",
-            format!("it is not ready for requests: {cause}"),
-            "Start a trusted member that has the pinset. If there is none, run \"ipfs-cluster-ctl health assume-synced\".",
-        )]),
+        Err(cause)
+            if cause.code == 503 && cause.message.contains("has not received the pinset") =>
+        {
+            report.add([Finding::failure(
+                "peer",
+                format!("it is not ready for requests: {cause}"),
+                "Start a trusted member that has the pinset. If there is none, run \
+             \"ipfs-cluster-ctl health assume-synced\".",
+            )])
+        }
         Err(cause) if cause.code == 503 => report.add([Finding::failure(
             "peer",
             format!("it is not ready for requests: {cause}"),
-            "If the peer has just started, try again in a minute. Otherwise see the other findings and its log.",
+            "If the peer has just started, try again in a minute. Otherwise see the other \
+             findings and its log.",
         )]),
         Err(cause) => return Err(cause.message),
     }
@@ -202,7 +212,8 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
     Ok((client, View { id, members, pings }))
 }
 
-/// Probes `peer` at `addr`. Returns `None` if the address leads to this peer, as another machine's loopback address does.
+/// Probes `peer` at `addr`. Returns `None` if the address leads to this peer, as another machine's
+/// loopback address does.
 async fn probe_other(
     config: &Config,
     own_id: PeerId,
@@ -250,8 +261,8 @@ async fn member(
                     "{peer} is reachable at {addr}, but this peer has no current ping from it"
                 );
                 let fix = format!(
-                    "If one of the peers has just started, try again in a minute. Otherwise the member's clock \
-                     may be behind. {CLOCK_FIX}"
+                    "If one of the peers has just started, try again in a minute. Otherwise the \
+                     member's clock may be behind. {CLOCK_FIX}"
                 );
                 return Finding::warning("member", text, fix);
             }
@@ -271,11 +282,13 @@ async fn member(
     let fix = Vec::from_iter(fixes).join(" ");
     if is_only_saved && has_other_secret {
         let text = format!(
-            "{peer} is known only from saved addresses, and may belong to another cluster\n{details}"
+            "{peer} is known only from saved addresses, and may belong to another \
+             cluster\n{details}"
         );
         let fix = format!(
-            "If it belongs to another cluster, change no secret: stop this peer, and delete its lines from {}. If it \
-             should be a member, correct the secret of the peer that has the wrong one.",
+            "If it belongs to another cluster, change no secret: stop this peer, and delete its \
+             lines from {}. If it should be a member, correct the secret of the peer that has \
+             the wrong one.",
             config.peerstore_path().display()
         );
         Finding::warning("member", text, fix)
@@ -299,10 +312,12 @@ async fn member(
     }
 }
 
-/// Compares the members' clocks with this machine's. A ping expires two intervals after it was sent, by the sender's
-/// clock. `interval` is this peer's ping interval in nanoseconds, which the others are assumed to share.
+/// Compares the members' clocks with this machine's. A ping expires two intervals after it was
+/// sent, by the sender's clock. `interval` is this peer's ping interval in nanoseconds, which the
+/// others are assumed to share.
 fn clocks(pings: &[Metric], interval: i64) -> Finding {
-    // A ping without a value was not sent by the member. This peer made it up when the member joined.
+    // A ping without a value was not sent by the member. This peer made it up when the member
+    // joined.
     let skewed = pings
         .iter()
         .filter(|ping| !ping.value.is_empty())

@@ -1,9 +1,10 @@
 //! The `doctor` command: checks a running or stopped peer, and prints a fix for each problem.
 //!
-//! `local` checks this machine, `browsers` what web pages can read, `denylists` whether those apply,
-//! `database` the peer's files, `go_data` those of a Go peer, `members` the other peers,
-//! `daemons` their IPFS daemons, `dht` the embedded node's connection to the public DHT, and `probe` one address. Only
-//! `database` takes the directory's lock. With `--cid`, `public` runs instead of these checks.
+//! `local` checks this machine, `browsers` what web pages can read, `denylists` whether those
+//! apply, `database` the peer's files, `go_data` those of a Go peer, `members` the other peers,
+//! `daemons` their IPFS daemons, `dht` the embedded node's connection to the public DHT, and
+//! `probe` one address. Only `database` takes the directory's lock. With `--cid`, `public` runs
+//! instead of these checks.
 
 mod browsers;
 mod daemons;
@@ -151,7 +152,8 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
                 )
             } else {
                 format!(
-                    "Run `{NAME} up`. If the peer exists, run doctor as its user and with its --config."
+                    "Run `{NAME} up`. If the peer exists, run doctor as its user and with its \
+                     --config."
                 )
             };
             report.add([Finding::failure("configuration", failure.line, fix)]);

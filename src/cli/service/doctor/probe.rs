@@ -1,7 +1,7 @@
 //! Finds out why a peer cannot be reached at an address.
 //!
-//! A plain TCP connection shows whether the port is open. A libp2p handshake under a throwaway identity then shows
-//! whether the secret and the peer ID are right.
+//! A plain TCP connection shows whether the port is open. A libp2p handshake under a throwaway
+//! identity then shows whether the secret and the peer ID are right.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -31,7 +31,8 @@ pub(super) enum Obstacle {
     #[error("the port is blocked or the machine is offline ({0})")]
     Blocked(String),
     #[error(
-        "the port is open, but the peer has another cluster secret, or another program listens there"
+        "the port is open, but the peer has another cluster secret, or another program listens \
+         there"
     )]
     WrongSecret,
     #[error("the secret is right, but the peer there has another peer ID")]

@@ -1,4 +1,5 @@
-//! `doctor --cid`: checks step by step whether the public can find a block and fetch it from this peer's node.
+//! `doctor --cid`: checks step by step whether the public can find a block and fetch it from this
+//! peer's node.
 
 use cluster_compat::config::{Config, Embedded};
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
@@ -8,14 +9,16 @@ use node::{ConnectivityStatus, DhtState, Sighting, Visitor};
 
 use super::{Finding, Level, Report, browsers, dht, local};
 
-const OPEN_THE_PORT: &str = "Open the IPFS port (4001 by default, TCP and UDP) in all firewalls, and forward it on the \
-    router. If the node does not detect its public address, set ipfs_connector.embedded.announce_multiaddress.";
+const OPEN_THE_PORT: &str = "Open the IPFS port (4001 by default, TCP and UDP) in all firewalls, \
+    and forward it on the router. If the node does not detect its public address, set \
+    ipfs_connector.embedded.announce_multiaddress.";
 
-const CHECK_THE_NETWORK: &str = "Check this machine's internet access, DNS and outbound firewall, or add a reachable \
-    node to ipfs_connector.embedded.bootstrap.";
+const CHECK_THE_NETWORK: &str = "Check this machine's internet access, DNS and outbound firewall, \
+    or add a reachable node to ipfs_connector.embedded.bootstrap.";
 
-const OPEN_TO_BROWSERS: &str = "Run `ipfs-cluster-service up --domain NAME`, and install the Caddyfile that it prints. If you \
-    have done so, check the name's DNS record, port 443 and the proxy.";
+const OPEN_TO_BROWSERS: &str = "Run `ipfs-cluster-service up --domain NAME`, and install the \
+    Caddyfile that it prints. If you have done so, check the name's DNS record, port 443 and \
+    the proxy.";
 
 /// An address through which the block has arrived.
 struct Success<'a> {
@@ -92,10 +95,14 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
     }));
     if let Some(Success { n_bytes, .. }) = successes.first() {
         report.add([
-            Finding::ok("fetch", format!("the node sent the block ({n_bytes} bytes), and it matches the CID")),
+            Finding::ok(
+                "fetch",
+                format!("the node sent the block ({n_bytes} bytes), and it matches the CID"),
+            ),
             Finding::warning(
                 "limits",
-                "only this one block was fetched, and from the node's own machine, which may bypass a firewall or a NAT",
+                "only this one block was fetched, and from the node's own machine, which may \
+                 bypass a firewall or a NAT",
                 format!("To be sure, run `ipfs dag stat {cid}` on a machine in another network."),
             ),
         ]);
@@ -103,7 +110,8 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
     Ok(())
 }
 
-/// Asks the DHT and the routers for the block. Returns the node that has asked, and what the DHT says about `peer`.
+/// Asks the DHT and the routers for the block. Returns the node that has asked, and what the DHT
+/// says about `peer`.
 async fn search(
     config: &Config,
     cid: Cid,
@@ -127,8 +135,8 @@ async fn search(
         Finding::ok("record", text)
     } else {
         let fix = format!(
-            "New content can take some minutes. Check ipfs_connector.embedded.provide_strategy, or announce it now \
-             with `ipfs routing provide {cid}`."
+            "New content can take some minutes. Check ipfs_connector.embedded.provide_strategy, \
+             or announce it now with `ipfs routing provide {cid}`."
         );
         Finding::failure("record", format!("the CID is not announced: {text}"), fix)
     }]);
@@ -185,7 +193,8 @@ async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, Connectivit
         .map_err(|cause| down(cause.to_string()))?
     {
         let fix = format!(
-            "Pin it, or run this check on a peer that `ipfs-cluster-ctl status {cid}` shows as pinned."
+            "Pin it, or run this check on a peer that `ipfs-cluster-ctl status {cid}` shows as \
+             pinned."
         );
         return Err(Finding::failure(
             "block",
@@ -237,8 +246,9 @@ async fn fetch_at_each<'a>(
             "",
         )]);
     } else if successes.is_empty() {
-        let text = "the node responds at none of its public addresses with the block. Behind a NAT that does not loop \
-                    connections back (hairpinning), this also happens if the port is open to others";
+        let text = "the node responds at none of its public addresses with the block. Behind a NAT \
+            that does not loop connections back (hairpinning), this also happens if the port is \
+            open to others";
         report.add([Finding::failure(
             "dial",
             text,
@@ -304,7 +314,8 @@ fn for_browsers(addrs: &[Multiaddr], successes: &[Success<'_>], allows_pages: bo
             "browsers cannot fetch the block: no announced HTTPS or secure WebSocket address works";
         Finding::failure("browsers", text, OPEN_TO_BROWSERS)
     } else {
-        let text = "browsers cannot fetch the block: the node announces no HTTPS or secure WebSocket address";
+        let text = "browsers cannot fetch the block: the node announces no HTTPS or secure \
+            WebSocket address";
         Finding::warning("browsers", text, OPEN_TO_BROWSERS)
     }
 }

@@ -130,7 +130,8 @@ fn claim_that_a_go_peer_overwrites_is_restored() {
     );
 }
 
-/// Party 3 never releases its claim, because a removal of the whole pin loses to a concurrent claim.
+/// Party 3 never releases its claim, because a removal of the whole pin loses to a concurrent
+/// claim.
 #[test]
 fn each_party_ends_with_its_own_last_write_after_random_partitions() {
     for seed in 0..300 {

@@ -1,11 +1,12 @@
-//! Seeded simulation: replicas must converge after random writes, announcements, fetches, partitions and restarts.
+//! Seeded simulation: replicas must converge after random writes, announcements, fetches,
+//! partitions and restarts.
 //!
-//! Announcements are lost, duplicated, delayed and reordered. A block arrives late or never, and only from replicas on
-//! the same side of a partition. A restart discards all in-memory state. [`Kind`] selects which mechanisms a history
-//! uses.
+//! Announcements are lost, duplicated, delayed and reordered. A block arrives late or never, and
+//! only from replicas on the same side of a partition. A restart discards all in-memory state.
+//! [`Kind`] selects which mechanisms a history uses.
 //!
-//! A failure prints its seed. `SIM_SEED=n cargo test -p cluster_crdt --lib sim::` replays one history. The default run
-//! is short; `SIM_HISTORIES=n` runs `n` histories per test.
+//! A failure prints its seed. `SIM_SEED=n cargo test -p cluster_crdt --lib sim::` replays one
+//! history. The default run is short; `SIM_HISTORIES=n` runs `n` histories per test.
 
 mod pruning;
 mod rollback;
@@ -20,7 +21,8 @@ use self::snapshot::Transfer;
 use super::tests::Replica;
 use super::*;
 
-/// Default number of simulated histories. A third each use plain DAG merging, snapshot transfers, and compaction.
+/// Default number of simulated histories. A third each use plain DAG merging, snapshot transfers,
+/// and compaction.
 const HISTORIES: u64 = 150;
 
 /// The keys that simulated replicas write.
@@ -49,7 +51,8 @@ struct World {
     kind: Kind,
     /// Whether fault injection is switched off so that the replicas can converge.
     is_healing: bool,
-    /// Running snapshot transfers by receiving replica. A receiver merges no remote DAG nodes meanwhile.
+    /// Running snapshot transfers by receiving replica. A receiver merges no remote DAG nodes
+    /// meanwhile.
     transfers: BTreeMap<usize, Transfer>,
 }
 
@@ -148,8 +151,8 @@ impl World {
                 }
             }
             _ => {
-                // The batch contains each key at most once, because go-ds-crdt itself can diverge if one DAG node
-                // writes a key twice.
+                // The batch contains each key at most once, because go-ds-crdt itself can diverge
+                // if one DAG node writes a key twice.
                 let skipped = self.chance.below(KEYS.len());
                 for (i, key) in KEYS.iter().enumerate().filter(|(i, _)| *i != skipped) {
                     let value = (i % 2 == 0).then_some(value.as_bytes());
@@ -240,7 +243,8 @@ impl World {
         self.replicas.iter().any(|replica| replica.is_go_peer)
     }
 
-    /// Adds a Go peer to replicas that have compacted their history. One replica writes a checkpoint for the Go peer.
+    /// Adds a Go peer to replicas that have compacted their history. One replica writes a
+    /// checkpoint for the Go peer.
     fn add_go_peer(&mut self) {
         self.heal();
         for at in 0..self.replicas.len() {
@@ -269,7 +273,8 @@ impl World {
         }
     }
 
-    /// Ends the partition, then announces, repairs and fetches until no replica makes further progress.
+    /// Ends the partition, then announces, repairs and fetches until no replica makes further
+    /// progress.
     fn heal(&mut self) {
         self.partitioned.clear();
         self.announcements.clear();
@@ -312,8 +317,8 @@ fn assert_converged(world: &World, seed: u64) {
     };
     for other in others {
         if world.kind == Kind::Compacted && other.is_go_peer {
-            // A Go peer that joined through a checkpoint has other add ids and priorities, so only values and heads are
-            // compared.
+            // A Go peer that joined through a checkpoint has other add ids and priorities, so only
+            // values and heads are compared.
             let of = |replica: &Replica| {
                 replica
                     .values()
@@ -407,8 +412,8 @@ fn assert_values_match_live_adds(world: &World, seed: u64) {
     }
 }
 
-/// Checks that every replica has flagged each key on which a repair or an edit conflicts with a concurrent update, and
-/// that one replica's resolution fixes the key on all replicas.
+/// Checks that every replica has flagged each key on which a repair or an edit conflicts with a
+/// concurrent update, and that one replica's resolution fixes the key on all replicas.
 fn resolve_conflicts(world: &mut World, seed: u64) {
     let is_late = |replica: &Replica| world.kind == Kind::Compacted && replica.is_go_peer;
     let n_rust_peers = world

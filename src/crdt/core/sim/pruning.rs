@@ -1,5 +1,5 @@
-//! Simulates the removal (pruning) of older versions of keys during concurrent writes. A version must not be pruned if
-//! it would later have become its key's current value again.
+//! Simulates the removal (pruning) of older versions of keys during concurrent writes. A version
+//! must not be pruned if it would later have become its key's current value again.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -9,7 +9,8 @@ use wire::key::decode_key;
 use super::super::prune::{self, Plan};
 use super::*;
 
-/// Replica 0's plan for removing older versions of keys, and the replicas that have not confirmed the plan yet.
+/// Replica 0's plan for removing older versions of keys, and the replicas that have not confirmed
+/// the plan yet.
 struct Round {
     plan: Plan,
     heads: Vec<Cid>,
@@ -21,8 +22,9 @@ struct Round {
 struct Oracle {
     /// Key, DAG node and priority of each version that was pruned.
     pruned: Vec<(String, Vec<u8>, u64)>,
-    /// For each tombstone from a user's operation: its key, and all DAG nodes that its writer had merged. Without
-    /// pruning, the operation would have deleted every version of the key that those DAG nodes wrote.
+    /// For each tombstone from a user's operation: its key, and all DAG nodes that its writer had
+    /// merged. Without pruning, the operation would have deleted every version of the key that
+    /// those DAG nodes wrote.
     deletes: Vec<(String, BTreeSet<Vec<u8>>)>,
 }
 
@@ -50,8 +52,8 @@ impl World {
         }
     }
 
-    /// Performs the next step of planning, confirming or executing a pruning. Replicas are often synchronized first,
-    /// because otherwise few plans would ever be confirmed.
+    /// Performs the next step of planning, confirming or executing a pruning. Replicas are often
+    /// synchronized first, because otherwise few plans would ever be confirmed.
     fn prune_step(&mut self, round: Option<Round>, oracle: &mut Oracle) -> Option<Round> {
         let n_replicas = self.replicas.len();
         let Some(mut round) = round else {
@@ -114,8 +116,8 @@ fn pruning_never_removes_add_that_could_win_again() {
     let n_pruned = AtomicUsize::new(0);
     histories("SIM", 50, |seed| {
         let mut world = World::new(seed * 3 + 2);
-        // Turn compaction off on all replicas but the first. They then keep the versions that they overwrite, so that
-        // there is something to prune.
+        // Turn compaction off on all replicas but the first. They then keep the versions that they
+        // overwrite, so that there is something to prune.
         (1..world.replicas.len()).for_each(|at| world.feed(at, Event::Lean(false)));
         let mut oracle = Oracle::default();
         let mut round = None;

@@ -1,4 +1,5 @@
-//! Simulation of a Go peer that returns with its old datastore after the other peers have compacted the history.
+//! Simulation of a Go peer that returns with its old datastore after the other peers have compacted
+//! the history.
 
 use super::*;
 
@@ -51,14 +52,15 @@ fn go_peer_converges_on_its_old_datastore() {
 
         world.replicas.push(old);
         if world.chance.one_in(2) {
-            // The Go peer merges the blocks that still exist, but misses the write just before the checkpoint.
+            // The Go peer merges the blocks that still exist, but misses the write just before the
+            // checkpoint.
             world.heal();
             world.write(0);
         }
         world.feed(0, Event::Root);
         if world.chance.one_in(2) {
-            // This delete is concurrent with the checkpoint, so it does not remove the copy of the key that the
-            // checkpoint contains.
+            // This delete is concurrent with the checkpoint, so it does not remove the copy of the
+            // key that the checkpoint contains.
             world.feed(1, Event::Delete { key: KEYS[1] });
         }
         world.heal();

@@ -21,8 +21,8 @@ pub(super) struct Transfer {
 }
 
 impl World {
-    /// Starts a snapshot transfer from replica `from` to replica `at`, if the first can serve a snapshot and the second
-    /// can merge one.
+    /// Starts a snapshot transfer from replica `from` to replica `at`, if the first can serve a
+    /// snapshot and the second can merge one.
     pub(super) fn begin_transfer(&mut self, at: usize, from: usize) {
         if at == from || self.transfers.contains_key(&at) || !self.are_connected(at, from) {
             return;
@@ -60,7 +60,8 @@ impl World {
         );
     }
 
-    /// Transfers the next part of a snapshot, or completes the transfer. May abort the transfer at random.
+    /// Transfers the next part of a snapshot, or completes the transfer. May abort the transfer at
+    /// random.
     pub(super) fn transfer_step(&mut self, at: usize) {
         let Some(mut transfer) = self.transfers.remove(&at) else {
             return;

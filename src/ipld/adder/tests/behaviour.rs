@@ -123,7 +123,8 @@ async fn progress_names_leave_out_the_top_entry_unless_it_is_wrapped() {
     }
 }
 
-/// Each top-level entry becomes a pinned root. The Go implementation instead merges them and pins only the last root.
+/// Each top-level entry becomes a pinned root. The Go implementation instead merges them and pins
+/// only the last root.
 #[tokio::test]
 async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
     let items = [
@@ -149,7 +150,8 @@ async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
         .map(|&i: &usize| events[i].cid.unwrap())
         .collect();
     assert_eq!(pinned(&host), roots);
-    // The only block outside the DAGs is the empty directory. No directory was wrapped around the top-level file.
+    // The only block outside the DAGs is the empty directory. No directory was wrapped around the
+    // top-level file.
     assert_eq!(host.recorded().puts.len(), events.len() + 1);
 }
 

@@ -47,7 +47,8 @@ async fn block_order_and_extra_blocks_match_go() {
     }
 }
 
-/// Sibling directories are sent once, in name order. The Go implementation sends them several times in random order.
+/// Sibling directories are sent once, in name order. The Go implementation sends them several times
+/// in random order.
 #[tokio::test]
 async fn sibling_directories_are_sent_once_and_by_name() {
     let items = [

@@ -89,7 +89,8 @@ async fn every_root_of_a_car_is_reported_and_pinned() {
     assert_eq!((events.len(), error), (3, None));
 }
 
-/// Builds a CARv2 file from the pragma, a header with the given fields, `gap` bytes of padding and `data`.
+/// Builds a CARv2 file from the pragma, a header with the given fields, `gap` bytes of padding and
+/// `data`.
 fn version_2(offset: u64, size: u64, index: u64, gap: usize, data: &[u8]) -> Bytes {
     let mut car = b"\x0a\xa1gversion\x02".to_vec();
     car.extend([0; 16]);

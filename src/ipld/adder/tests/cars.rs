@@ -42,7 +42,8 @@ async fn car_imports_match_go() {
         };
         let (events, error) = add(params, upload("x.car", car), &host).await;
         let expected = match case["error"].as_str() {
-            // The Go implementation has no decoder for DAG-JSON. The block is not JSON, so it is refused here too.
+            // The Go implementation has no decoder for DAG-JSON. The block is not JSON, so it is
+            // refused here too.
             Some(text) if text.ends_with("(0x129)") => {
                 Some("invalid char while expecting start of value: 0x68")
             }
@@ -147,7 +148,8 @@ fn car(root: Cid, blocks: &[(Cid, Bytes)]) -> Bytes {
     car.into()
 }
 
-/// A directory tree keeps its root and blocks when it is imported again as a CAR file. Covers test vector D04.
+/// A directory tree keeps its root and blocks when it is imported again as a CAR file. Covers test
+/// vector D04.
 #[tokio::test]
 async fn tree_reimported_as_car_keeps_its_root_and_blocks() {
     let vectors = include_str!("../../../../fixtures/add/vectors.jsonl").lines();

@@ -1,8 +1,9 @@
 //! Differential tests against a real Kubo. They are skipped unless `KUBO_BIN` is set.
 //!
 //! An offline daemon receives the same request bodies as the importer through `add`, and both must
-//! report the same events in the same order. `ADD_CASES=10000` sets the number of random uploads, `ADD_FROM=n` sets the
-//! first seed, and `ADD_SEED=n` reruns the single upload that a failure names.
+//! report the same events in the same order. `ADD_CASES=10000` sets the number of random uploads,
+//! `ADD_FROM=n` sets the first seed, and `ADD_SEED=n` reruns the single upload that a failure
+//! names.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -165,7 +166,8 @@ async fn importer_events(case: &Case, import: &Value) -> Vec<String> {
     lines
 }
 
-/// Describes the first event that differs from Kubo's and how to reproduce it. Returns `None` if all events match.
+/// Describes the first event that differs from Kubo's and how to reproduce it. Returns `None` if
+/// all events match.
 fn difference(
     seed: u64,
     case: &Case,
@@ -267,7 +269,8 @@ async fn compare_random_uploads(import: &Value, has_options: bool, n_cases: u64)
     );
 }
 
-/// The uploads from the Go implementation's tests produce the same events as in Kubo. Covers test vector D10.
+/// The uploads from the Go implementation's tests produce the same events as in Kubo. Covers test
+/// vector D10.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go_test_cases_produce_the_same_events_as_kubo() {
     let Some(program) = program() else { return };
@@ -279,7 +282,8 @@ async fn go_test_cases_produce_the_same_events_as_kubo() {
     }
 }
 
-/// Fills a directory with random symlinks, subdirectories and files whose lengths are near chunk boundaries.
+/// Fills a directory with random symlinks, subdirectories and files whose lengths are near chunk
+/// boundaries.
 fn fill_directory(directory: &Path, depth: usize, random: &mut StdRng) {
     let lens = [
         0usize, 1, 255, 256, 999, 1000, 1001, 65_536, 262_143, 262_144, 262_145, 800_000,
@@ -306,7 +310,8 @@ fn fill_directory(directory: &Path, depth: usize, random: &mut StdRng) {
     }
 }
 
-/// Lists a directory tree in the order in which a client uploads it: parents first, and siblings by name.
+/// Lists a directory tree in the order in which a client uploads it: parents first, and siblings by
+/// name.
 fn list_entries(root: &Path, below: &Path, hidden: bool, out: &mut Vec<(Entry, Bytes)>) {
     let path = below.as_os_str().as_bytes();
     let full = root.join(below);

@@ -111,7 +111,8 @@ async fn add(
     (events, None)
 }
 
-/// Formats each event as a line with its name, CID and size. Progress events are formatted as `name … bytes`.
+/// Formats each event as a line with its name, CID and size. Progress events are formatted as
+/// `name … bytes`.
 fn lines(events: &[AddedOutput]) -> String {
     events
         .iter()

@@ -1,4 +1,5 @@
-//! Tests of the options that only Kubo's `add` has. They need no daemon; the CIDs are those of Kubo 0.42.0.
+//! Tests of the options that only Kubo's `add` has. They need no daemon; the CIDs are those of Kubo
+//! 0.42.0.
 
 use std::sync::Arc;
 
@@ -33,7 +34,8 @@ pub(super) fn profile_2025() -> Value {
     })
 }
 
-/// Runs Kubo's `add` with the `Import` section `import`. Returns each event as JSON, and an error after `!`.
+/// Runs Kubo's `add` with the `Import` section `import`. Returns each event as JSON, and an error
+/// after `!`.
 pub(super) async fn kubo_add(
     query: &str,
     import: &Value,

@@ -1,5 +1,5 @@
-//! Checks the Rabin chunker against a simple, slow implementation. The slow implementation is in turn checked against a
-//! test vector of the Go chunker library, which uses another polynomial.
+//! Checks the Rabin chunker against a simple, slow implementation. The slow implementation is in
+//! turn checked against a test vector of the Go chunker library, which uses another polynomial.
 
 use std::sync::Arc;
 
@@ -62,7 +62,8 @@ impl SlowRabin {
     }
 }
 
-/// Checks the slow Rabin implementation against the Go chunker library's known output. Covers test vector C20.
+/// Checks the slow Rabin implementation against the Go chunker library's known output. Covers test
+/// vector C20.
 #[test]
 fn slow_rabin_matches_the_go_library_vector() {
     let slow = SlowRabin {
@@ -100,7 +101,8 @@ async fn importer_chunks_match_slow_rabin() {
             average,
             max,
         };
-        // All windows of zeros have the same fingerprint, so their chunks have the minimum or the maximum length.
+        // All windows of zeros have the same fingerprint, so their chunks have the minimum or the
+        // maximum length.
         for data in [
             &data[..],
             &data[..max.min(200_000) + 1],

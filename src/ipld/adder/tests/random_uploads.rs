@@ -1,4 +1,5 @@
-//! Generates random add parameters and multipart bodies from a seed, with sizes biased towards boundary values.
+//! Generates random add parameters and multipart bodies from a seed, with sizes biased towards
+//! boundary values.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +25,8 @@ pub(super) struct Case {
     /// The query parameters of the request, under the names that Kubo uses.
     pub(super) query: Vec<(&'static str, String)>,
     pub(super) body: Vec<u8>,
-    /// Whether the upload may contain a HAMT directory, whose entries Kubo reports in no defined order.
+    /// Whether the upload may contain a HAMT directory, whose entries Kubo reports in no defined
+    /// order.
     pub(super) has_wide: bool,
     /// The type, length and path of the first parts, for failure messages.
     pub(super) parts: Vec<String>,
@@ -41,16 +43,18 @@ struct Generator {
     random: StdRng,
     lengths: Vec<usize>,
     n_left: usize,
-    /// CID lengths of a single-chunk file and of any other node, used to build directories of an exact size.
+    /// CID lengths of a single-chunk file and of any other node, used to build directories of an
+    /// exact size.
     leaf_cid: usize,
     node_cid: usize,
     has_wide: bool,
-    /// Whether the CID lengths are right and directories are measured by them, so that their sizes are known.
+    /// Whether the CID lengths are right and directories are measured by them, so that their sizes
+    /// are known.
     knows_sizes: bool,
 }
 
-/// Returns the cases that the Go implementation's tests compare with Kubo: two files and a directory, each with several
-/// sets of parameters.
+/// Returns the cases that the Go implementation's tests compare with Kubo: two files and a
+/// directory, each with several sets of parameters.
 pub(super) fn fixed() -> Vec<Case> {
     let set = |pairs: &[(&'static str, &str)]| {
         pairs
@@ -109,7 +113,8 @@ fn end(case: &mut Case) {
         .extend_from_slice(format!("--{BOUNDARY}--\r\n").as_bytes());
 }
 
-/// Generates a request. With `has_options`, it has options that only Kubo has, and suits any `Import` configuration.
+/// Generates a request. With `has_options`, it has options that only Kubo has, and suits any
+/// `Import` configuration.
 pub(super) fn case(seed: u64, has_options: bool) -> Case {
     let mut random = StdRng::seed_from_u64(seed);
     let mut query = Vec::new();
@@ -184,7 +189,8 @@ fn options(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) {
     }
 }
 
-/// Chooses a chunker, and returns file lengths near the points at which a chunk or a DAG node becomes full.
+/// Chooses a chunker, and returns file lengths near the points at which a chunk or a DAG node
+/// becomes full.
 fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<usize> {
     let mut lengths = vec![0, 1, 2, 255, 256, 65_535, 65_536];
     let mut boundaries = |size: usize, counts: &[usize]| {
@@ -266,7 +272,8 @@ fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<
     lengths
 }
 
-/// Chooses the CID version, hash function and leaf format. Returns the CID lengths of a leaf and of an inner node.
+/// Chooses the CID version, hash function and leaf format. Returns the CID lengths of a leaf and of
+/// an inner node.
 fn format(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> (usize, usize) {
     let hashes = [
         ("sha2-512", 64),
@@ -357,7 +364,8 @@ impl Generator {
             5..=7 => self.random.random_range(0..64),
             _ => self.random.random_range(0..20_000),
         };
-        // Small files are allowed even after the size budget is used up, so that later files are not all empty.
+        // Small files are allowed even after the size budget is used up, so that later files are
+        // not all empty.
         let length = if length <= 64 {
             length
         } else {
@@ -435,10 +443,10 @@ impl Generator {
 
     /// Generates a directory whose size is near the HAMT threshold, often within one byte.
     ///
-    /// A directory with subdirectories is never just above the threshold, because Kubo's result is then
-    /// nondeterministic. Kubo adds each subdirectory again at the end, in random order, and counts that as a size
-    /// change by the length of its name (`needsToSwitchToBasicDir`), which may turn the HAMT back into a basic
-    /// directory.
+    /// A directory with subdirectories is never just above the threshold, because Kubo's result is
+    /// then nondeterministic. Kubo adds each subdirectory again at the end, in random order, and
+    /// counts that as a size change by the length of its name (`needsToSwitchToBasicDir`), which
+    /// may turn the HAMT back into a basic directory.
     fn wide(&mut self) -> Vec<(Vec<u8>, Node)> {
         self.has_wide = true;
         let kind = self.random.random_range(0..4);

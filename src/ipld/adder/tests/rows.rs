@@ -1,12 +1,14 @@
-//! Maps each test vector and checklist item of the add path to the test that covers it, and checks that none is
-//! missing.
+//! Maps each test vector and checklist item of the add path to the test that covers it, and checks
+//! that none is missing.
 //!
-//! IDs that start with A to F are golden vectors. IDs that start with T are items of a behaviour checklist.
+//! IDs that start with A to F are golden vectors. IDs that start with T are items of a behaviour
+//! checklist.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Each line lists IDs and what covers them: `vectors` for `fixtures/add/vectors.jsonl`, or a file and a test name.
+/// Each line lists IDs and what covers them: `vectors` for `fixtures/add/vectors.jsonl`, or a file
+/// and a test name.
 const ROWS: &str = "
 A01 A02 A03 A04 A05 A06 A07 A08 A09 A10 A11 A12 A13 A14 A15 A16 A17 A18 A19 A20 A21 A22: vectors
 B01 B02 B03 B04 B05 B06 B07 B08 B09 B10 B11 B12 B13 B14 B15 B16 B17 B18: vectors
@@ -57,7 +59,8 @@ T45: tests/it/add_faults.rs client_disconnect_leaks_no_pins_or_descriptors
 T46: src/ipld/adder/tests/behaviour.rs upload_without_parts_is_a_bad_request
 ";
 
-/// IDs of the checklist items that only benchmarks and scenarios against the Go implementation cover.
+/// IDs of the checklist items that only benchmarks and scenarios against the Go implementation
+/// cover.
 const COVERED_EXTERNALLY: [&str; 5] = ["T26", "T37", "T39", "T41", "T44"];
 
 /// Number of test vectors or checklist items whose ID starts with each letter.

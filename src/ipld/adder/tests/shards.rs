@@ -23,7 +23,8 @@ fn sharded(shard_size: u64) -> AddParams {
     params
 }
 
-/// Generates the content of a recorded upload by concatenating the SHA-256 hashes of `seed:0`, `seed:1` and so on.
+/// Generates the content of a recorded upload by concatenating the SHA-256 hashes of `seed:0`,
+/// `seed:1` and so on.
 fn recorded_content(seed: &str, len: usize) -> Vec<u8> {
     (0..len.div_ceil(32))
         .flat_map(|n| Sha256::digest(format!("{seed}:{n}")))
@@ -46,7 +47,8 @@ fn links(host: &FakeHost, index: Cid) -> Vec<Cid> {
     shard_links(&host.recorded().blocks[&index]).unwrap()
 }
 
-/// Asserts that the meta pin, cluster DAG and shards of `root` are consistent, and returns the blocks of each shard.
+/// Asserts that the meta pin, cluster DAG and shards of `root` are consistent, and returns the
+/// blocks of each shard.
 #[track_caller]
 fn shards_of(host: &FakeHost, root: Cid) -> Vec<Vec<Cid>> {
     let metas = pins(host, PinType::Meta);
@@ -133,8 +135,8 @@ async fn events_and_pins_of_a_sharded_file_are_as_recorded() {
     assert_eq!(host.recorded().destinations, [peer(9)]);
 }
 
-/// Each block of a directory tree ends up in exactly one shard. The tree is from the Go implementation's sharding test
-/// (test vector D05).
+/// Each block of a directory tree ends up in exactly one shard. The tree is from the Go
+/// implementation's sharding test (test vector D05).
 #[tokio::test]
 async fn every_block_of_a_tree_is_in_one_shard() {
     let vectors = include_str!("../../../../fixtures/add/vectors.jsonl").lines();
@@ -255,7 +257,8 @@ async fn block_larger_than_a_shard_is_rejected() {
     }
 }
 
-/// A failed sharded add unpins its shards. ipfs-cluster 1.1.6 leaves them pinned permanently (`sharded.json`, step 13).
+/// A failed sharded add unpins its shards. ipfs-cluster 1.1.6 leaves them pinned permanently
+/// (`sharded.json`, step 13).
 #[tokio::test]
 async fn failed_sharded_add_rolls_back_its_shard_pins() {
     let items = [

@@ -1,4 +1,5 @@
-//! Builds HAMTs for directories below the HAMT threshold and compares their CIDs with those in Kubo's and boxo's tests.
+//! Builds HAMTs for directories below the HAMT threshold and compares their CIDs with those in
+//! Kubo's and boxo's tests.
 
 use std::sync::Arc;
 
@@ -35,7 +36,8 @@ fn check(cids: CidBuilder, links: Vec<Link>, expected: &str) {
     assert_eq!(nodes.last().unwrap().block.cid.to_string(), expected);
 }
 
-/// Checks the CIDv0 and CIDv1 of a HAMT directory with 2,000 files. Covers test vectors B19 and B20.
+/// Checks the CIDv0 and CIDv1 of a HAMT directory with 2,000 files. Covers test vectors B19 and
+/// B20.
 #[test]
 fn hamt_of_2000_files_has_its_known_cid() {
     for (version, expected) in [
@@ -75,8 +77,8 @@ fn hamt_of_200_empty_directories_has_its_known_cid() {
     );
 }
 
-/// Covers test vector B27. Kubo's `unixfs-v1-2025` profile measures directories differently and makes this one a HAMT,
-/// whereas the importer by default keeps it in one node.
+/// Covers test vector B27. Kubo's `unixfs-v1-2025` profile measures directories differently and
+/// makes this one a HAMT, whereas the importer by default keeps it in one node.
 #[tokio::test]
 async fn hamt_of_the_2025_profile_has_its_known_cid() {
     let names = names(4766, 11, 22, "hamt-unixfs-v1-2025");

@@ -16,7 +16,8 @@ use crate::adder::layout::{Balanced, Layout};
 use crate::builder::{LEAF_HEAD, LeafKind, leaf};
 use crate::cids::CidBuilder;
 
-/// Builds the parameters and upload for a fixture line. Returns `None` if the line needs an unavailable input file.
+/// Builds the parameters and upload for a fixture line. Returns `None` if the line needs an
+/// unavailable input file.
 pub(super) fn case(line: &Value, data: &mut Data) -> Option<(AddParams, MemoryUpload)> {
     let recipe = recipes::read(line, data)?;
     Some((recipe.params, MemoryUpload::new(recipe.entries)))
@@ -45,8 +46,8 @@ pub(super) fn leaf_lengths(recorded: &Recorded, root: Cid) -> Vec<u64> {
     lengths
 }
 
-/// Imports one test vector. Checks its root CID, any other expected values that it lists, and that the entire DAG was
-/// sent.
+/// Imports one test vector. Checks its root CID, any other expected values that it lists, and that
+/// the entire DAG was sent.
 async fn check(vector: &Value, data: &mut Data) {
     let id = vector["id"].as_str().unwrap();
     let Some((params, upload)) = case(vector, data) else {
@@ -127,8 +128,8 @@ async fn chunkers_and_layouts_have_their_known_cids() {
     check_all("F").await;
 }
 
-/// Covers test vector C19: a 256 MiB file with 1024 links per node. The add parameters cannot set that width, so the
-/// test uses the layout directly.
+/// Covers test vector C19: a 256 MiB file with 1024 links per node. The add parameters cannot set
+/// that width, so the test uses the layout directly.
 #[test]
 fn file_with_wide_nodes_has_its_known_cid() {
     let cids = CidBuilder::new(0, "sha2-256").unwrap();
@@ -161,7 +162,8 @@ fn random_generator_matches_go() {
     );
 }
 
-/// Imports a directory of 10,000 files without reading back any block that was already sent. Covers test vector D07.
+/// Imports a directory of 10,000 files without reading back any block that was already sent. Covers
+/// test vector D07.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_files_fit_one_directory() {
     let files = (0..10_000).map(|n| {
@@ -181,7 +183,8 @@ async fn ten_thousand_files_fit_one_directory() {
     host.assert_complete(events.last().unwrap().cid.unwrap());
 }
 
-/// Checks the CIDs of the sample blocks from the Go implementation's tests. Covers test vectors D08 and D09.
+/// Checks the CIDs of the sample blocks from the Go implementation's tests. Covers test vectors D08
+/// and D09.
 #[test]
 fn go_test_blocks_have_their_known_cids() {
     let v0 = CidBuilder::new(0, "sha2-256").unwrap();

@@ -9,7 +9,8 @@ use crate::read::Error;
 
 /// Maximum length of a content path, which is twice Linux's `PATH_MAX`.
 pub const MAX_PATH_BYTES: usize = 8192;
-/// Maximum number of segments in a path. Each segment costs a block read and an entry in `X-Ipfs-Roots`.
+/// Maximum number of segments in a path. Each segment costs a block read and an entry in
+/// `X-Ipfs-Roots`.
 const MAX_SEGMENTS: usize = 1024;
 
 /// The first component of an immutable path, which determines how its segments are interpreted.
@@ -36,8 +37,8 @@ pub enum Path {
     Immutable {
         namespace: Namespace,
         root: Cid,
-        /// Set if the root is an identity CID that is too long for the [`Cid`] type. Holds the inlined block and the
-        /// original CID bytes.
+        /// Set if the root is an identity CID that is too long for the [`Cid`] type. Holds the
+        /// inlined block and the original CID bytes.
         inlined: Option<Box<(Block, LongCid)>>,
         segments: Vec<String>,
     },
@@ -95,7 +96,8 @@ pub fn parse(text: &str) -> Result<Path, Error> {
     strict(text).or_else(|cause| strict(&format!("/ipfs/{text}")).map_err(|_| cause))
 }
 
-/// Parses an RPC argument, which may also be an `ipfs://` or `ipns://` URI. DNSLink and IPNS records may not hold URIs.
+/// Parses an RPC argument, which may also be an `ipfs://` or `ipns://` URI. DNSLink and IPNS
+/// records may not hold URIs.
 pub fn parse_arg(text: &str) -> Result<Path, Error> {
     parse(&from_uri(text))
 }

@@ -1,7 +1,9 @@
-//! Validates the paths in a tar archive, so that extracting it cannot write outside of the archive's root.
+//! Validates the paths in a tar archive, so that extracting it cannot write outside of the
+//! archive's root.
 //!
-//! Entry names are untrusted, and the archive may be extracted on any operating system. A backslash therefore counts as
-//! a separator, and two names count as equal if a common file system treats them as equal.
+//! Entry names are untrusted, and the archive may be extracted on any operating system. A backslash
+//! therefore counts as a separator, and two names count as equal if a common file system treats
+//! them as equal.
 
 use std::collections::HashSet;
 
@@ -10,18 +12,21 @@ use sha2::{Digest as _, Sha256};
 
 use crate::read::walk::Fingerprint;
 
-/// Maximum number of symbolic links in one archive, because each is kept in memory until the archive ends.
+/// Maximum number of symbolic links in one archive, because each is kept in memory until the
+/// archive ends.
 const MAX_SYMLINKS: usize = 1_000_000;
 /// Error message for a path that escapes the archive's root. Go: boxo `files/tarwriter.go`.
 const OUTSIDE: &str = "relative UnixFS paths outside the root are not allowed, use CAR instead";
 
-/// Checks that an entry's name stays below the archive's root, given that its directory is `depth` levels deep.
+/// Checks that an entry's name stays below the archive's root, given that its directory is `depth`
+/// levels deep.
 pub(super) fn check_name(name: &[u8], mut depth: usize) -> Result<(), &'static str> {
     // Extractors end a name at a NUL byte, so they would read `..\0` as `..`.
     if name.contains(&0) {
         return Err("names with a NUL byte are not allowed, use CAR instead");
     }
-    // Windows ignores spaces at the end of a path component, so `..` followed by spaces also means the parent.
+    // Windows ignores spaces at the end of a path component, so `..` followed by spaces also means
+    // the parent.
     let is_parent = |component: &[u8]| component.trim_ascii_end() == b"..";
     for step in name.split(|byte| *byte == b'/') {
         match step {
@@ -39,7 +44,8 @@ pub(super) fn depth(path: &[u8]) -> usize {
     memchr::memchr_iter(b'/', path).count()
 }
 
-/// Joins an entry's name to its directory, resolving `.` and `..`. The first component of `directory` is the root.
+/// Joins an entry's name to its directory, resolving `.` and `..`. The first component of
+/// `directory` is the root.
 pub(super) fn join(directory: &[u8], name: &[u8]) -> Result<Vec<u8>, &'static str> {
     check_name(name, depth(directory))?;
     let mut path = directory.to_vec();
@@ -56,15 +62,16 @@ pub(super) fn join(directory: &[u8], name: &[u8]) -> Result<Vec<u8>, &'static st
     Ok(path)
 }
 
-/// The symbolic links written to an archive so far. No later entry may have a path through one of these links.
+/// The symbolic links written to an archive so far. No later entry may have a path through one of
+/// these links.
 #[derive(Default)]
 pub(super) struct Symlinks {
     paths: HashSet<Fingerprint>,
 }
 
 impl Symlinks {
-    /// Rejects a path that passes through an earlier symbolic link of the archive. If `target` is given, records the
-    /// entry as a symbolic link.
+    /// Rejects a path that passes through an earlier symbolic link of the archive. If `target` is
+    /// given, records the entry as a symbolic link.
     pub(super) fn admit(&mut self, path: &[u8], target: Option<&[u8]>) -> Result<(), String> {
         if self.paths.is_empty() && target.is_none() {
             return Ok(());
@@ -81,16 +88,17 @@ impl Symlinks {
             parent = parent.chain_update(b"/").chain_update(fold(component));
             let folded = Fingerprint::from_hasher(parent.clone());
             match target.filter(|_| components.peek().is_none()) {
-                // A symbolic link may repeat the path of an earlier link, because creating a link never follows the
-                // existing one.
+                // A symbolic link may repeat the path of an earlier link, because creating a link
+                // never follows the existing one.
                 Some(_) if self.paths.len() == MAX_SYMLINKS => {
                     return Err(format!(
-                        "the tree exceeds the limit of {MAX_SYMLINKS} symbolic links, use CAR instead"
+                        "the tree exceeds the limit of {MAX_SYMLINKS} symbolic links, use CAR \
+                         instead"
                     ));
                 }
-                // A symbolic link like `Readme -> README` is harmless: on a case-insensitive file system it points to
-                // itself. Its name is therefore recorded case-sensitively, so that the archive may contain `README`
-                // later.
+                // A symbolic link like `Readme -> README` is harmless: on a case-insensitive file
+                // system it points to itself. Its name is therefore recorded case-sensitively, so
+                // that the archive may contain `README` later.
                 Some(target) if target.eq_ignore_ascii_case(component) => {
                     drop(self.paths.insert(exact))
                 }
@@ -107,8 +115,8 @@ impl Symlinks {
     }
 }
 
-/// Normalizes a name by removing the differences that macOS or Windows ignore: case, Unicode normalization, invisible
-/// format characters, and trailing dots and spaces.
+/// Normalizes a name by removing the differences that macOS or Windows ignore: case, Unicode
+/// normalization, invisible format characters, and trailing dots and spaces.
 fn fold(name: &[u8]) -> Vec<u8> {
     let is_ignored = |char: &char| matches!(char, '\u{200c}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{206a}'..='\u{206f}' | '\u{feff}');
     let mut folded = Vec::with_capacity(name.len());

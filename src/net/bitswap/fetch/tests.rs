@@ -14,8 +14,8 @@ fn peers<const N: usize>() -> [PeerId; N] {
     peers
 }
 
-/// Drives the scheduler with a simulated clock. `sent` shows each effect as one character: `B` for WANT_BLOCK, `H` for
-/// WANT_HAVE, `-` for CANCEL, and `.` for a want that the peer has satisfied.
+/// Drives the scheduler with a simulated clock. `sent` shows each effect as one character: `B` for
+/// WANT_BLOCK, `H` for WANT_HAVE, `-` for CANCEL, and `.` for a want that the peer has satisfied.
 struct Harness {
     wants: Wants,
     now: Instant,
@@ -235,7 +235,8 @@ fn requests_beyond_peer_limit_wait_in_backlog() {
     // A received block frees a slot for the next request in the backlog.
     assert!(harness.received(a, cid(5)));
     assert_eq!(harness.sent(), [(a, '.'), (a, 'B')]);
-    // A DONT_HAVE response also makes space for a waiting request, because the refused request can be cancelled.
+    // A DONT_HAVE response also makes space for a waiting request, because the refused request can
+    // be cancelled.
     assert_eq!(
         harness.on_presence(a, cid(6), false).sent(),
         [(a, '-'), (a, 'B')]

@@ -39,7 +39,8 @@ fn unreadable(path: &Path, cause: &io::Error) -> Error {
     ))
 }
 
-/// Lists the files that `paths` name. A directory stands for its `*.deny` files in name order. Performs blocking I/O.
+/// Lists the files that `paths` name. A directory stands for its `*.deny` files in name order.
+/// Performs blocking I/O.
 pub(super) fn scan(paths: &[PathBuf]) -> Result<Snapshot, Error> {
     let mut snapshot = Vec::new();
     for path in paths {
@@ -83,8 +84,8 @@ pub(super) fn lists_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Reads the rules of all files. Returns them with a description of the invalid lines, which is empty if there are none.
-/// Performs blocking I/O.
+/// Reads the rules of all files. Returns them with a description of the invalid lines, which is
+/// empty if there are none. Performs blocking I/O.
 pub(super) fn load(snapshot: &Snapshot) -> Result<(Rules, String), Error> {
     let mut builder = Builder::default();
     let mut first_invalid = None;
@@ -110,7 +111,8 @@ pub(super) fn load(snapshot: &Snapshot) -> Result<(Rules, String), Error> {
     Ok((rules, fault.unwrap_or_default()))
 }
 
-/// Replaces the rules whenever the files change. `loaded` describes the files from which the current rules came.
+/// Replaces the rules whenever the files change. `loaded` describes the files from which the
+/// current rules came.
 pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded: Snapshot) {
     let mut tried = Ok(loaded.clone());
     let mut previous = Ok(loaded);

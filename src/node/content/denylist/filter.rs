@@ -12,18 +12,18 @@ use super::Denylist;
 use super::format::Root;
 use super::rules::Verdict;
 
-/// The path of a traversal's latest entry with a final slash, and the entries on that path, each with the length of its
-/// own part.
+/// The path of a traversal's latest entry with a final slash, and the entries on that path, each
+/// with the length of its own part.
 type Ancestors = (Vec<u8>, Vec<(Root, usize)>);
 
 /// The denylist as one request sees it. A reload also applies to a response that is being sent.
 pub(crate) struct Filter {
     denylist: Arc<Denylist>,
-    /// The paths that lead to the requested content: one for each name that was resolved, and those below CIDs. The lock
-    /// is never held across an await.
+    /// The paths that lead to the requested content: one for each name that was resolved, and those
+    /// below CIDs. The lock is never held across an await.
     aliases: Mutex<Vec<(Root, Vec<u8>)>>,
-    /// Denied roots that the request may read, because a rule allows its path below them. The lock is never held across
-    /// an await.
+    /// Denied roots that the request may read, because a rule allows its path below them. The lock
+    /// is never held across an await.
     excepted: Mutex<Vec<Root>>,
     /// The lock is never held across an await.
     ancestors: Mutex<Ancestors>,

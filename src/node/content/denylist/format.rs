@@ -1,4 +1,5 @@
-//! Parses the compact denylist format of IPIP-383. See <https://specs.ipfs.tech/compact-denylist-format/>.
+//! Parses the compact denylist format of IPIP-383. See
+//! <https://specs.ipfs.tech/compact-denylist-format/>.
 //!
 //! The fuzz targets include this file, so it must not use the rest of the crate.
 
@@ -69,8 +70,8 @@ pub(crate) struct Rule {
 /// The number of a line, counted from 1, and what is wrong with it.
 pub(crate) type LineError = (usize, String);
 
-/// Passes each rule of a list to `add`, in order, and each invalid line to `report`. If the header is invalid, its
-/// lines are read as rules too. Performs blocking I/O.
+/// Passes each rule of a list to `add`, in order, and each invalid line to `report`. If the header
+/// is invalid, its lines are read as rules too. Performs blocking I/O.
 pub(crate) fn parse(
     list: impl Read,
     mut add: impl FnMut(Rule) -> Result<(), String>,
@@ -182,7 +183,8 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
     let pattern = parse(text)?;
     let has_path = matches!(&pattern, Pattern::Exact(_, path) if !path.is_empty());
     add(Rule { pattern, allows })?;
-    // Kubo reads a plus sign in a path as a space, and the specification does not, so the rule covers both.
+    // Kubo reads a plus sign in a path as a space, and the specification does not, so the rule
+    // covers both.
     if text.contains('+') {
         add(Rule {
             pattern: parse(&text.replace('+', "%20"))?,
@@ -225,7 +227,8 @@ fn likely_mistake(text: &str) -> Option<&'static str> {
 }
 
 fn parse_hash(text: &str) -> Result<Pattern, String> {
-    // A real multihash in base 58 has a negligible chance of being 64 hexadecimal digits, so the forms do not overlap.
+    // A real multihash in base 58 has a negligible chance of being 64 hexadecimal digits, so the
+    // forms do not overlap.
     let mut digest = [0; 32];
     if hex::decode_to_slice(text, &mut digest).is_ok() {
         return Ok(Pattern::LegacyHash(digest));

@@ -1,7 +1,8 @@
 //! The rules of all lists, in a form that is small and quick to search.
 //!
-//! Each rule is reduced to a 128-bit fingerprint of its pattern and to its position, which is 20 bytes. A lookup computes
-//! the fingerprint of each pattern that could match, and finds it by binary search. The last matching rule wins.
+//! Each rule is reduced to a 128-bit fingerprint of its pattern and to its position, which is 20
+//! bytes. A lookup computes the fingerprint of each pattern that could match, and finds it by
+//! binary search. The last matching rule wins.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -18,7 +19,8 @@ use super::format::{Pattern, Root, Rule};
 const MAX_RULES: u32 = 20_000_000;
 /// Maximum number of hash functions in double hashes. Each lookup computes all of them.
 const MAX_HASH_FUNCTIONS: usize = 8;
-/// The codecs with which a legacy hash is tried, because a client can request the same bytes with any codec.
+/// The codecs with which a legacy hash is tried, because a client can request the same bytes with
+/// any codec.
 const LEGACY_CODECS: [u64; 6] = [
     ipld::DAG_PB,
     ipld::RAW,
@@ -34,8 +36,8 @@ const PREFIX: u8 = 1;
 const DOUBLE_HASH: u8 = 2;
 const LEGACY_HASH: u8 = 3;
 
-/// The empty blocks, which are part of unrelated content and so are never denied: raw, UnixFS directory, UnixFS file,
-/// CBOR and JSON. Go: nopfs `SafeCids`.
+/// The empty blocks, which are part of unrelated content and so are never denied: raw, UnixFS
+/// directory, UnixFS file, CBOR and JSON. Go: nopfs `SafeCids`.
 const EMPTY_BLOCKS: [&[u8]; 5] = [
     b"",
     &[0x0a, 2, 8, 1],
@@ -143,7 +145,8 @@ impl Rules {
         self.entries.len()
     }
 
-    /// Judges a path below `root`. A denied root denies every path below it, unless a later rule allows the path.
+    /// Judges a path below `root`. A denied root denies every path below it, unless a later rule
+    /// allows the path.
     pub(super) fn verdict(&self, root: &Root, path: &[u8]) -> Verdict {
         if matches!(root, Root::Block(hash) if is_empty_block(hash)) {
             return Verdict::Allowed;

@@ -1,4 +1,5 @@
-//! Tests of the denylist's format and rules. `tests/it/node_denylist.rs` tests the gateway, Bitswap and reloading.
+//! Tests of the denylist's format and rules. `tests/it/node_denylist.rs` tests the gateway, Bitswap
+//! and reloading.
 
 use cluster_compat::testing::chance::Chance;
 use cluster_compat::types::Cid;

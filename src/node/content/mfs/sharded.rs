@@ -1,8 +1,8 @@
 //! Changes one entry of a sharded (HAMT) directory without reading all of its entries.
 //!
-//! A directory is sharded if its names and CIDs have more bytes than a threshold, and a HAMT does not record that
-//! size. A change therefore needs a lower bound for it. The bound comes from a scan that stops soon after the
-//! threshold, and is cached for the next changes.
+//! A directory is sharded if its names and CIDs have more bytes than a threshold, and a HAMT does
+//! not record that size. A change therefore needs a lower bound for it. The bound comes from a scan
+//! that stops soon after the threshold, and is cached for the next changes.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -18,16 +18,20 @@ use super::super::source::Source;
 use super::{CidFormat, Item, MemoryBudget, push_directory};
 use crate::Error;
 
-/// How far beyond the threshold a scan counts, so that many entries can be removed before the next scan.
+/// How far beyond the threshold a scan counts, so that many entries can be removed before the next
+/// scan.
 const SCAN_MARGIN_BYTES: u64 = 64 << 10;
-/// Minimum size of the entries below a shard. It has at least two, each with a name of 1 byte and a CID of 4 bytes.
+/// Minimum size of the entries below a shard. It has at least two, each with a name of 1 byte and a
+/// CID of 4 bytes.
 const MIN_SHARD_BYTES: u64 = 10;
-/// Maximum number of shards that a scan reads. Only a malformed directory needs more to reach the threshold.
+/// Maximum number of shards that a scan reads. Only a malformed directory needs more to reach the
+/// threshold.
 const MAX_SCANNED_SHARDS: usize = 1 << 16;
 /// Number of directories whose size is cached.
 const MAX_CACHED: usize = 256;
 
-/// Lower bounds for the sizes of recently changed sharded directories, by root CID. Clones share the cache.
+/// Lower bounds for the sizes of recently changed sharded directories, by root CID. Clones share
+/// the cache.
 #[derive(Clone, Default)]
 pub(super) struct SizeCache {
     /// The most recent entry is last. The lock is never held across an await.
@@ -59,8 +63,8 @@ pub(super) struct Sharded<'a> {
 }
 
 impl Sharded<'_> {
-    /// Sets or removes an entry, appends the new blocks to `out`, and returns the new root. Returns `None` and changes
-    /// nothing if the directory becomes too small to be sharded.
+    /// Sets or removes an entry, appends the new blocks to `out`, and returns the new root. Returns
+    /// `None` and changes nothing if the directory becomes too small to be sharded.
     pub(super) async fn set(
         self,
         name: &[u8],
@@ -116,9 +120,9 @@ impl Sharded<'_> {
         Ok(Some(root))
     }
 
-    /// Returns the size of the directory's names and CIDs, or a lower bound for it that is at least `enough`. The scan
-    /// is breadth-first, because the upper shards have the most links. It returns 0 for a malformed directory, whose
-    /// fault is then reported when all entries are read.
+    /// Returns the size of the directory's names and CIDs, or a lower bound for it that is at least
+    /// `enough`. The scan is breadth-first, because the upper shards have the most links. It
+    /// returns 0 for a malformed directory, whose fault is then reported when all entries are read.
     async fn scan(&self, enough: u64) -> Result<u64, Error> {
         let width = hamt::prefix_len(self.root.fanout);
         let mut pending = VecDeque::from([self.cid]);

@@ -1,8 +1,9 @@
 //! Builds the new version of a file from its old version and an [`Upload`].
 //!
-//! The result is the DAG that an import of the whole new content would give. Full subtrees of the old file and of the
-//! upload are linked without being read, so only the paths to the two ends of the upload and to the end of the file are
-//! rewritten. A file with another layout or format has no such subtrees, and its first write reads all of it.
+//! The result is the DAG that an import of the whole new content would give. Full subtrees of the
+//! old file and of the upload are linked without being read, so only the paths to the two ends of
+//! the upload and to the end of the file are rewritten. A file with another layout or format has no
+//! such subtrees, and its first write reads all of it.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -43,7 +44,8 @@ pub(super) struct Splice<'a> {
     new_size: u64,
     /// The children of the old root, or none if they cannot be reused.
     old_children: Vec<Subtree>,
-    /// Full subtrees of zeros by depth. They fill the gap before an offset that is beyond the end of the file.
+    /// Full subtrees of zeros by depth. They fill the gap before an offset that is beyond the end
+    /// of the file.
     zeros: HashMap<u32, Subtree>,
     reader: Option<Reader>,
 }
@@ -86,7 +88,8 @@ impl<'a> Splice<'a> {
         if let Some((cid, _)) = target.old {
             splice.old_children = splice.read_children(Position::ROOT, cid).await?;
         }
-        // The links of a small balanced file look the same, but its leaves have another UnixFS type.
+        // The links of a small balanced file look the same, but its leaves have another UnixFS
+        // type.
         if let Some(first) = splice
             .old_children
             .first()
@@ -102,7 +105,8 @@ impl<'a> Splice<'a> {
         Ok(splice)
     }
 
-    /// Returns the number of bytes that must be imported again because the old file has another layout or format.
+    /// Returns the number of bytes that must be imported again because the old file has another
+    /// layout or format.
     pub(super) fn n_bytes_to_convert(&self) -> u64 {
         if self.old_children.is_empty() {
             self.old_size
@@ -117,7 +121,8 @@ impl<'a> Splice<'a> {
         let children = self
             .build_children(Position::ROOT, old_children, writer)
             .await?;
-        // A file with one raw leaf is that leaf, and stays a raw block if it becomes empty. Go: boxo `mod.DagModifier`.
+        // A file with one raw leaf is that leaf, and stays a raw block if it becomes empty. Go:
+        // boxo `mod.DagModifier`.
         let root = match children[..] {
             [only] if self.encoder.raw_leaves => only,
             [] if self.target.is_raw => {
@@ -140,7 +145,8 @@ impl<'a> Splice<'a> {
         })
     }
 
-    /// Reads the links of the old node at a position. Returns none if they differ from those of the trickle layout.
+    /// Reads the links of the old node at a position. Returns none if they differ from those of the
+    /// trickle layout.
     async fn read_children(&mut self, position: Position, cid: Cid) -> Result<Vec<Subtree>, Error> {
         if cid.codec() != DAG_PB {
             return Ok(Vec::new());
@@ -180,7 +186,8 @@ impl<'a> Splice<'a> {
         Ok(children.await?)
     }
 
-    /// Builds the children of an inner node. The depth of the recursion is limited by that of [`Position::ROOT`].
+    /// Builds the children of an inner node. The depth of the recursion is limited by that of
+    /// [`Position::ROOT`].
     fn build_children<'b>(
         &'b mut self,
         position: Position,
@@ -293,7 +300,8 @@ impl<'a> Splice<'a> {
         compute(len, move || Ok(encoder.leaf(buffer))).await
     }
 
-    /// Fills `out` from the start of a range of a file. The rest of the range may be read ahead for the next call.
+    /// Fills `out` from the start of a range of a file. The rest of the range may be read ahead for
+    /// the next call.
     async fn read(&mut self, cid: Cid, range: Range<u64>, mut out: &mut [u8]) -> Result<(), Error> {
         let open = self
             .reader

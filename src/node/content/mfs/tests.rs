@@ -1,4 +1,5 @@
-//! Compares MFS edits with a full import of their result, and counts the blocks that they read and write.
+//! Compares MFS edits with a full import of their result, and counts the blocks that they read and
+//! write.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -44,7 +45,8 @@ impl Tree {
         }
     }
 
-    /// Returns the number of blocks that the write has read, and the number of file blocks that it has stored.
+    /// Returns the number of blocks that the write has read, and the number of file blocks that it
+    /// has stored.
     async fn write(&self, args: WriteArgs, data: &[u8]) -> (usize, usize) {
         let source = self.source.recording();
         let n_stored = AtomicUsize::new(0);
@@ -65,7 +67,8 @@ impl Tree {
         pieces.concat()
     }
 
-    /// Returns the number of blocks that the change has read, and the number that it has added to the repository.
+    /// Returns the number of blocks that the change has read, and the number that it has added to
+    /// the repository.
     async fn set(&self, path: &str, item: Option<Item>) -> (usize, u64) {
         let source = self.source.recording();
         let before = self.source.repo().stat().n_objects;
@@ -154,7 +157,8 @@ async fn upload_keeps_one_link_for_each_full_subtree() {
         cids: CidFormat::of(&empty_directory()),
         raw_leaves: true,
     };
-    // The upload starts in the last leaf before the first subtree of depth 2, and ends in the first leaf after it.
+    // The upload starts in the last leaf before the first subtree of depth 2, and ends in the first
+    // leaf after it.
     let subtree = Position {
         start: 870 * CHUNK_BYTES,
         depth: 2,
@@ -183,7 +187,8 @@ async fn upload_keeps_one_link_for_each_full_subtree() {
     );
 }
 
-/// Writes 12 MiB at offset 10, and runs `meanwhile` before the upload ends. Returns the uploaded bytes.
+/// Writes 12 MiB at offset 10, and runs `meanwhile` before the upload ends. Returns the uploaded
+/// bytes.
 async fn write_slowly(tree: &Tree, meanwhile: impl Future<Output = ()>) -> Vec<u8> {
     let data: Vec<u8> = (0..3_u32 << 20).flat_map(u32::to_le_bytes).collect();
     let (mut sender, receiver) = mpsc::channel(0);

@@ -1,7 +1,7 @@
 //! The shape of the files that `files/write` creates: a trickle DAG with Kubo's default parameters.
 //!
-//! In that layout, the file offset alone determines which DAG nodes are above a byte. A subtree can therefore be built
-//! without the rest of the file, and it stays valid when the file grows.
+//! In that layout, the file offset alone determines which DAG nodes are above a byte. A subtree can
+//! therefore be built without the rest of the file, and it stays valid when the file grows.
 
 use std::ops::Range;
 
@@ -137,7 +137,8 @@ impl Encoder {
         builder::file_node(self.cids, &children)
     }
 
-    /// Returns whether a CID has the version, codec and hash function that this encoder uses at a position.
+    /// Returns whether a CID has the version, codec and hash function that this encoder uses at a
+    /// position.
     pub(super) fn matches(self, cid: &Cid, position: Position) -> bool {
         let (version, codec) = if position.depth == 0 && self.raw_leaves {
             (1, RAW)

@@ -1,7 +1,8 @@
 //! Stores the data of a `files/write` request before the MFS tree is locked.
 //!
-//! The data becomes the leaves and subtrees that it will have in the file (see [`super::trickle`]). Only the fragments
-//! before the first and after the last whole leaf stay in memory, together with a few hundred links per level.
+//! The data becomes the leaves and subtrees that it will have in the file (see [`super::trickle`]).
+//! Only the fragments before the first and after the last whole leaf stay in memory, together with
+//! a few hundred links per level.
 
 use std::collections::VecDeque;
 use std::ops::Range;

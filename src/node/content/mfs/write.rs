@@ -1,5 +1,6 @@
-//! Writes to an MFS file. The upload is stored first, and is then applied to the file as it is at that time. A slow
-//! client thus delays no other edit, and concurrent writes to one file take effect one after the other.
+//! Writes to an MFS file. The upload is stored first, and is then applied to the file as it is at
+//! that time. A slow client thus delays no other edit, and concurrent writes to one file take
+//! effect one after the other.
 
 use blockstore::gc;
 use bytes::Bytes;
@@ -62,7 +63,8 @@ impl Mfs {
                 .await;
         };
 
-        // The conversion runs without the lock. It is repeated with the lock if the file has changed meanwhile.
+        // The conversion runs without the lock. It is repeated with the lock if the file has
+        // changed meanwhile.
         let _old_file_lease = repo.leases().acquire(Some(old));
         blocking(move || Ok(gc::protect(&repo, old)?)).await?;
         drop(edit);
@@ -97,7 +99,8 @@ impl Edit {
             },
             Err(cause) if is_missing(&cause) && args.create && !path.ends_with('/') => {
                 lookup(source, parent_dir(path)).await?;
-                // As in Kubo, a new file defaults to CIDv0 regardless of its directory's CID format.
+                // As in Kubo, a new file defaults to CIDv0 regardless of its directory's CID
+                // format.
                 let default = || CidFormat {
                     version: 0,
                     hash: "sha2-256".to_owned(),

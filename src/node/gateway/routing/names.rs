@@ -51,7 +51,8 @@ impl Router {
             None
         };
         let Some(signed) = found else {
-            // As IPIP-513 specifies, the content type and not the status says that there is no record.
+            // As IPIP-513 specifies, the content type and not the status says that there is no
+            // record.
             let mut response = text_response(StatusCode::OK, "no record was found for this name");
             response.headers_mut().insert(CACHE_CONTROL, CACHE_BRIEFLY);
             return Ok(response);
@@ -103,7 +104,8 @@ impl Router {
         if self.is_cluster_only() {
             return found(names.within_cluster().record(name, false).await);
         }
-        // A name of the cluster resolves without waiting for the DHTs, so it does not queue behind searches.
+        // A name of the cluster resolves without waiting for the DHTs, so it does not queue behind
+        // searches.
         let is_known = found(names.within_cluster().record(name, true).await)?.is_some();
         let _permit = if is_known {
             None
@@ -143,7 +145,8 @@ impl Router {
             GatewayError::new(StatusCode::BAD_REQUEST, format!("invalid record: {cause}"))
         })?;
         if self.is_cluster_only() && !self.concerns_cluster(&name, &signed).await? {
-            let message = "this router accepts a new name only if it points to the router's own pinned content";
+            let message = "this router accepts a new name only if it points to the router's own \
+                pinned content";
             return Err(GatewayError::new(StatusCode::FORBIDDEN, message));
         }
         let permit = if self.is_cluster_only() {
@@ -171,7 +174,8 @@ impl Router {
         Ok(respond::empty(StatusCode::OK))
     }
 
-    /// Returns whether the cluster knows a name already, or the record points to the cluster's content.
+    /// Returns whether the cluster knows a name already, or the record points to the cluster's
+    /// content.
     async fn concerns_cluster(
         &self,
         name: &PeerId,

@@ -28,7 +28,8 @@ const MAX_ADDRS: usize = 64;
 /// How long a JSON response waits for further results of a search after the first one.
 const MORE_RESULTS_WAIT: Duration = Duration::from_secs(2);
 
-/// The cache policy of a response with records. It is short, because members go offline and allocations change.
+/// The cache policy of a response with records. It is short, because members go offline and
+/// allocations change.
 const CACHE_RECORDS: HeaderValue =
     HeaderValue::from_static("public, max-age=30, stale-if-error=3600");
 
@@ -62,7 +63,8 @@ impl Record {
         record
     }
 
-    /// Describes a node from a DHT, which does not say what the node speaks. Only an HTTP address implies protocols.
+    /// Describes a node from a DHT, which does not say what the node speaks. Only an HTTP address
+    /// implies protocols.
     pub(super) fn of_stranger(Contact { peer, mut addrs }: Contact) -> Self {
         let mut seen = HashSet::new();
         addrs.retain_mut(|addr| {
@@ -169,7 +171,8 @@ impl Filter {
     }
 }
 
-/// Builds the response in the format that the client accepts. In JSON, the records are a list under the key `field`.
+/// Builds the response in the format that the client accepts. In JSON, the records are a list under
+/// the key `field`.
 pub(super) async fn respond(field: &'static str, listing: Listing, head: &Parts) -> Response {
     let filter = Filter::parse(head.uri.query().unwrap_or_default());
     let records = match listing {
@@ -179,7 +182,8 @@ pub(super) async fn respond(field: &'static str, listing: Listing, head: &Parts)
     let mut records = records
         .filter_map(move |record| ready(filter.apply(record).map(|record| record.to_json())))
         .boxed();
-    // The headers wait for the first record, because the cache policy depends on whether there is one.
+    // The headers wait for the first record, because the cache policy depends on whether there is
+    // one.
     let first = records.next().await;
     let cache_policy = if first.is_some() {
         CACHE_RECORDS

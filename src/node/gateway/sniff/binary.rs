@@ -244,7 +244,8 @@ const BRANDS: &[Signature] = &[
     ),
 ];
 
-/// Types that a ZIP archive declares in a first entry named `mimetype`. A type precedes any type that is its prefix.
+/// Types that a ZIP archive declares in a first entry named `mimetype`. A type precedes any type
+/// that is its prefix.
 const DECLARED_IN_ZIP: &[&str] = &[
     "application/epub+zip",
     "application/vnd.oasis.opendocument.text-template",
@@ -445,7 +446,8 @@ fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
         .map(u32::from_le_bytes)
 }
 
-/// Returns whether the first 512 bytes have the checksum of a tar header. Old archives have no magic number.
+/// Returns whether the first 512 bytes have the checksum of a tar header. Old archives have no
+/// magic number.
 fn is_tar(sample: &[u8]) -> bool {
     let Some(header) = sample.first_chunk::<512>() else {
         return false;
@@ -472,7 +474,8 @@ fn matroska(sample: &[u8]) -> Option<&'static str> {
 }
 
 fn ole(sample: &[u8]) -> &'static str {
-    // The header gives the sector of the root entry. In version 4, sectors are larger than the sample.
+    // The header gives the sector of the root entry. In version 4, sectors are larger than the
+    // sample.
     let root = u32_at(sample, 48).filter(|_| sample.get(26) != Some(&4));
     let class = root.map(|sector| {
         (sector as usize)

@@ -1,8 +1,10 @@
-//! Detects the media type of a file from its first bytes. Go: `gabriel-vasile/mimetype`, which Kubo's gateway uses.
+//! Detects the media type of a file from its first bytes. Go: `gabriel-vasile/mimetype`, which
+//! Kubo's gateway uses.
 //!
-//! The type decides whether a browser runs a file's scripts, so the rules are no more generous than Kubo's. The Rust
-//! crates for this job name many types differently, and take ordinary text for other formats. This module depends
-//! only on the standard library, because `fuzz/decoders` includes it.
+//! The type decides whether a browser runs a file's scripts, so the rules are no more generous than
+//! Kubo's. The Rust crates for this job name many types differently, and take ordinary text for
+//! other formats. This module depends only on the standard library, because `fuzz/decoders`
+//! includes it.
 
 mod binary;
 mod json;
@@ -11,7 +13,8 @@ mod text;
 /// Number of leading bytes of a file that are inspected.
 pub(super) const SAMPLE_BYTES: usize = 3072;
 
-/// Returns the `Content-Type` of a file. `sample` is its first [`SAMPLE_BYTES`] bytes, or all of a shorter file.
+/// Returns the `Content-Type` of a file. `sample` is its first [`SAMPLE_BYTES`] bytes, or all of a
+/// shorter file.
 pub(super) fn media_type(sample: &[u8]) -> String {
     match binary::media_type(sample) {
         Some(kind) => kind.to_owned(),

@@ -37,7 +37,8 @@ const HTML_TAGS: &[&str] = &[
     "<!--",
 ];
 
-/// XML formats: the type, the start of the root element, and the namespace declaration that must follow it.
+/// XML formats: the type, the start of the root element, and the namespace declaration that must
+/// follow it.
 const XML_FORMATS: &[(&str, &str, &str)] = &[
     ("application/rss+xml", "<rss", ""),
     (
@@ -103,7 +104,8 @@ const XML_FORMATS: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// Starts of the header lines of which an e-mail has at least two. Those in capitals match in any case.
+/// Starts of the header lines of which an e-mail has at least two. Those in capitals match in any
+/// case.
 const MAIL_HEADERS: &[&str] = &[
     "From: ",
     "To: ",
@@ -118,7 +120,8 @@ const MAIL_HEADERS: &[&str] = &[
     "Content-Transfer-Encoding: ",
 ];
 
-/// Returns whether a file has a byte-order mark, or none of the control characters that only binary data has.
+/// Returns whether a file has a byte-order mark, or none of the control characters that only binary
+/// data has.
 pub(super) fn is_text(sample: &[u8]) -> bool {
     BOMS.iter().any(|(mark, _)| sample.starts_with(mark))
         || !sample
@@ -242,7 +245,8 @@ fn xml_format(text: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// Returns the encoding that an XML declaration names. The name goes into a header, so it must be a plain word.
+/// Returns the encoding that an XML declaration names. The name goes into a header, so it must be a
+/// plain word.
 fn declared_charset(text: &[u8]) -> Option<&str> {
     let name = attribute(head(text, CHARSET_BYTES), "encoding")?;
     let is_word = !name.is_empty()
@@ -278,7 +282,8 @@ fn charset(sample: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Recognises a script by its interpreter line. As in Kubo, only the usual paths of each interpreter count.
+/// Recognises a script by its interpreter line. As in Kubo, only the usual paths of each
+/// interpreter count.
 fn script(sample: &[u8]) -> Option<&'static str> {
     if ["<?php", "<? ", "<?\n", "<?\r"]
         .iter()
@@ -370,7 +375,8 @@ fn has_image_size(sample: &[u8]) -> bool {
         == 2
 }
 
-/// Returns whether the first ten records have the same number of fields. At least two of each are needed.
+/// Returns whether the first ten records have the same number of fields. At least two of each are
+/// needed.
 fn is_table(sample: &[u8], separator: u8) -> bool {
     // The last line of a sample may be incomplete.
     let end = sample

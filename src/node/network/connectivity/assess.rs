@@ -1,4 +1,5 @@
-//! Derives the node's place in the public DHT from its open connections. Uses neither sockets nor clocks.
+//! Derives the node's place in the public DHT from its open connections. Uses neither sockets nor
+//! clocks.
 
 use std::collections::HashSet;
 
@@ -21,7 +22,8 @@ pub(super) const MAX_ADDRS: usize = 4;
 pub(super) struct Server {
     /// The server with its public addresses, the one in use first.
     pub(super) contact: Contact,
-    /// Whether this node has dialled the server. Anybody can connect to a node and claim to be a server.
+    /// Whether this node has dialled the server. Anybody can connect to a node and claim to be a
+    /// server.
     pub(super) is_dialled: bool,
 }
 
@@ -63,7 +65,8 @@ impl Observation {
         };
         let mut bootstrap_nodes = connections.iter().filter(is_listed).peekable();
         let has_bootstrap_node = bootstrap_nodes.peek().is_some();
-        // A DNS name can look public and stand for a private address. The node's own addresses then tell.
+        // A DNS name can look public and stand for a private address. The node's own addresses then
+        // tell.
         let is_local = !has_public_bootstrap
             || (!bootstrap.iter().any(has_public_ip)
                 && bootstrap_nodes.all(has_only_private_addrs));
@@ -105,8 +108,9 @@ impl Observation {
             "it may not find the other nodes of its network"
         };
         format!(
-            "{cause}, so {effect}. Check the machine's network, DNS and firewall, or add a reachable node to \
-             ipfs_connector.embedded.bootstrap. If the node is meant to be private, empty that list."
+            "{cause}, so {effect}. Check the machine's network, DNS and firewall, or add a \
+             reachable node to ipfs_connector.embedded.bootstrap. If the node is meant to be \
+             private, empty that list."
         )
     }
 }
@@ -118,8 +122,8 @@ fn has_only_private_addrs(connection: &Connection) -> bool {
         .is_some_and(|identity| !identity.addrs.iter().any(has_public_ip))
 }
 
-/// Returns the peer of a connection if it is a server of the public DHT. A Kubo in a private network may announce the
-/// protocol too, but has no public address.
+/// Returns the peer of a connection if it is a server of the public DHT. A Kubo in a private
+/// network may announce the protocol too, but has no public address.
 fn server(connection: &Connection) -> Option<Server> {
     let Connection {
         peer,

@@ -1,7 +1,8 @@
 //! The protocol by which a member's node asks another for its saved DHT servers.
 //!
-//! Kademlia cannot do this, because a node behind a NAT is a DHT client and takes no queries. The request is the opening
-//! of a stream. The response is text with one address on each line. Kubo and older nodes decline the protocol.
+//! Kademlia cannot do this, because a node behind a NAT is a DHT client and takes no queries. The
+//! request is the opening of a stream. The response is text with one address on each line. Kubo and
+//! older nodes decline the protocol.
 
 use std::io;
 use std::time::Duration;
@@ -28,7 +29,8 @@ const MAX_REQUESTS: usize = 8;
 /// Timeout of an exchange, including the dial.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Starts to serve requests. Only members get a response, because the list tells whom the node trusts after a restart.
+/// Starts to serve requests. Only members get a response, because the list tells whom the node
+/// trusts after a restart.
 pub(super) fn serve(swarm: &Swarm, monitor: ConnectivityMonitor, tasks: &Tasks) {
     let mut requests = match swarm.network().accept(&[PROTOCOL], MAX_REQUESTS) {
         Ok(requests) => requests,

@@ -28,8 +28,8 @@ const MAX_SERVERS: usize = 48;
 /// Maximum number of bytes that are read from the file.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// Bounds of the pause between writes. It doubles with each write, so the first servers are saved at once, and the
-/// constant turnover of connections later causes few writes.
+/// Bounds of the pause between writes. It doubles with each write, so the first servers are saved
+/// at once, and the constant turnover of connections later causes few writes.
 const MIN_WRITE_PAUSE: Duration = Duration::from_secs(1);
 const MAX_WRITE_PAUSE: Duration = Duration::from_secs(600);
 
@@ -54,13 +54,15 @@ pub(super) struct SavedServers {
 }
 
 impl SavedServers {
-    /// Loads the list from the node's directory. An unreadable file gives an empty list. Performs blocking I/O.
+    /// Loads the list from the node's directory. An unreadable file gives an empty list. Performs
+    /// blocking I/O.
     pub(super) fn load(dir: &Path) -> Self {
         let path = dir.join(FILE);
         let stored = read(&path).unwrap_or_else(|cause| {
             if cause.kind() != io::ErrorKind::NotFound {
                 let name = path.display();
-                warn!(target: "node", "ignoring {name}: {cause}. The node replaces the file when it meets DHT servers");
+                warn!(target: "node", "ignoring {name}: {cause}. The node replaces the file when \
+                    it meets DHT servers");
             }
             Stored::default()
         });
@@ -75,14 +77,15 @@ impl SavedServers {
         }
     }
 
-    /// Returns the addresses to dial if `bootstrap` fails. There are none if the operator has since changed the list to
-    /// private addresses, which is a way to leave the public network.
+    /// Returns the addresses to dial if `bootstrap` fails. There are none if the operator has since
+    /// changed the list to private addresses, which is a way to leave the public network.
     pub(super) fn usable_with(&self, bootstrap: &[Multiaddr]) -> Vec<Multiaddr> {
         let is_usable = bootstrap == self.bootstrap || bootstrap.iter().any(may_be_public);
         if is_usable { self.addrs() } else { Vec::new() }
     }
 
-    /// Moves the connected servers to the front. Servers that have dialled this node only fill free places.
+    /// Moves the connected servers to the front. Servers that have dialled this node only fill free
+    /// places.
     pub(super) fn update(
         &mut self,
         seen: &Observation,
@@ -101,7 +104,8 @@ impl SavedServers {
         let mut earlier = self.servers.as_slice();
         let has_servers = connected(true).chain(connected(false)).next().is_some();
         if has_servers && seen.has_bootstrap_node && bootstrap != self.bootstrap {
-            // A wholly new bootstrap list that works may lead to another network, which must not be mixed with the old.
+            // A wholly new bootstrap list that works may lead to another network, which must not be
+            // mixed with the old.
             if !bootstrap.iter().any(|addr| self.bootstrap.contains(addr)) {
                 earlier = &[];
             }
@@ -126,7 +130,8 @@ impl SavedServers {
         }
     }
 
-    /// Replaces the file atomically if the list has changed. A failure is logged once until a write succeeds.
+    /// Replaces the file atomically if the list has changed. A failure is logged once until a write
+    /// succeeds.
     pub(super) async fn write(&mut self) {
         if !self.is_dirty {
             return;
@@ -161,7 +166,8 @@ impl SavedServers {
     }
 }
 
-/// Groups addresses from the file or from a member by server. Drops those that are private or exceed the limits.
+/// Groups addresses from the file or from a member by server. Drops those that are private or
+/// exceed the limits.
 pub(super) fn public_contacts(addrs: &[Multiaddr]) -> Vec<Contact> {
     let public: Vec<Multiaddr> = addrs
         .iter()

@@ -1,4 +1,5 @@
-//! The published state of the node's connection to the public DHT, for `doctor`, the health summary and the metrics.
+//! The published state of the node's connection to the public DHT, for `doctor`, the health summary
+//! and the metrics.
 
 use std::sync::Arc;
 
@@ -33,12 +34,13 @@ pub enum DhtState {
 pub struct ConnectivityStatus {
     /// Whether the node is connected.
     pub state: DhtState,
-    /// Complete sentences that say why the node is private, or why it is cut off and what to do. Otherwise empty.
+    /// Complete sentences that say why the node is private, or why it is cut off and what to do.
+    /// Otherwise empty.
     pub explanation: String,
     /// Number of connected servers of the public DHT, without the members' nodes.
     pub n_servers: usize,
-    /// Complete sentences that say why the public router is off although the node seems public, and how to turn it on.
-    /// Empty if there is nothing to say.
+    /// Complete sentences that say why the public router is off although the node seems public, and
+    /// how to turn it on. Empty if there is nothing to say.
     pub router_note: String,
     /// The bootstrap list in force.
     pub bootstrap: Vec<Multiaddr>,
@@ -47,7 +49,8 @@ pub struct ConnectivityStatus {
 }
 
 impl ConnectivityStatus {
-    /// The RPC command that returns the status as JSON. Kubo has no such command, and only the node's socket serves it.
+    /// The RPC command that returns the status as JSON. Kubo has no such command, and only the
+    /// node's socket serves it.
     pub const COMMAND: &str = "diag/connectivity";
 
     /// Returns why the node is cut off and what to do, or nothing if it is not.

@@ -1,7 +1,8 @@
 //! A throwaway node that looks at another node as a stranger would, for `doctor --cid`.
 //!
-//! It asks each DHT server itself instead of running a provider search. A search would also ask the examined node,
-//! which names itself for every block that it stores, whether or not it has announced the block.
+//! It asks each DHT server itself instead of running a provider search. A search would also ask the
+//! examined node, which names itself for every block that it stores, whether or not it has
+//! announced the block.
 
 use std::io;
 use std::sync::Arc;
@@ -119,8 +120,8 @@ impl Visitor {
         Self::start(Vec::new(), AddressFilter::new(filtered)).await
     }
 
-    /// Joins the public DHT through `entries`. The node `examined` does not count as a server. Apart from the
-    /// entries, no address in the `filtered` ranges is dialled.
+    /// Joins the public DHT through `entries`. The node `examined` does not count as a server.
+    /// Apart from the entries, no address in the `filtered` ranges is dialled.
     pub async fn join(
         entries: &[Multiaddr],
         examined: PeerId,
@@ -242,8 +243,8 @@ impl Visitor {
         DhtMessage::decode(response.as_slice()).map_err(io::Error::other)
     }
 
-    /// Fetches a block from `peer` through exactly one address, over HTTPS or Bitswap, and returns its size in bytes.
-    /// Returns `None` if the address has a transport that this node lacks.
+    /// Fetches a block from `peer` through exactly one address, over HTTPS or Bitswap, and returns
+    /// its size in bytes. Returns `None` if the address has a transport that this node lacks.
     pub async fn fetch_at(
         &self,
         cid: Cid,
@@ -276,7 +277,8 @@ impl Visitor {
         Ok(visitor)
     }
 
-    /// Fetches a block from `peer` over Bitswap, verifies it against its CID, and returns its size in bytes.
+    /// Fetches a block from `peer` over Bitswap, verifies it against its CID, and returns its size
+    /// in bytes.
     pub async fn fetch(&self, cid: Cid, peer: PeerId) -> Result<usize, String> {
         let fetched = timeout(TIMEOUT, self.network.fetch_block_from(cid, &[peer], None)).await;
         let fetched =

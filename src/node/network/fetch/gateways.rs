@@ -1,7 +1,8 @@
 //! HTTP retrieval: fetches blocks from providers that are trustless gateways.
 //!
-//! The protocol is <https://specs.ipfs.tech/http-gateways/trustless-gateway/>. Every block is verified against its CID.
-//! A gateway that has recently sent a block is asked for other blocks too, like a connected Bitswap peer.
+//! The protocol is <https://specs.ipfs.tech/http-gateways/trustless-gateway/>. Every block is
+//! verified against its CID. A gateway that has recently sent a block is asked for other blocks
+//! too, like a connected Bitswap peer.
 
 mod backoff;
 
@@ -49,8 +50,8 @@ pub(super) struct Gateways {
     known: Mutex<HashMap<String, Arc<Gateway>>>,
     /// The gateways that have sent a block, with the time of their last block. The latest is first.
     recent: watch::Sender<Vec<(Arc<Gateway>, Instant)>>,
-    /// Blocks for which a search got an error response, so that they are retried before the next search. The latest is
-    /// last. The lock is never held across an await.
+    /// Blocks for which a search got an error response, so that they are retried before the next
+    /// search. The latest is last. The lock is never held across an await.
     retries: Mutex<VecDeque<(Cid, Arc<Gateway>)>>,
 }
 
@@ -121,8 +122,9 @@ impl Gateways {
         Some(Arc::clone(gateway))
     }
 
-    /// Asks `own` and the gateways that have recently sent blocks, one at a time, and then those that send blocks later.
-    /// A gateway that fails is asked again after its backoff. Returns only with the block.
+    /// Asks `own` and the gateways that have recently sent blocks, one at a time, and then those
+    /// that send blocks later. A gateway that fails is asked again after its backoff. Returns only
+    /// with the block.
     pub(super) async fn ask_recent(
         &self,
         cid: Cid,
@@ -196,7 +198,8 @@ impl Gateways {
         Ok(block)
     }
 
-    /// Sets whether [`Self::ask_recent`] repeats a request, even if the gateway has sent no block recently.
+    /// Sets whether [`Self::ask_recent`] repeats a request, even if the gateway has sent no block
+    /// recently.
     fn set_retry(&self, gateway: &Arc<Gateway>, cid: Cid, is_retried: bool) {
         let is_new = {
             let mut retries = self.retries.lock();
@@ -344,8 +347,9 @@ pub(crate) async fn download_once(
 
 /// Converts the address of an HTTP provider to a URL.
 ///
-/// Strangers choose these addresses. The certificate check keeps HTTPS requests away from internal services. Plain HTTP
-/// has no such check, so it needs `allows_plain`. As in Kubo, it also needs a private IP address.
+/// Strangers choose these addresses. The certificate check keeps HTTPS requests away from internal
+/// services. Plain HTTP has no such check, so it needs `allows_plain`. As in Kubo, it also needs a
+/// private IP address.
 fn url_of(addr: &Multiaddr, allows_plain: bool) -> Option<String> {
     let mut host = None;
     let mut port = String::new();

@@ -11,19 +11,23 @@ use reqwest::{Client, ClientBuilder, Response, Url, dns, header, redirect};
 /// Timeout for connecting. Go: boxo `httpnet.DefaultDialTimeout`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longest silence of a server, before or within its response. Go: boxo `httpnet.DefaultResponseHeaderTimeout`.
+/// Longest silence of a server, before or within its response. Go: boxo
+/// `httpnet.DefaultResponseHeaderTimeout`.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for a whole request, so that a server cannot hold it open by sending a byte at a time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Sends `GET` requests. It follows no redirect, because that would bypass the checks of a provider's address.
+/// Sends `GET` requests. It follows no redirect, because that would bypass the checks of a
+/// provider's address.
 ///
-/// The clients are built on first use, because loading the system's root certificates is slow and may fail.
+/// The clients are built on first use, because loading the system's root certificates is slow and
+/// may fail.
 #[derive(Default)]
 pub(super) struct HttpClient {
     plain: OnceLock<Result<Client, String>>,
-    /// The client for HTTPS. Only this one honours the proxy environment variables, and only without a filter.
+    /// The client for HTTPS. Only this one honours the proxy environment variables, and only
+    /// without a filter.
     secure: OnceLock<Result<Client, String>>,
     filter: Option<AddressFilter>,
 }
@@ -46,7 +50,8 @@ impl dns::Resolve for FilteredNames {
 }
 
 impl HttpClient {
-    /// Creates a client for URLs that strangers name. It connects to no address in the filter's ranges.
+    /// Creates a client for URLs that strangers name. It connects to no address in the filter's
+    /// ranges.
     pub(super) fn filtered(filter: &AddressFilter) -> Self {
         Self {
             filter: (!filter.is_empty()).then(|| filter.clone()),
@@ -105,8 +110,8 @@ pub(super) fn describe(error: reqwest::Error) -> String {
     root.map_or_else(|| error.to_string(), ToString::to_string)
 }
 
-/// Whether the host of a URL is a loopback or private IP address. Link-local addresses are not, because cloud machines
-/// serve their credentials at one.
+/// Whether the host of a URL is a loopback or private IP address. Link-local addresses are not,
+/// because cloud machines serve their credentials at one.
 pub(super) fn has_private_ip(url: &Url) -> bool {
     match host_ip(url) {
         Some(IpAddr::V4(ip)) => ip.is_loopback() || ip.is_private(),

@@ -1,7 +1,7 @@
 //! Delegated routing: asks HTTP servers for the providers of a block.
 //!
-//! The protocol is <https://specs.ipfs.tech/routing/http-routing-v1/>. Anyone can publish a provider record, so a
-//! response is untrusted even if the router is trusted.
+//! The protocol is <https://specs.ipfs.tech/routing/http-routing-v1/>. Anyone can publish a
+//! provider record, so a response is untrusted even if the router is trusted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +16,8 @@ use tracing::{info, warn};
 
 use super::http::{HttpClient, describe, has_private_ip};
 
-/// The transfer protocols that the node speaks. `unknown` selects records without a protocol, such as those of a DHT.
+/// The transfer protocols that the node speaks. `unknown` selects records without a protocol, such
+/// as those of a DHT.
 const FILTER: &str = "filter-protocols=transport-bitswap,transport-ipfs-gateway-http,unknown";
 
 /// Maximum number of providers that are taken from one response.
@@ -32,7 +33,8 @@ const MAX_ADDRS: usize = 32;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) contact: Contact,
-    /// Whether a router in the operator's own network named the provider. Only then is it contacted without TLS.
+    /// Whether a router in the operator's own network named the provider. Only then is it contacted
+    /// without TLS.
     pub(super) is_from_local_router: bool,
 }
 
@@ -59,7 +61,8 @@ impl Router {
         }
     }
 
-    /// Yields the providers of a block as the router sends them. A failure ends the stream, and is logged.
+    /// Yields the providers of a block as the router sends them. A failure ends the stream, and is
+    /// logged.
     pub(super) fn find(
         self: Arc<Self>,
         http: Arc<HttpClient>,
@@ -116,8 +119,8 @@ impl Router {
             let name = &self.name;
             warn!(
                 target: "node",
-                "cannot ask the delegated router {name} for providers: {cause}. Check the network, or change \
-                 ipfs_connector.embedded.delegated_routers"
+                "cannot ask the delegated router {name} for providers: {cause}. Check the \
+                 network, or change ipfs_connector.embedded.delegated_routers"
             );
         }
         None
@@ -135,7 +138,8 @@ impl Router {
     }
 }
 
-/// An incremental reader of a response, which is either one record per line or one object that lists all records.
+/// An incremental reader of a response, which is either one record per line or one object that
+/// lists all records.
 #[derive(Default)]
 struct Records {
     /// The bytes that are not yet a complete JSON value.
@@ -229,7 +233,8 @@ mod tests {
         records.finish().map(|_| contacts)
     }
 
-    /// Returns two usable providers, and their records in all three layouts, mixed with unusable records.
+    /// Returns two usable providers, and their records in all three layouts, mixed with unusable
+    /// records.
     fn responses() -> (Vec<Contact>, [String; 3]) {
         let addr = "/dns4/example.org/tcp/443/https";
         let first = PeerId::random();

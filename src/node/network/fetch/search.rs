@@ -1,4 +1,5 @@
-//! Provider search: asks the DHTs and the delegated routers who has a block, and contacts the providers.
+//! Provider search: asks the DHTs and the delegated routers who has a block, and contacts the
+//! providers.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -25,13 +26,15 @@ use super::routers::{Found, Router};
 /// Maximum number of concurrent searches. The gateway's requests have as many again.
 const MAX_SEARCHES: usize = 16;
 
-/// Time after which a search stops waiting for further providers. Go: boxo `providerquerymanager` allows 10 s.
+/// Time after which a search stops waiting for further providers. Go: boxo `providerquerymanager`
+/// allows 10 s.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of providers that one search contacts concurrently.
 const MAX_ATTEMPTS: usize = 32;
 
-/// Time after which a search stops waiting for a dial. The dial itself continues, and Bitswap uses its connection.
+/// Time after which a search stops waiting for a dial. The dial itself continues, and Bitswap uses
+/// its connection.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of HTTP addresses that are tried for one provider.
@@ -40,10 +43,12 @@ const MAX_HTTP_ADDRS: usize = 4;
 /// An attempt to reach a provider. Only an attempt over HTTP can return the block.
 type Attempt<'a> = BoxFuture<'a, Option<(Bytes, Arc<Gateway>)>>;
 
-/// What the log and `doctor` say if a bootstrap list of public addresses turns the public router off.
-const AUTO_IS_OFF: &str = "The public delegated router is off, because the bootstrap list has none of the default \
-    nodes, so content that only this router knows is not found. To turn it on, set \
-    ipfs_connector.embedded.delegated_routers to [\"https://cid.contact\"]. To keep it off, set that key to [].";
+/// What the log and `doctor` say if a bootstrap list of public addresses turns the public router
+/// off.
+const AUTO_IS_OFF: &str = "The public delegated router is off, because the bootstrap list has none \
+    of the default nodes, so content that only this router knows is not found. To turn it on, \
+    set ipfs_connector.embedded.delegated_routers to [\"https://cid.contact\"]. To keep it off, \
+    set that key to [].";
 
 /// The delegated routers in use.
 #[derive(Default)]
@@ -54,7 +59,8 @@ struct Routers {
     is_auto_off: bool,
 }
 
-/// Returns whether the delegated router at `url` names `peer` as a provider of a block, or `None` if the router fails.
+/// Returns whether the delegated router at `url` names `peer` as a provider of a block, or `None`
+/// if the router fails.
 pub async fn router_lists(url: &Url, cid: Cid, peer: PeerId) -> Option<bool> {
     let router = Arc::new(Router::new(url));
     let found = Arc::clone(&router).find(Arc::default(), cid);
@@ -67,7 +73,8 @@ pub async fn router_lists(url: &Url, cid: Cid, peer: PeerId) -> Option<bool> {
 pub(crate) struct Searcher {
     swarm: Swarm,
     http: Arc<HttpClient>,
-    /// The configuration from which `routers` is derived. Its bootstrap list is the one at the start.
+    /// The configuration from which `routers` is derived. Its bootstrap list is the one at the
+    /// start.
     config: Embedded,
     is_private: bool,
     routers: Mutex<Routers>,
@@ -79,7 +86,8 @@ pub(crate) struct Searcher {
 }
 
 impl Searcher {
-    /// Creates a searcher. In a private network it never uses HTTP, which would reveal CIDs to outsiders.
+    /// Creates a searcher. In a private network it never uses HTTP, which would reveal CIDs to
+    /// outsiders.
     pub(crate) fn new(swarm: Swarm, config: &Embedded, is_private: bool) -> Result<Self, String> {
         let has_routers = !config.router_urls()?.is_empty();
         if is_private
@@ -104,7 +112,8 @@ impl Searcher {
         Ok(searcher)
     }
 
-    /// Selects the routers for a bootstrap list, which decides what `auto` stands for. Logs the changes.
+    /// Selects the routers for a bootstrap list, which decides what `auto` stands for. Logs the
+    /// changes.
     pub(crate) fn select_routers(&self, bootstrap: &[Multiaddr]) -> Result<(), String> {
         if self.is_private {
             return Ok(());
@@ -140,7 +149,8 @@ impl Searcher {
         Ok(())
     }
 
-    /// Returns the sentences that say why the public router is off, or nothing if that is not a surprise.
+    /// Returns the sentences that say why the public router is off, or nothing if that is not a
+    /// surprise.
     pub(crate) fn auto_router_note(&self) -> String {
         if self.routers.lock().is_auto_off {
             AUTO_IS_OFF.to_owned()
@@ -159,7 +169,8 @@ impl Searcher {
             .collect()
     }
 
-    /// Yields the providers of a block from the DHTs and all routers as they are found, possibly more than once.
+    /// Yields the providers of a block from the DHTs and all routers as they are found, possibly
+    /// more than once.
     pub(crate) fn find(&self, cid: Cid) -> BoxStream<'static, Found> {
         let swarm = self.swarm.clone();
         let in_dht =
@@ -182,8 +193,9 @@ impl Searcher {
         stream::select_all(delegated.chain([in_dht.boxed()])).boxed()
     }
 
-    /// Contacts the providers of a block and those of its DAG's root, because many nodes announce only roots. Returns
-    /// the block if an HTTP provider sends it. Bitswap asks the other providers as soon as they are connected.
+    /// Contacts the providers of a block and those of its DAG's root, because many nodes announce
+    /// only roots. Returns the block if an HTTP provider sends it. Bitswap asks the other providers
+    /// as soon as they are connected.
     pub(super) async fn search(
         &self,
         cid: Cid,
@@ -240,7 +252,8 @@ impl Searcher {
         let (http_addrs, addrs): (Vec<Multiaddr>, Vec<Multiaddr>) =
             addrs.into_iter().partition(is_http);
         let mut attempts: Vec<Attempt<'_>> = Vec::new();
-        // A member's gateway is not asked. If it lacks the block too, it would search and ask this node's gateway.
+        // A member's gateway is not asked. If it lacks the block too, it would search and ask this
+        // node's gateway.
         let is_member = !http_addrs.is_empty()
             && (peer == self.swarm.local_peer()
                 || self

@@ -18,7 +18,8 @@ const MAX_UNWRITTEN: usize = 1024;
 const MAX_BATCH: usize = 512;
 const MAX_BATCH_BYTES: usize = 8 << 20;
 
-/// Maximum number of concurrent write batches. With two, one batch is submitted while the other is synced.
+/// Maximum number of concurrent write batches. With two, one batch is submitted while the other is
+/// synced.
 const MAX_WRITES: usize = 2;
 
 /// The method that stores blocks. It runs on a blocking thread.

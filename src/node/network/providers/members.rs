@@ -1,4 +1,5 @@
-//! Decides which DHT servers get no provider records, because they are members and find content through the pinset.
+//! Decides which DHT servers get no provider records, because they are members and find content
+//! through the pinset.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -12,17 +13,20 @@ use tokio::time::{Instant, sleep};
 use super::super::swarm::{Members, list_members};
 use super::sweep::{REPLICATION, Records};
 
-/// The start of an embedded node's agent version. A member's Kubo does not know the pinset, and so needs records.
+/// The start of an embedded node's agent version. A member's Kubo does not know the pinset, and so
+/// needs records.
 const AGENT: &str = "ipfs-cluster-rs/";
 
-/// Time within which a node of the local network turns out to be a member. The nodes meet before their peers do.
+/// Time within which a node of the local network turns out to be a member. The nodes meet before
+/// their peers do.
 const JOIN_TIME: Duration = Duration::from_secs(20);
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// Number of records that are sent without waiting for [`JOIN_TIME`].
 const FEW_RECORDS: usize = 64;
 
-/// Maximum number of nodes whose first appearance is remembered. Further nodes get their records at once.
+/// Maximum number of nodes whose first appearance is remembered. Further nodes get their records at
+/// once.
 const MAX_NEWCOMERS: usize = 1024;
 
 /// Recognises the members among the servers of one DHT.
@@ -42,9 +46,10 @@ impl MemberServers {
 
     /// Whether `server` is a member's embedded node that can do without these records.
     ///
-    /// Strangers still find the content if the cluster has fewer than [`REPLICATION`] members: either one of a key's
-    /// closest servers is not a member and stores the record, or a lookup asks every member, and each names itself for
-    /// the blocks that it has. A larger cluster therefore gets the records.
+    /// Strangers still find the content if the cluster has fewer than [`REPLICATION`] members:
+    /// either one of a key's closest servers is not a member and stores the record, or a lookup
+    /// asks every member, and each names itself for the blocks that it has. A larger cluster
+    /// therefore gets the records.
     pub(super) async fn needs_no_records(
         &self,
         network: &Network,

@@ -1,8 +1,9 @@
 //! Decides what is announced to one DHT, and when.
 //!
-//! Three loops run concurrently, so that none waits for a long job of another: one announces new roots, one the blocks
-//! below them, and one all content in periodic rounds. A round announces the roots first and then all blocks. Its
-//! progress is saved in a file, from which it resumes after a restart. A new public address starts a round too.
+//! Three loops run concurrently, so that none waits for a long job of another: one announces new
+//! roots, one the blocks below them, and one all content in periodic rounds. A round announces the
+//! roots first and then all blocks. Its progress is saved in a file, from which it resumes after a
+//! restart. A new public address starts a round too.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -29,16 +30,19 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(22 * 60 * 60);
 /// Time after which servers drop a provider record. An older round is not resumed.
 const RECORD_LIFETIME: Duration = Duration::from_secs(48 * 60 * 60);
 
-/// Capacity of each queue of new roots, which pins fill. A root takes about 100 bytes. An overflow starts a round.
+/// Capacity of each queue of new roots, which pins fill. A root takes about 100 bytes. An overflow
+/// starts a round.
 pub(super) const MAX_QUEUED: usize = 65_536;
 
-/// A round of at most this many keys is repeated after a restart: it is cheap, and the addresses may have changed.
+/// A round of at most this many keys is repeated after a restart: it is cheap, and the addresses
+/// may have changed.
 const SMALL_ROUND: u64 = 1000;
 
 /// Interval at which the node's addresses are compared with those of the last round.
 const CHECK_ADDRS_EVERY: Duration = Duration::from_secs(3);
 
-/// Minimum time between two rounds that new addresses cause, unless the rounds are small. Relays can change often.
+/// Minimum time between two rounds that new addresses cause, unless the rounds are small. Relays
+/// can change often.
 const ADDR_ROUND_EVERY: Duration = Duration::from_secs(60 * 60);
 
 /// Delay before keys are listed again after a disk error.
@@ -67,7 +71,8 @@ pub(crate) struct Content {
     pub(crate) list: ProvidedCids,
     /// Directory of the progress files and the temporary files.
     pub(crate) dir: PathBuf,
-    /// Describes the identity and the settings. Progress that was saved with another description is discarded.
+    /// Describes the identity and the settings. Progress that was saved with another description is
+    /// discarded.
     pub(crate) settings: String,
 }
 
@@ -95,7 +100,8 @@ impl Round {
         self.blocks.next_bucket >= N_BUCKETS
     }
 
-    /// Returns the number of provided keys. The blocks include the roots, unless only roots are provided.
+    /// Returns the number of provided keys. The blocks include the roots, unless only roots are
+    /// provided.
     pub(crate) fn n_keys(&self) -> u64 {
         self.roots.n_keys.max(self.blocks.n_keys)
     }
@@ -106,8 +112,8 @@ impl Round {
 struct Saved {
     settings: String,
     round: Round,
-    /// Whether the node stopped in order and with no announcement waiting. The queues are not saved, so another round
-    /// must follow otherwise.
+    /// Whether the node stopped in order and with no announcement waiting. The queues are not
+    /// saved, so another round must follow otherwise.
     is_clean: bool,
 }
 
@@ -292,8 +298,9 @@ impl<D: Dht> Provider<D> {
             .collect()
     }
 
-    /// Requests a round if the node has an address that the last round lacked. Losing an address needs none: the others
-    /// still work, and every restart loses the confirmed addresses for a moment.
+    /// Requests a round if the node has an address that the last round lacked. Losing an address
+    /// needs none: the others still work, and every restart loses the confirmed addresses for a
+    /// moment.
     async fn watch_addrs(&self) {
         let mut previous = BTreeSet::new();
         let mut next_large_at = Instant::now();
@@ -367,8 +374,9 @@ impl<D: Dht> Provider<D> {
             self.state.lock().is_late = true;
             warn!(
                 target: "node", dht,
-                "announcing all content takes more than {} hours, so other nodes may stop finding it; \
-                 check the network connection, or set ipfs_connector.embedded.provide_strategy to announce less",
+                "announcing all content takes more than {} hours, so other nodes may stop \
+                 finding it; check the network connection, or set \
+                 ipfs_connector.embedded.provide_strategy to announce less",
                 INTERVAL.as_secs() / 3600
             );
             work.await;
@@ -400,7 +408,8 @@ impl<D: Dht> Provider<D> {
         counters: &Counters,
     ) -> io::Result<()> {
         self.sweeper.until_online().await;
-        // A listing can take minutes, and must not keep the repository open after the node has stopped.
+        // A listing can take minutes, and must not keep the repository open after the node has
+        // stopped.
         let dropped = CancellationToken::new();
         let _guard = dropped.clone().drop_guard();
         let content = self.content.clone();

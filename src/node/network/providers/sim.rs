@@ -1,4 +1,5 @@
-//! Runs the provider against a simulated DHT in virtual time. `PROVIDE_BLOCKS` sets the size of the largest test.
+//! Runs the provider against a simulated DHT in virtual time. `PROVIDE_BLOCKS` sets the size of the
+//! largest test.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -39,7 +40,8 @@ struct Network {
     is_online: AtomicBool,
     n_lookups: AtomicU64,
     uplink_free_at: Mutex<Instant>,
-    /// For each block, the distance within which it has its closest live servers, and how many of them are good.
+    /// For each block, the distance within which it has its closest live servers, and how many of
+    /// them are good.
     expected: Vec<(u64, u8)>,
     /// For each block, the number of records that these servers have received.
     received: Vec<AtomicU8>,
@@ -115,8 +117,8 @@ impl Network {
 impl Dht for Arc<Network> {
     type Server = (u64, Kind);
 
-    /// Servers name the closest entries of their tables, dead or alive. The lookup replaces the dead ones with servers
-    /// that it met on its way, which are not the next closest.
+    /// Servers name the closest entries of their tables, dead or alive. The lookup replaces the
+    /// dead ones with servers that it met on its way, which are not the next closest.
     async fn closest(&self, key: &[u8]) -> Vec<(u64, Self::Server)> {
         if !self.is_online.load(Relaxed) {
             return Vec::new();
@@ -167,7 +169,8 @@ impl Dht for Arc<Network> {
     }
 }
 
-/// A running provider. Its rounds cover `n_blocks` blocks, and a new root has the network's later blocks below it.
+/// A running provider. Its rounds cover `n_blocks` blocks, and a new root has the network's later
+/// blocks below it.
 struct Node {
     provider: Arc<Provider<Arc<Network>>>,
     stop: CancellationToken,
@@ -251,7 +254,8 @@ async fn every_key_reaches_its_closest_servers_within_one_interval() {
          servers, and none reached fewer than {fewest}",
         began.elapsed().as_secs() / 60
     );
-    // The last few keys of a worker get a lookup each, which misses the servers that dead ones hide.
+    // The last few keys of a worker get a lookup each, which misses the servers that dead ones
+    // hide.
     assert!(n_complete >= n_blocks / 100 * 99 && fewest >= 10);
     assert!(n_lookups < 5000);
     assert_eq!(node.provider.progress().n_announced, n_blocks as u64);

@@ -1,7 +1,8 @@
-//! Sorts any number of keys by their position in the keyspace, in bounded memory: an external bucket sort.
+//! Sorts any number of keys by their position in the keyspace, in bounded memory: an external
+//! bucket sort.
 //!
-//! Each bucket has a buffer. Full buffers go to a temporary file, so up to about 400,000 keys need no disk space.
-//! All functions perform blocking I/O.
+//! Each bucket has a buffer. Full buffers go to a temporary file, so up to about 400,000 keys need
+//! no disk space. All functions perform blocking I/O.
 
 use std::fs::File;
 use std::io;
@@ -17,7 +18,8 @@ pub(super) const N_BUCKETS: usize = 256;
 /// Size at which the buffer of a bucket is written to the file.
 const BUFFER_BYTES: usize = 60 << 10;
 
-/// A batch is complete once it has this share of all keys, within the two bounds. Progress is saved after each batch.
+/// A batch is complete once it has this share of all keys, within the two bounds. Progress is saved
+/// after each batch.
 const BATCHES: u64 = 16;
 const MIN_BATCH_KEYS: u64 = 1024;
 const MAX_BATCH_KEYS: u64 = 1 << 18;

@@ -1,8 +1,9 @@
 //! Announces sorted keys to one DHT, region by region. Go: go-libp2p-kad-dht `provider`.
 //!
-//! A region is a subtree of the keyspace with at least [`REPLICATION`] servers, so it contains the closest servers of
-//! all its keys. A few lookups find these servers, and each of them then gets all its records on one stream. The number
-//! of lookups therefore depends on the size of the DHT and not on the number of keys.
+//! A region is a subtree of the keyspace with at least [`REPLICATION`] servers, so it contains the
+//! closest servers of all its keys. A few lookups find these servers, and each of them then gets
+//! all its records on one stream. The number of lookups therefore depends on the size of the DHT
+//! and not on the number of keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,8 +19,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// Number of servers that store each record, and that a lookup returns.
 pub(crate) const REPLICATION: usize = 20;
 
-/// Number of a lookup's closest results between which no server is assumed to be missing. Dead servers take up places
-/// in the responses, so the more distant results have gaps.
+/// Number of a lookup's closest results between which no server is assumed to be missing. Dead
+/// servers take up places in the responses, so the more distant results have gaps.
 const RELIABLE_RESULTS: usize = 10;
 
 /// Number of parts of a batch that are announced concurrently.
@@ -28,13 +29,15 @@ pub(crate) const WORKERS: usize = 8;
 /// A region with at most this many keys is not explored, because one lookup per key is cheaper.
 const FEW_KEYS: usize = 4;
 
-/// Longest prefix that is explored. It suffices for half a million servers, and bounds the search for a lookup key.
+/// Longest prefix that is explored. It suffices for half a million servers, and bounds the search
+/// for a lookup key.
 const MAX_PREFIX_BITS: u32 = 16;
 
 /// Maximum number of lookups for one region, which an attacker can fill with any number of servers.
 const MAX_LOOKUPS: usize = 24;
 
-/// Number of times that a key is sent before it counts as failed. Time spent offline uses up no attempt.
+/// Number of times that a key is sent before it counts as failed. Time spent offline uses up no
+/// attempt.
 const ATTEMPTS: usize = 3;
 
 /// Delay between attempts, and the longest delay between lookups while no server responds.
@@ -44,8 +47,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 const SEND_TIMEOUT_PER_KEY: Duration = Duration::from_millis(100);
 
-/// Once half of a region's servers have finished, the others get this multiple of the time taken so far, plus
-/// [`STRAGGLER_GRACE`]. Unlike a minimum rate, this also suits a slow uplink.
+/// Once half of a region's servers have finished, the others get this multiple of the time taken so
+/// far, plus [`STRAGGLER_GRACE`]. Unlike a minimum rate, this also suits a slow uplink.
 const STRAGGLER_FACTOR: u32 = 3;
 const STRAGGLER_GRACE: Duration = Duration::from_secs(10);
 
@@ -53,13 +56,15 @@ const STRAGGLER_GRACE: Duration = Duration::from_secs(10);
 pub(super) trait Dht: Send + Sync {
     type Server: Send + Sync;
 
-    /// Looks up the closest responding servers of a key, each with its [`position`]. Returns none if offline.
+    /// Looks up the closest responding servers of a key, each with its [`position`]. Returns none
+    /// if offline.
     fn closest(&self, key: &[u8]) -> impl Future<Output = Vec<(u64, Self::Server)>> + Send;
 
     /// Sends provider records to a server. Returns whether the server has confirmed all of them.
     fn send(&self, server: &Self::Server, keys: Records<'_>) -> impl Future<Output = bool> + Send;
 
-    /// Returns the addresses in this node's records that strangers can dial. A new one makes the records outdated.
+    /// Returns the addresses in this node's records that strangers can dial. A new one makes the
+    /// records outdated.
     fn public_addrs(&self) -> BTreeSet<Multiaddr> {
         BTreeSet::new()
     }
@@ -132,7 +137,8 @@ impl Prefix {
         keys.partition_point(|key| self.contains(key.position))
     }
 
-    /// Finds a SHA2-256 multihash with this prefix by trial, because a lookup takes a key and not a position.
+    /// Finds a SHA2-256 multihash with this prefix by trial, because a lookup takes a key and not a
+    /// position.
     fn lookup_key(self) -> [u8; 34] {
         let mut key = [0; 34];
         key[..2].copy_from_slice(&[0x12, 32]);
@@ -225,7 +231,8 @@ impl<D: Dht> Sweeper<D> {
         counters.n_workers.fetch_sub(1, Relaxed);
     }
 
-    /// Finds the servers of the region of `first`, the first of `keys`. Returns how many keys these servers cover.
+    /// Finds the servers of the region of `first`, the first of `keys`. Returns how many keys these
+    /// servers cover.
     async fn explore(
         &self,
         first: &Key,
@@ -262,8 +269,8 @@ impl<D: Dht> Sweeper<D> {
         region.n_leading(keys)
     }
 
-    /// Adds the closest servers of a key to `servers`, and returns the prefix of the key in which no other server
-    /// exists. Repeats the lookup until a server responds.
+    /// Adds the closest servers of a key to `servers`, and returns the prefix of the key in which
+    /// no other server exists. Repeats the lookup until a server responds.
     async fn look_up(&self, key: &[u8], servers: &mut BTreeMap<u64, D::Server>) -> Prefix {
         let mut delay = RETRY_DELAY / 32;
         let mut was_short = false;
@@ -275,7 +282,8 @@ impl<D: Dht> Sweeper<D> {
                 delay = RETRY_DELAY.min(delay * 2);
                 continue;
             }
-            // A short result means that the DHT has no more servers, or that the lookup was interrupted.
+            // A short result means that the DHT has no more servers, or that the lookup was
+            // interrupted.
             let is_full = found.len() >= REPLICATION;
             if !is_full && !was_short && self.is_large.load(Relaxed) {
                 was_short = true;
@@ -299,7 +307,8 @@ impl<D: Dht> Sweeper<D> {
         }
     }
 
-    /// Sends each key to the closest of `servers`. Returns the keys that none of them has confirmed.
+    /// Sends each key to the closest of `servers`. Returns the keys that none of them has
+    /// confirmed.
     async fn send<'a>(
         &self,
         keys: &[&'a Key],

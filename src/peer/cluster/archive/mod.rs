@@ -1,7 +1,9 @@
-//! The cluster's side of its off-site archives: which runs it has made or restored, and what an archive cannot hold.
+//! The cluster's side of its off-site archives: which runs it has made or restored, and what an
+//! archive cannot hold.
 //!
-//! `ipfs-cluster-ctl archive` does the work. The record of runs ends together with the pinset, so a cluster that has
-//! lost its pins is not taken for the one that made a run, even if its peers have the same identities.
+//! `ipfs-cluster-ctl archive` does the work. The record of runs ends together with the pinset, so a
+//! cluster that has lost its pins is not taken for the one that made a run, even if its peers have
+//! the same identities.
 
 mod api;
 mod record;
@@ -36,7 +38,8 @@ const MERGE_TIMEOUT: Duration = Duration::from_millis(1500);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of members that are asked concurrently.
 const MAX_CONCURRENT: usize = 32;
-/// How often the health summary looks for runs that this peer has missed, and how long it waits for them.
+/// How often the health summary looks for runs that this peer has missed, and how long it waits for
+/// them.
 const REFRESH_EVERY: Duration = Duration::from_secs(60);
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(400);
 
@@ -45,7 +48,8 @@ const REFRESH_TIMEOUT: Duration = Duration::from_millis(400);
 #[serde(default)]
 struct Message {
     record: Record,
-    /// The heads of the sender's pinset in CRDT mode. They are read after the record, so they cover its runs.
+    /// The heads of the sender's pinset in CRDT mode. They are read after the record, so they cover
+    /// its runs.
     heads: Vec<String>,
     /// In an argument, its presence asks for the server's settings.
     settings: Option<ClusterSettings>,
@@ -109,8 +113,9 @@ impl Archives {
         })
     }
 
-    /// Merges a trusted member's record. Its runs are taken only once this peer has that member's pins, or else a peer
-    /// that lags behind and then survives alone would continue their lines without them.
+    /// Merges a trusted member's record. Its runs are taken only once this peer has that member's
+    /// pins, or else a peer that lags behind and then survives alone would continue their lines
+    /// without them.
     async fn receive(&self, Message { record, heads, .. }: &Message) -> Result<()> {
         let known = self
             .merge(Record {
@@ -205,7 +210,8 @@ impl Archives {
         self.merge(Record::default()).await
     }
 
-    /// Returns the configured settings with the daemon's keys. Every daemon has a key `self`, so that is left out.
+    /// Returns the configured settings with the daemon's keys. Every daemon has a key `self`, so
+    /// that is left out.
     async fn own_settings(&self) -> ClusterSettings {
         let mut settings = self.configured.get().cloned().unwrap_or_default();
         match timeout(KEYS_TIMEOUT, self.ipfs.call::<Keys>("key/list?l=true")).await {

@@ -1,4 +1,5 @@
-//! The record of the runs that a cluster has made or restored. Records merge in any order, so they need no consensus.
+//! The record of the runs that a cluster has made or restored. Records merge in any order, so they
+//! need no consensus.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,8 @@ impl Record {
         })
     }
 
-    /// A record that cannot be decoded counts as empty, which only makes the next run begin a new line.
+    /// A record that cannot be decoded counts as empty, which only makes the next run begin a new
+    /// line.
     fn read(view: &dyn KvRead) -> Result<Self, store::Error> {
         Ok(archive_runs::get(view)?
             .and_then(|json| serde_json::from_slice(&json).ok())

@@ -1,15 +1,17 @@
-//! The event log: records the cluster events that this peer observes and streams them to subscribers.
+//! The event log: records the cluster events that this peer observes and streams them to
+//! subscribers.
 //!
 //! ```text
 //!   pinset, tracker, members, alerts ─► record ─► ring ─┬─► readers, each with its own cursor
 //!                                                       └─► disk, for readers that resume later
 //! ```
 //!
-//! Recording an event only appends it to a buffer. A task periodically encodes the buffered events as one batch and
-//! wakes the readers. A reader gets recent events from memory and older ones from disk, and a `missed` event if neither
-//! has them. A slow reader does not delay the others.
+//! Recording an event only appends it to a buffer. A task periodically encodes the buffered events
+//! as one batch and wakes the readers. A reader gets recent events from memory and older ones from
+//! disk, and a `missed` event if neither has them. A slow reader does not delay the others.
 //!
-//! If the peer is killed, the events of its last second are lost. The next `started` event marks that gap.
+//! If the peer is killed, the events of its last second are lost. The next `started` event marks
+//! that gap.
 
 mod ring;
 #[cfg(test)]
@@ -37,8 +39,9 @@ use self::ring::{Lookup, Ring};
 /// How long events are batched before readers are woken.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// Maximum number of subscriber wake-ups per second. With many subscribers and a steady flow of events, events are
-/// delivered in larger batches to stay below it. The first event after an idle period is not delayed by this limit.
+/// Maximum number of subscriber wake-ups per second. With many subscribers and a steady flow of
+/// events, events are delivered in larger batches to stay below it. The first event after an idle
+/// period is not delayed by this limit.
 const WAKES_PER_SECOND: u32 = 2_000;
 
 /// Maximum time for which an event is delayed to limit wake-ups when there are many subscribers.
@@ -176,7 +179,8 @@ impl Feed {
         }
     }
 
-    /// Records a `started` event, and from then on every pin status change that the tracker reports.
+    /// Records a `started` event, and from then on every pin status change that the tracker
+    /// reports.
     pub(super) fn record_tracker_events(&self, tracker: &Tracker, peer: PeerId, name: String) {
         let feed = self.clone();
         feed.record(Event::new(EventKind::Started).of(peer, &name));

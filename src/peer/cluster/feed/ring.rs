@@ -1,12 +1,13 @@
-//! An in-memory buffer of the latest events that tracks which of them are on disk. It does no I/O and reads no clock.
+//! An in-memory buffer of the latest events that tracks which of them are on disk. It does no I/O
+//! and reads no clock.
 //!
 //! ```text
 //!   add ─► open ─► seal ─► parts ─► readers
 //!                            └────► disk, in larger chunks
 //! ```
 //!
-//! Events become visible to readers when they are sealed into a part. Readers are woken once per part and share its
-//! encoded form.
+//! Events become visible to readers when they are sealed into a part. Readers are woken once per
+//! part and share its encoded form.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,10 +15,12 @@ use std::sync::Arc;
 use cluster_compat::types::{Event, EventBatch};
 use store::events::Chunk;
 
-/// Maximum number of events that are published to readers in one batch. A full batch is about 60 KiB.
+/// Maximum number of events that are published to readers in one batch. A full batch is about
+/// 60 KiB.
 const MAX_PART_EVENTS: usize = 256;
 
-/// Factor by which the buffer may exceed its size limit to keep unsaved events while the disk is slow or full.
+/// Factor by which the buffer may exceed its size limit to keep unsaved events while the disk is
+/// slow or full.
 const MAX_UNSAVED: usize = 8;
 
 /// Maximum size of one chunk of events on disk.
@@ -60,11 +63,11 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    /// Creates a buffer that continues after `stored`, the id of the last event on disk or 0 if there is none. `now` is
-    /// the Unix time in microseconds.
+    /// Creates a buffer that continues after `stored`, the id of the last event on disk or 0 if
+    /// there is none. `now` is the Unix time in microseconds.
     pub(super) fn new(stored: u64, now: u64, max_bytes: usize) -> Self {
-        // Event ids are timestamps. An empty log starts at the current time, so a reader that resumes from an older id
-        // learns that it missed events.
+        // Event ids are timestamps. An empty log starts at the current time, so a reader that
+        // resumes from an older id learns that it missed events.
         let last = if stored == 0 { now } else { stored };
         let open = Vec::new();
         let parts = VecDeque::new();
@@ -79,8 +82,8 @@ impl Ring {
         }
     }
 
-    /// Assigns an id to an event and appends it. Ids are timestamps, so the ids of events that were lost in a crash are
-    /// not reused.
+    /// Assigns an id to an event and appends it. Ids are timestamps, so the ids of events that were
+    /// lost in a crash are not reused.
     pub(super) fn add(&mut self, event: Event, now: u64) {
         self.last = now.max(self.last + 1);
         self.open.push(Event {
@@ -108,8 +111,8 @@ impl Ring {
         self.sealed
     }
 
-    /// Evicts the oldest batches of events while the buffer exceeds its size limit. Batches that are not on disk yet
-    /// are evicted only above [`MAX_UNSAVED`] times that limit.
+    /// Evicts the oldest batches of events while the buffer exceeds its size limit. Batches that
+    /// are not on disk yet are evicted only above [`MAX_UNSAVED`] times that limit.
     fn trim(&mut self) {
         let is_old = |ring: &Self, part: &Part| {
             let max_bytes = ring.max_bytes
@@ -232,7 +235,8 @@ mod tests {
         // The newest batch of events stays in memory regardless of its size.
         assert!(matches!(ring.find(102), Lookup::Part(_)));
         assert_eq!(ring.unsaved(0).unwrap().after, 102);
-        // Events that are not on disk yet may exceed the buffer's size limit, but only up to a fixed multiple of it.
+        // Events that are not on disk yet may exceed the buffer's size limit, but only up to a
+        // fixed multiple of it.
         add(&mut ring, 40, 100);
         assert!(matches!(ring.find(102), Lookup::Part(_)));
         add(&mut ring, 200, 100);

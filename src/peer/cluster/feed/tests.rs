@@ -26,7 +26,8 @@ fn record(feed: &Feed, numbers: std::ops::Range<usize>) {
     }
 }
 
-/// Reads up to the event named `last`. Returns the names read, with `missed` for a gap, and the id of the last event.
+/// Reads up to the event named `last`. Returns the names read, with `missed` for a gap, and the id
+/// of the last event.
 async fn read_to(feed: &mut EventFeed, last: &str) -> (Vec<String>, u64) {
     let mut names = Vec::new();
     loop {

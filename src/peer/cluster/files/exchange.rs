@@ -1,7 +1,8 @@
 //! Exchanges records with the trusted members through `Cluster.Files`.
 //!
-//! The caller sends what it knows about some CIDs. The callee merges that, and replies with the records in which it
-//! knows more. The same call therefore pushes new records, pulls missing ones, and repairs differences.
+//! The caller sends what it knows about some CIDs. The callee merges that, and replies with the
+//! records in which it knows more. The same call therefore pushes new records, pulls missing ones,
+//! and repairs differences.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -104,7 +105,8 @@ impl Exchange {
         peers
     }
 
-    /// Exchanges the records of at most [`MAX_RECORDS`] CIDs with each of `peers`. Returns whether any of them replied.
+    /// Exchanges the records of at most [`MAX_RECORDS`] CIDs with each of `peers`. Returns whether
+    /// any of them replied.
     pub(super) async fn exchange(&self, peers: &[PeerId], cids: Vec<Cid>) -> bool {
         if peers.is_empty() || cids.is_empty() {
             return false;
@@ -149,7 +151,8 @@ impl Exchange {
         false
     }
 
-    /// Stores what a member's records add to those of this peer. Returns the records in which this peer knows more.
+    /// Stores what a member's records add to those of this peer. Returns the records in which this
+    /// peer knows more.
     pub(crate) async fn merge(
         &self,
         received: Vec<(Cid, FileRecord)>,

@@ -1,7 +1,8 @@
 //! Learns the records that this peer lacks, from the members and from its own IPFS daemon.
 //!
-//! A new pin is tried a few times, with backoff. Rounds over the whole pinset cover the rest: older pins, bursts that
-//! overflow the queue, and names that this peer has missed. A round also deletes the records of pins that are gone.
+//! A new pin is tried a few times, with backoff. Rounds over the whole pinset cover the rest: older
+//! pins, bursts that overflow the queue, and names that this peer has missed. A round also deletes
+//! the records of pins that are gone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +64,8 @@ pub(crate) struct Learner {
     tracker: Tracker,
     records: Arc<Records>,
     exchange: Arc<Exchange>,
-    /// The time of the next attempt and the number of past ones, for new pins. The lock is never held across an await.
+    /// The time of the next attempt and the number of past ones, for new pins. The lock is never
+    /// held across an await.
     waiting: Mutex<BTreeMap<Cid, (Instant, u32)>>,
     has_waiting: Notify,
     /// Whether some new pins are not in `waiting`, so that a round should start soon.
@@ -167,7 +169,8 @@ impl Learner {
         }
     }
 
-    /// Asks a few members and then the daemon about the pins that lack a size. Returns those that still do.
+    /// Asks a few members and then the daemon about the pins that lack a size. Returns those that
+    /// still do.
     async fn attempt(&self, pins: Vec<Pin>, pause: Duration) -> Result<Vec<Pin>> {
         let pins = self.lacking(pins).await?;
         let mut partners = self.exchange.partners();
@@ -191,7 +194,8 @@ impl Learner {
         Ok(pins.map(|(pin, _)| pin).collect())
     }
 
-    /// Asks the daemon about the pins that lack a size and that it should have. Returns those that still lack it.
+    /// Asks the daemon about the pins that lack a size and that it should have. Returns those that
+    /// still lack it.
     async fn ask_daemon(&self, pins: Vec<Pin>, pause: Duration) -> Result<Vec<Pin>> {
         let mut lacking = Vec::new();
         let mut updates = Vec::new();
@@ -249,8 +253,8 @@ impl Learner {
         }
     }
 
-    /// Compares all records with one member's, and asks the daemon about the rest. Returns whether some records were
-    /// compared with no member.
+    /// Compares all records with one member's, and asks the daemon about the rest. Returns whether
+    /// some records were compared with no member.
     async fn round(&self) -> Result<bool> {
         let mut pages = self.pinset.pages();
         let mut partners = Vec::new();

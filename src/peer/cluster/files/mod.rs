@@ -1,4 +1,5 @@
-//! The sizes, kinds and file names of pins (`docs/design/files.md`). They are not part of the pinset.
+//! The sizes, kinds and file names of pins (`docs/design/files.md`). They are not part of the
+//! pinset.
 //!
 //! ```text
 //!   upload, rename ─────────┐                        ┌─► Exchange ◄─► the trusted members
@@ -62,7 +63,8 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Returns one page of pins. The query sees the names of all uploads that this peer has acknowledged.
+    /// Returns one page of pins. The query sees the names of all uploads that this peer has
+    /// acknowledged.
     pub(super) async fn find_pins(&self, query: FileQuery) -> Result<Page<Pin>> {
         if query.has_file_conditions() || query.sort.is_some() || !query.pins.text.is_empty() {
             self.records.flush().await;
@@ -164,7 +166,8 @@ impl FileInfoApi for Files {
             .iter()
             .filter_map(|peer| peer.used_bytes.zip(peer.total_bytes))
             .collect();
-        // A pin gets as many replicas as there are peers, within its factors. A negative factor means all peers.
+        // A pin gets as many replicas as there are peers, within its factors. A negative factor
+        // means all peers.
         let n_peers = disks.len() as u64;
         let max = u64::try_from(self.config.replication_factor_max).unwrap_or(n_peers);
         let min = u64::try_from(self.config.replication_factor_min).unwrap_or(1);

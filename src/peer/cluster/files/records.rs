@@ -1,4 +1,5 @@
-//! Reads and writes the records in the database. The updates of uploads are committed in groups, in the background.
+//! Reads and writes the records in the database. The updates of uploads are committed in groups, in
+//! the background.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +23,12 @@ const COMMIT_PAUSE: Duration = Duration::from_millis(100);
 /// An upload waits for the commit once this many updates have accumulated.
 const MAX_QUEUED: usize = 4096;
 
-/// Maximum number of changed CIDs that wait to be sent to the members. Others reach them in the next round.
+/// Maximum number of changed CIDs that wait to be sent to the members. Others reach them in the
+/// next round.
 const MAX_UNSENT: usize = 16_384;
 
-/// How long the names of a CID without a pin are kept, because its pin may still be in a batch or on its way.
+/// How long the names of a CID without a pin are kept, because its pin may still be in a batch or
+/// on its way.
 const PIN_GRACE: Duration = Duration::from_secs(3600);
 
 /// A change of one record.
@@ -36,7 +39,8 @@ pub(super) struct Update {
     /// The names that a client of this peer has given.
     pub(super) names: Vec<String>,
     pub(super) replaces_names: bool,
-    /// The restricted party that gives the names. It gives none while another party can restore the pin.
+    /// The restricted party that gives the names. It gives none while another party can restore the
+    /// pin.
     pub(super) named_by: Option<Party>,
     /// Whether the members are told.
     pub(super) is_shared: bool,
@@ -94,7 +98,8 @@ pub(crate) struct Records {
     /// The updates that are not committed yet. The lock is held only to add or take them.
     queued: Mutex<Vec<Update>>,
     has_queued: Notify,
-    /// Held on a blocking thread during a commit, so that a flush also waits for the updates that another has taken.
+    /// Held on a blocking thread during a commit, so that a flush also waits for the updates that
+    /// another has taken.
     committing: Mutex<()>,
     unsent: mpsc::Sender<Cid>,
     /// The other end of `unsent`, until the exchange takes it.
@@ -131,7 +136,8 @@ impl Records {
         this
     }
 
-    /// Records an upload whose root has been pinned. If an earlier pin of it was removed, the old names are replaced.
+    /// Records an upload whose root has been pinned. If an earlier pin of it was removed, the old
+    /// names are replaced.
     pub(crate) async fn on_upload(
         self: &Arc<Self>,
         cid: Cid,
@@ -158,7 +164,8 @@ impl Records {
         }
     }
 
-    /// Commits the queued updates. A failure loses them and is logged, because their pins have been acknowledged.
+    /// Commits the queued updates. A failure loses them and is logged, because their pins have been
+    /// acknowledged.
     pub(super) async fn flush(self: &Arc<Self>) {
         if let Err(cause) = self.write(Vec::new()).await {
             warn!(target: "cluster", "cannot store the file names of the latest uploads: {cause}");

@@ -1,4 +1,5 @@
-//! Turns the facts about a cluster into its problems and its overall state. This is a pure function.
+//! Turns the facts about a cluster into its problems and its overall state. This is a pure
+//! function.
 
 use std::time::Duration;
 
@@ -31,7 +32,8 @@ pub(super) struct Facts {
     /// How far the counts lag behind the pinset.
     pub(super) counts_age: Duration,
     pub(super) members: Vec<Member>,
-    /// Whether this peer has run long enough to count a peer that it has never heard from as offline.
+    /// Whether this peer has run long enough to count a peer that it has never heard from as
+    /// offline.
     pub(super) has_waited_for_pings: bool,
     /// The reason why this peer has not finished starting.
     pub(super) not_ready: Option<&'static str>,
@@ -100,13 +102,14 @@ impl Member {
         }
     }
 
-    /// Returns the used bytes of the member's repository, and its limit if it has one. Both are unknown while a fault
-    /// makes the node report that nothing is free.
+    /// Returns the used bytes of the member's repository, and its limit if it has one. Both are
+    /// unknown while a fault makes the node report that nothing is free.
     fn disk(&self) -> (Option<u64>, Option<u64>) {
         let is_known =
             |report: &&Report| report.daemon_error.is_empty() && !is_closed_by_fault(report);
         let repo = self.report().filter(is_known).map(|report| report.repo);
-        // A node without free space reports its size as its limit, so an empty one reports a limit of zero.
+        // A node without free space reports its size as its limit, so an empty one reports a limit
+        // of zero.
         let limited = repo.filter(|repo| repo.storage_max > 0 || repo.repo_size == 0);
         let limit = limited
             .map(|repo| repo.storage_max)
@@ -115,8 +118,8 @@ impl Member {
     }
 }
 
-/// Returns whether an embedded node offers no space because it cannot write, and not because it is full. Reports have
-/// the faults of the block store only as sentences.
+/// Returns whether an embedded node offers no space because it cannot write, and not because it is
+/// full. Reports have the faults of the block store only as sentences.
 fn is_closed_by_fault(report: &Report) -> bool {
     let stops_writes = |fault: &String| {
         (fault.starts_with("Writing ") || fault.contains(" is offline: ")) && !is_no_space(fault)
@@ -210,7 +213,8 @@ fn problem(kind: ProblemKind, severity: Severity, message: String, command: &str
     }
 }
 
-/// Formats a number with the singular or the plural of a phrase, such as `1 pin has` or `2 pins have`.
+/// Formats a number with the singular or the plural of a phrase, such as `1 pin has` or
+/// `2 pins have`.
 fn counted(n: u64, singular: &str, plural: &str) -> String {
     format!("{n} {}", if n == 1 { singular } else { plural })
 }
@@ -349,8 +353,8 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
     );
 
     if facts.lacks_leader {
-        let message = "This peer knows no Raft leader, so pins cannot be changed. A majority of the members must be \
-                       online and connected.";
+        let message = "This peer knows no Raft leader, so pins cannot be changed. A majority of \
+            the members must be online and connected.";
         problems.push(problem(
             ProblemKind::QuorumLost,
             Severity::Critical,
@@ -364,8 +368,9 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
             n_members,
         } => {
             let message = format!(
-                "Repair is paused because {n_failed} of {n_members} members failed at once, which suggests a network \
-                 partition. Start them again, or remove those that are lost."
+                "Repair is paused because {n_failed} of {n_members} members failed at once, \
+                 which suggests a network partition. Start them again, or remove those that are \
+                 lost."
             );
             problems.push(problem(
                 ProblemKind::RepairPaused,
@@ -375,8 +380,9 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
             ));
         }
         RepairState::Disabled if unavailable.n_pins + under_replicated.n_pins > 0 => {
-            let message = "This peer does not replace lost replicas. To enable repair, set disable_repinning (true by \
-                           default) and repair.dry_run to false in its configuration.";
+            let message = "This peer does not replace lost replicas. To enable repair, set \
+                disable_repinning (true by default) and repair.dry_run to false in its \
+                configuration.";
             problems.push(problem(
                 ProblemKind::RepairPaused,
                 Severity::Info,
@@ -405,7 +411,8 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
     problems
 }
 
-/// Returns the problems of one member, to which `pins` pins are allocated. It has a `remedy` if it lacks space.
+/// Returns the problems of one member, to which `pins` pins are allocated. It has a `remedy` if it
+/// lacks space.
 fn member_problems(
     member: &Member,
     pins: Option<u64>,
@@ -425,7 +432,8 @@ fn member_problems(
             format!("Peer {name} is offline for maintenance.")
         } else if is_stop_expected {
             format!(
-                "Peer {name} is drained and offline. Remove it with \"peers rm\" if it will not return."
+                "Peer {name} is drained and offline. Remove it with \"peers rm\" if it will not \
+                 return."
             )
         } else {
             format!(
@@ -485,8 +493,8 @@ fn member_problems(
         .filter(|gaps| !gaps.is_empty())
     {
         let message = format!(
-            "The MFS of {name} is replicated without {gaps}, because no online daemon has all of their blocks. Provide \
-             the content, or remove it with \"ipfs files rm\"."
+            "The MFS of {name} is replicated without {gaps}, because no online daemon has all of \
+             their blocks. Provide the content, or remove it with \"ipfs files rm\"."
         );
         problems.push(problem(
             ProblemKind::PinsFetching,
@@ -506,7 +514,8 @@ fn member_problems(
         .map(|report| &report.network_fault)
         .filter(|text| !text.is_empty())
     {
-        // The cluster still stores and replicates its pins, so this changes neither its state nor an exit code.
+        // The cluster still stores and replicates its pins, so this changes neither its state nor
+        // an exit code.
         let message = format!("The IPFS node of {name} is cut off from the IPFS network. {fault}");
         let cut_off = problem(ProblemKind::Other, Severity::Info, message, "");
         problems.push(HealthProblem {
@@ -552,8 +561,8 @@ fn member_problems(
         .is_some_and(|report| report.is_database_full)
     {
         let message = format!(
-            "The database of {name} is full, so the peer cannot record new pins. Free space on its disk, or raise \
-             datastore.lmdb.map_size_bytes."
+            "The database of {name} is full, so the peer cannot record new pins. Free space on \
+             its disk, or raise datastore.lmdb.map_size_bytes."
         );
         problems.push(problem(
             ProblemKind::DiskFull,
@@ -566,7 +575,8 @@ fn member_problems(
         let direction = if skew.0 < 0 { "behind" } else { "ahead of" };
         let seconds = skew.0.unsigned_abs() / 1_000_000_000;
         let message = format!(
-            "The clock of {name} is about {seconds} s {direction} this peer's clock. Synchronize both with NTP."
+            "The clock of {name} is about {seconds} s {direction} this peer's clock. Synchronize \
+             both with NTP."
         );
         problems.push(problem(
             ProblemKind::ClockSkew,
@@ -606,8 +616,8 @@ fn member_problems(
 fn space_problem(name: &str, used: u64, total: u64, remedy: SpaceRemedy) -> HealthProblem {
     if total == 0 {
         let message = format!(
-            "The IPFS repository of {name} is empty but has no space, so it gets no pins. Free space on its disk, or \
-             enlarge the disk."
+            "The IPFS repository of {name} is empty but has no space, so it gets no pins. Free \
+             space on its disk, or enlarge the disk."
         );
         return problem(
             ProblemKind::DiskFull,
@@ -636,8 +646,9 @@ fn space_problem(name: &str, used: u64, total: u64, remedy: SpaceRemedy) -> Heal
 
 /// Returns the problems of the block store of the member `name`.
 ///
-/// [`ProblemKind`] is released and cannot get new variants, so `DiskFull` stands for any problem of a disk. Damaged pins
-/// have no `pins` count, because the tracker already reports those of the pinset as failing.
+/// [`ProblemKind`] is released and cannot get new variants, so `DiskFull` stands for any problem of
+/// a disk. Damaged pins have no `pins` count, because the tracker already reports those of the
+/// pinset as failing.
 fn store_problems(name: &str, store: &StoreReport) -> Vec<HealthProblem> {
     let mut problems = Vec::new();
     let corrupt = counted(
@@ -647,8 +658,8 @@ fn store_problems(name: &str, store: &StoreReport) -> Vec<HealthProblem> {
     );
     if store.n_damaged_pins > 0 {
         let mut message = format!(
-            "{} blocks on {name}, which is fetching them again. If no other IPFS node has them, add the content \
-             again.",
+            "{} blocks on {name}, which is fetching them again. If no other IPFS node has them, \
+             add the content again.",
             counted(store.n_damaged_pins, "pin lacks", "pins lack")
         );
         if store.n_corrupt_blocks > 0 {
@@ -723,12 +734,14 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
     if replicas.n_unconfirmed > 0 {
         let unconfirmed = counted(replicas.n_unconfirmed, "older pin has", "older pins have");
         notes.push(format!(
-            "{unconfirmed} no confirmed replica, and the allocated peers are still looking for the content."
+            "{unconfirmed} no confirmed replica, and the allocated peers are still looking for \
+             the content."
         ));
     }
     if replicas.n_untrusted > 0 {
         notes.push(format!(
-            "{} replicas only on untrusted peers. Those count only with cluster.repair.count_untrusted_replicas.",
+            "{} replicas only on untrusted peers. Those count only with \
+             cluster.repair.count_untrusted_replicas.",
             counted(replicas.n_untrusted, "pin has", "pins have")
         ));
     }
@@ -752,8 +765,8 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
     }
     if !partial.is_empty() {
         notes.push(format!(
-"The replicas of {} are not confirmed, so more pins may lack replicas. Run ipfs-cluster-ctl audit to check \
-             them.",
+"The replicas of {} are not confirmed, so more pins may lack replicas. Run ipfs-cluster-ctl \
+ audit to check them.",
 enumerate(&partial)
 ));
     }

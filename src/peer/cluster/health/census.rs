@@ -1,7 +1,9 @@
-//! Counts the pins of each distinct allocation. The loss of a peer then needs one decision per allocation, not per pin.
+//! Counts the pins of each distinct allocation. The loss of a peer then needs one decision per
+//! allocation, not per pin.
 //!
-//! The census remembers the group of each pin under a keyed hash of its CID, in eight bytes. A write moves one pin from
-//! its old group to its new one. That is idempotent, so a scan and concurrent writes need no coordination.
+//! The census remembers the group of each pin under a keyed hash of its CID, in eight bytes. A
+//! write moves one pin from its old group to its new one. That is idempotent, so a scan and
+//! concurrent writes need no coordination.
 //!
 //! This module performs no I/O and reads no clock.
 
@@ -12,11 +14,13 @@ use std::sync::Arc;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Pin, PinType};
 
-/// Maximum number of distinct allocations. Pins with further allocations are reported as not checked.
+/// Maximum number of distinct allocations. Pins with further allocations are reported as not
+/// checked.
 const MAX_GROUPS: usize = 50_000;
 /// Above this number of distinct allocations, each keeps only one example.
 const MAX_GROUPS_WITH_ALL_EXAMPLES: usize = 1000;
-/// The low bits of an entry hold the number of a group. The same bits of the hash select the entry's bucket.
+/// The low bits of an entry hold the number of a group. The same bits of the hash select the
+/// entry's bucket.
 const GROUP_MASK: u64 = 0xffff;
 /// The group number of the pins that are not checked.
 const UNCHECKED: u16 = u16::MAX;
@@ -37,7 +41,8 @@ pub(super) enum Allocation {
 }
 
 impl Allocation {
-    /// Returns `None` for a pin that needs no replicas: an expired pin, or the root of a sharded pin.
+    /// Returns `None` for a pin that needs no replicas: an expired pin, or the root of a sharded
+    /// pin.
     pub(super) fn of(pin: &Pin, now: Time) -> Option<Self> {
         if pin.awaits_removal_at(now) || pin.pin_type == PinType::Meta {
             return None;
@@ -158,8 +163,8 @@ impl Census {
         }
     }
 
-    /// Returns whether another scan would improve the counts, because a group has lost all its examples or unchecked
-    /// pins would now fit.
+    /// Returns whether another scan would improve the counts, because a group has lost all its
+    /// examples or unchecked pins would now fit.
     pub(super) fn wants_scan(&self) -> bool {
         self.groups
             .iter()

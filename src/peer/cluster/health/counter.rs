@@ -1,4 +1,5 @@
-//! Keeps the census of the pinset up to date in the background, but only while somebody asks for the health summary.
+//! Keeps the census of the pinset up to date in the background, but only while somebody asks for
+//! the health summary.
 //!
 //! One task scans the pinset once, and then reads only the pins that are written.
 
@@ -32,7 +33,8 @@ const IDLE_FACTOR: u32 = 3;
 const RESCAN_FACTOR: u32 = 100;
 /// Number of written pins at which a pass starts without a request.
 const EAGER_WRITES: usize = 1024;
-/// Maximum number of written pins that wait for a pass. Above it, the pinset is counted from the start.
+/// Maximum number of written pins that wait for a pass. Above it, the pinset is counted from the
+/// start.
 const MAX_WRITES: usize = 100_000;
 /// Largest pinset whose first scan a request waits for.
 const MAX_AWAITED_PINS: u64 = 20_000;

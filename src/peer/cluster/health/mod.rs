@@ -1,4 +1,5 @@
-//! The health summary: one model of the cluster's health, which the REST API, the metrics and all clients show.
+//! The health summary: one model of the cluster's health, which the REST API, the metrics and all
+//! clients show.
 //!
 //! ```text
 //!   pinset events ─► counter ─► census (pins per allocation) ─┐
@@ -6,8 +7,8 @@
 //!   placement, consensus, monitor (who is online, quorum) ────┘
 //! ```
 //!
-//! `census`, `replicas` and `assess` are pure. Nothing is counted or requested until somebody asks for the summary.
-//! `docs/reference/health.md` and `docs/design/placement.md` describe the rules.
+//! `census`, `replicas` and `assess` are pure. Nothing is counted or requested until somebody asks
+//! for the summary. `docs/reference/health.md` and `docs/design/placement.md` describe the rules.
 
 mod assess;
 mod census;
@@ -130,7 +131,8 @@ impl Health {
         summary.await.map_err(internal_error)?
     }
 
-    /// Returns the pins whose content has not arrived on any peer yet. It waits longer for reports than the summary.
+    /// Returns the pins whose content has not arrived on any peer yet. It waits longer for reports
+    /// than the summary.
     pub(super) async fn never_stored(self: &Arc<Self>) -> Result<Vec<Cid>> {
         let asked = self.peers_to_ask();
         let this = Arc::clone(self);
@@ -142,7 +144,8 @@ impl Health {
             .map_err(internal_error)?
     }
 
-    /// Returns the online peers whose reports are wanted. A follower asks only itself, because the others refuse it.
+    /// Returns the online peers whose reports are wanted. A follower asks only itself, because the
+    /// others refuse it.
     fn peers_to_ask(&self) -> BTreeSet<PeerId> {
         let mut peers = BTreeSet::from([self.peer]);
         if !self.is_follower {

@@ -1,8 +1,9 @@
-//! Decides which pins are unavailable or under-replicated, from the pin counts and the members' reports.
+//! Decides which pins are unavailable or under-replicated, from the pin counts and the members'
+//! reports.
 //!
-//! A member confirms all pins that are allocated to it except those that its report lists. A member without a complete
-//! report confirms nothing. A pin needs as many replicas as in `audit`, but a first download that is still running does
-//! not make it under-replicated.
+//! A member confirms all pins that are allocated to it except those that its report lists. A member
+//! without a complete report confirms nothing. A pin needs as many replicas as in `audit`, but a
+//! first download that is still running does not make it under-replicated.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,7 +15,8 @@ use super::census::Allocation;
 /// Tells whether replicas on the given peers could be spread over more failure domains.
 pub(super) type CouldSpread<'a> = &'a dyn Fn(&[PeerId]) -> bool;
 
-/// The replica of a pin on one of its allocated peers. A peer that cannot be reached has lost it for the time being.
+/// The replica of a pin on one of its allocated peers. A peer that cannot be reached has lost it
+/// for the time being.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Holder {
     pub(super) replica: Replica,
@@ -35,7 +37,8 @@ impl Holder {
 pub(super) struct Affected {
     pub(super) n_pins: u64,
     pub(super) examples: Vec<Cid>,
-    /// The allocated peers that do not provide their replicas of these pins, each with one such replica.
+    /// The allocated peers that do not provide their replicas of these pins, each with one such
+    /// replica.
     pub(super) peers: BTreeMap<PeerId, Holder>,
 }
 
@@ -71,11 +74,13 @@ pub(super) struct Replicas {
     pub(super) fetching: Affected,
     /// The pins whose first download has failed.
     pub(super) never_stored: Affected,
-    /// The pins for every peer that one peer has never had, that another may have lost, and whose download has failed.
+    /// The pins for every peer that one peer has never had, that another may have lost, and whose
+    /// download has failed.
     pub(super) maybe_lost: Affected,
     /// The CIDs of `fetching` and `never_stored`, except those that a peer may once have had.
     pub(super) first_downloads: Vec<Cid>,
-    /// Number of pins without a confirmed replica that are older than their peers' records, and are being fetched.
+    /// Number of pins without a confirmed replica that are older than their peers' records, and are
+    /// being fetched.
     pub(super) n_unconfirmed: u64,
     /// Number of pins that only untrusted peers confirm.
     pub(super) n_untrusted: u64,
@@ -121,8 +126,9 @@ fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
     let has_failed = count(|holder| holder.has_failed) > 0;
     let has_enough_peers = holders.len() >= n_needed;
     if n_held + n_unknown == 0 {
-        // A peer that has never had the content may be the replacement of one that has lost all its disks. But a pin for
-        // every peer is not reallocated, and each member that joins later cannot tell whether anybody had it.
+        // A peer that has never had the content may be the replacement of one that has lost all its
+        // disks. But a pin for every peer is not reallocated, and each member that joins later
+        // cannot tell whether anybody had it.
         let is_new = count(|holder| holder.replica == Replica::Pending) > 0
             && (*allocation == Allocation::Everywhere || !may_have_had(holders));
         return match (is_new, has_failed) {
@@ -137,7 +143,8 @@ fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
             (false, false) => Verdict::Unconfirmed,
         };
     }
-    // No drain replaces the replicas of a pin for every peer, so the members that stay must have their own.
+    // No drain replaces the replicas of a pin for every peer, so the members that stay must have
+    // their own.
     let is_stranded = *allocation == Allocation::Everywhere
         && count(|holder| !holder.is_drained && !holder.replica.is_lacking()) == 0;
     let is_short =
@@ -187,7 +194,8 @@ impl Replicas {
             is_drained: false,
             is_trusted: false,
         };
-        // Anybody can become an untrusted peer, so a pin for every peer needs replicas on the trusted ones only.
+        // Anybody can become an untrusted peer, so a pin for every peer needs replicas on the
+        // trusted ones only.
         let trusted: Vec<PeerId> = facts
             .members
             .iter()

@@ -1,7 +1,7 @@
 //! Collects the members' reports about their daemons, disks, failing pins and unconfirmed replicas.
 //!
-//! Members are asked only when the health summary is requested. Each is asked in a task of its own, so a member that
-//! does not respond holds up neither the others nor the response.
+//! Members are asked only when the health summary is requested. Each is asked in a task of its own,
+//! so a member that does not respond holds up neither the others nor the response.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -33,7 +33,8 @@ use crate::pinset_sync::PinsetSync;
 /// A report is reused for this long, or for one ping interval if that is shorter.
 const MAX_REUSE: Duration = Duration::from_secs(5);
 
-/// How long a write may take to reach the other members. A report from that time may not include it.
+/// How long a write may take to reach the other members. A report from that time may not include
+/// it.
 const REPLICATION_DELAY: Duration = Duration::from_secs(1);
 
 /// A report that is older than this is ignored.
@@ -42,15 +43,17 @@ const MAX_AGE: Duration = Duration::from_secs(20);
 /// Timeout for the local IPFS daemon to report its size.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Timeout for a member's report. It exceeds [`DAEMON_TIMEOUT`], so that a frozen daemon is not taken for a frozen peer.
+/// Timeout for a member's report. It exceeds [`DAEMON_TIMEOUT`], so that a frozen daemon is not
+/// taken for a frozen peer.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// How long a peer waits for the changes that the caller has and that it lacks.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Largest pinset for which a Go peer or an older peer is asked for the pins that it lacks, because it reads the whole
-/// pinset to list them.
+/// Largest pinset for which a Go peer or an older peer is asked for the pins that it lacks, because
+/// it reads the whole pinset to list them.
 const MAX_PINS_FOR_GO_PEERS: u64 = 10_000;
-/// Such a peer does not say whether a download is its first. It is taken to be one if the pin is younger than this.
+/// Such a peer does not say whether a download is its first. It is taken to be one if the pin is
+/// younger than this.
 const MAX_FIRST_DOWNLOAD_AGE: time::Duration = time::Duration::from_mins(1);
 /// The statuses of a pin or unpin that has failed.
 const FAILED: TrackerStatus = TrackerStatus::PIN_ERROR.union(TrackerStatus::UNPIN_ERROR);
@@ -142,8 +145,8 @@ impl Reports {
         })
     }
 
-    /// Records a write to the pinset. Earlier reports are not reused, because a peer that has just been allocated a
-    /// pin would appear to hold it.
+    /// Records a write to the pinset. Earlier reports are not reused, because a peer that has just
+    /// been allocated a pin would appear to hold it.
     pub(super) fn on_change(&self) {
         *self.written_at.lock() = Some(Instant::now());
     }
@@ -217,7 +220,8 @@ impl Reports {
         report
     }
 
-    /// Asks those of `peers` whose reports are due, waits briefly for them, and forgets all other peers.
+    /// Asks those of `peers` whose reports are due, waits briefly for them, and forgets all other
+    /// peers.
     pub(super) async fn refresh(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
         let mut arrived = self.arrived.subscribe();
         self.start_requests(peers);
@@ -273,7 +277,8 @@ impl Reports {
         }
     }
 
-    /// Returns the time until which to wait for running requests, or `None` if there is nothing to wait for.
+    /// Returns the time until which to wait for running requests, or `None` if there is nothing to
+    /// wait for.
     fn wait_deadline(&self) -> Option<Instant> {
         let latest = self
             .slots
@@ -314,7 +319,8 @@ impl Reports {
         }))
     }
 
-    /// Returns another member's report. What a Go peer or an older peer does not report is assembled from other calls.
+    /// Returns another member's report. What a Go peer or an older peer does not report is
+    /// assembled from other calls.
     async fn request_remote(&self, peer: PeerId) -> Result<Report, rpc::Error> {
         let heads = encode_position(&Position {
             heads: self.consensus.dag_heads().unwrap_or_default(),
@@ -411,7 +417,8 @@ fn shortened(error: &str) -> String {
     cluster_compat::types::excerpt(error).into_owned()
 }
 
-/// Keeps the listed pins that are allocated to `peer`, and adds their allocations. Performs blocking I/O.
+/// Keeps the listed pins that are allocated to `peer`, and adds their allocations. Performs
+/// blocking I/O.
 fn with_allocations(
     pinset: &Pinset,
     peer: &PeerId,

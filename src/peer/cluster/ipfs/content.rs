@@ -1,4 +1,5 @@
-//! Serves stored content to clients of the REST API. A [`Reader`] assembles it from the blocks that [`Holders`] finds.
+//! Serves stored content to clients of the REST API. A [`Reader`] assembles it from the blocks that
+//! [`Holders`] finds.
 
 use std::sync::{Arc, OnceLock};
 
@@ -16,7 +17,8 @@ use crate::cluster::handles::Handles;
 use crate::cluster::pins::reader::PinReader;
 use crate::cluster::transfers::holding;
 
-/// Memory reserved for one request: the blocks that are read ahead, and the buffers towards the client.
+/// Memory reserved for one request: the blocks that are read ahead, and the buffers towards the
+/// client.
 const READ_BYTES: u64 = 8 << 20;
 
 /// The content of the cluster's daemons.
@@ -93,7 +95,8 @@ impl Content {
             format = ContentFormat::Blocks(vec![path.root]);
         }
         let mut reader = self.reader(path, pin, matches!(format, ContentFormat::Blocks(_)));
-        // Denied content stays pinned, so the operators must be able to archive it. An archive names no paths.
+        // Denied content stays pinned, so the operators must be able to archive it. An archive
+        // names no paths.
         if caller.is_none_or(|token| token.scope == Scope::Admin)
             && path.segments.is_empty()
             && matches!(

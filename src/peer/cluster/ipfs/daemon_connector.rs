@@ -20,7 +20,8 @@ use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::MemberClient;
 use crate::cluster::membership::peers::PeerDirectory;
 
-/// Maximum number of addresses of an untrusted member's IPFS daemon that the local daemon is asked to dial.
+/// Maximum number of addresses of an untrusted member's IPFS daemon that the local daemon is asked
+/// to dial.
 const MAX_UNTRUSTED_ADDRESSES: usize = 32;
 
 /// Minimum interval between two checks that the local daemon is connected to the members' daemons.
@@ -29,7 +30,8 @@ const DAEMON_CHECK_PAUSE: Duration = Duration::from_secs(5);
 /// Maximum number of members whose daemons are dialled at the same time.
 const MAX_CONCURRENT_DAEMON_DIALS: usize = 8;
 
-/// Maximum interval between those checks. A daemon loses its connections if it restarts or has too many.
+/// Maximum interval between those checks. A daemon loses its connections if it restarts or has too
+/// many.
 const DAEMON_CHECK_EVERY: Duration = Duration::from_secs(30);
 
 /// Maximum number of guessed addresses of one daemon.
@@ -73,8 +75,9 @@ impl DaemonConnector {
         })
     }
 
-    /// Connects the local IPFS daemon to the members' daemons after `connect_swarms_delay`. Missing connections are
-    /// restored periodically, when a member connects, and when content must move. A zero delay disables all this.
+    /// Connects the local IPFS daemon to the members' daemons after `connect_swarms_delay`. Missing
+    /// connections are restored periodically, when a member connects, and when content must move. A
+    /// zero delay disables all this.
     pub(crate) fn spawn_connect_swarms(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let delay = self.connect_swarms_delay;
@@ -96,8 +99,8 @@ impl DaemonConnector {
             });
     }
 
-    /// Connects the local IPFS daemon to the daemons of the trusted members that it is not connected to. Returns false
-    /// if there are no such members.
+    /// Connects the local IPFS daemon to the daemons of the trusted members that it is not
+    /// connected to. Returns false if there are no such members.
     async fn connect_missing_daemons(&self) -> bool {
         let mut members = self.consensus.peers().await.unwrap_or_default();
         members.retain(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
@@ -135,7 +138,8 @@ impl DaemonConnector {
                 };
                 debug!(target: "ipfshttp", "connecting to the daemon of {peer}: {cause}");
             }
-            // There are no addresses if the member or its daemon is offline, which is logged elsewhere.
+            // There are no addresses if the member or its daemon is offline, which is logged
+            // elsewhere.
             if !addresses.is_empty() {
                 self.record_failure(peer);
             }
@@ -160,7 +164,8 @@ impl DaemonConnector {
         Ok(())
     }
 
-    /// Counts a failure to connect to a member's daemon. The first ones are retried soon, and then logged once.
+    /// Counts a failure to connect to a member's daemon. The first ones are retried soon, and then
+    /// logged once.
     fn record_failure(&self, peer: PeerId) {
         let n_failures = *self
             .failures
@@ -172,9 +177,9 @@ impl DaemonConnector {
             0..WARN_AFTER_FAILURES => self.connect_daemons.notify_one(),
             WARN_AFTER_FAILURES => warn!(
                 target: "ipfshttp",
-                "the IPFS daemon cannot connect to that of member {peer}. Either the IPFS port (4001 by default) is \
-                 blocked, or one node is private and the other is public or has another swarm.key. A public node \
-                 serves the cluster's content to anyone"
+                "the IPFS daemon cannot connect to that of member {peer}. Either the IPFS port \
+                 (4001 by default) is blocked, or one node is private and the other is public or \
+                 has another swarm.key. A public node serves the cluster's content to anyone"
             ),
             _ => {}
         }
@@ -187,7 +192,8 @@ impl DaemonConnector {
                 tokio::time::sleep(delay).await;
                 let mut others = this.consensus.peers().await.unwrap_or_default();
                 others.retain(|peer| *peer != this.peer);
-                // Asking every member for its addresses is needless if all daemons are connected already.
+                // Asking every member for its addresses is needless if all daemons are connected
+                // already.
                 if others.is_empty()
                     || this.retain_unconnected(&mut others).await.is_err()
                     || !others.is_empty()
@@ -197,8 +203,8 @@ impl DaemonConnector {
             });
     }
 
-    /// Connects the local IPFS daemon to the members' daemons. Trusted members go first, because an untrusted member
-    /// may list addresses that never respond.
+    /// Connects the local IPFS daemon to the members' daemons. Trusted members go first, because an
+    /// untrusted member may list addresses that never respond.
     async fn connect_swarms(&self) {
         let connect = |addr: Multiaddr| async move {
             if let Err(cause) = self.ipfs.swarm_connect(&addr).await {
@@ -229,8 +235,9 @@ impl DaemonConnector {
     }
 }
 
-/// Combines a daemon's ports with IP addresses of its cluster peer that the daemon does not list. A daemon in a container
-/// knows only the container's address, although its port may be published on the machine.
+/// Combines a daemon's ports with IP addresses of its cluster peer that the daemon does not list. A
+/// daemon in a container knows only the container's address, although its port may be published on
+/// the machine.
 fn guessed_addresses(listed: &[Multiaddr], ips: impl Iterator<Item = IpAddr>) -> Vec<Multiaddr> {
     let mut guessed = Vec::new();
     for ip in ips.map(Protocol::from).filter(|ip| {

@@ -29,7 +29,8 @@ use crate::cluster::membership::members::MemberClient;
 use crate::cluster::pins::allocate::PING;
 use crate::cluster::transfers::{Transfer, Transfers, holding};
 
-/// The commands that a trusted peer may run on this peer's daemon with any options. None of them changes anything.
+/// The commands that a trusted peer may run on this peer's daemon with any options. None of them
+/// changes anything.
 const COMMANDS: [&str; 13] = [
     "block/get",
     "block/stat",
@@ -57,7 +58,8 @@ const DOWNLOADS: [&str; 7] = [
     "refs",
 ];
 
-/// The only request for the daemon's configuration that is allowed, because other sections contain secrets.
+/// The only request for the daemon's configuration that is allowed, because other sections contain
+/// secrets.
 const IMPORT_SETTINGS: &str = "config?arg=Import";
 
 /// The response headers that describe a command's output.
@@ -68,10 +70,12 @@ const HEADERS: [&str; 4] = [
     "x-content-length",
 ];
 
-/// The size of the largest block that is read for a client. It is twice what IPFS nodes can exchange.
+/// The size of the largest block that is read for a client. It is twice what IPFS nodes can
+/// exchange.
 const MAX_BLOCK_BYTES: usize = 8 << 20;
 
-/// Delay before the empty block is stored for a read. All reads that start meanwhile share one request.
+/// Delay before the empty block is stored for a read. All reads that start meanwhile share one
+/// request.
 const EMPTY_BLOCK_DELAY: Duration = Duration::from_secs(1);
 
 /// Access to the IPFS daemons of the cluster.
@@ -112,7 +116,8 @@ impl Daemons {
         })
     }
 
-    /// Returns this peer, followed by the trusted peers that are online. A follower returns only itself.
+    /// Returns this peer, followed by the trusted peers that are online. A follower returns only
+    /// itself.
     pub(crate) fn peers(&self) -> Vec<PeerId> {
         let online = self
             .monitor
@@ -125,8 +130,8 @@ impl Daemons {
         std::iter::once(self.peer).chain(others).collect()
     }
 
-    /// Makes sure in the background that the local daemon can fetch content from the other daemons: it connects to them,
-    /// and gets the empty block, which they never send.
+    /// Makes sure in the background that the local daemon can fetch content from the other daemons:
+    /// it connects to them, and gets the empty block, which they never send.
     pub(crate) fn prepare_read(self: &Arc<Self>) {
         if self.is_preparing.swap(true, Ordering::Relaxed) {
             return;
@@ -209,7 +214,8 @@ impl Daemons {
                 Err(cause) => DaemonResponse::Failure(cause.message),
             });
         }
-        // This is the only form of `files/stat` that is allowed, because others could read the daemon's MFS.
+        // This is the only form of `files/stat` that is allowed, because others could read the
+        // daemon's MFS.
         if let Some(cid) = wire::daemon::parse_size_query(command) {
             return match self.ipfs.stored_size_of(&cid).await {
                 Ok(size) => {
@@ -272,7 +278,8 @@ impl Daemons {
             .boxed()
     }
 
-    /// Returns whether some daemon has all blocks of a DAG, or with `is_direct` its root block. Nothing is fetched.
+    /// Returns whether some daemon has all blocks of a DAG, or with `is_direct` its root block.
+    /// Nothing is fetched.
     pub(crate) async fn find_content(&self, cid: Cid, is_direct: bool) -> ContentState {
         // Kubo's `dag/stat` fails for a DAG of zero bytes.
         let command = if is_direct || ipld::hash::verify(&cid, &[]).is_ok() {
@@ -348,7 +355,8 @@ impl BlockReader for Arc<Daemons> {
     }
 }
 
-/// Converts a daemon's failure to an error that has the daemon's own message, which Kubo's clients compare.
+/// Converts a daemon's failure to an error that has the daemon's own message, which Kubo's clients
+/// compare.
 pub(crate) fn daemon_error(cause: kubo::Error) -> Error {
     match cause {
         kubo::Error::Daemon { message, .. } => Error::internal(message),

@@ -1,12 +1,14 @@
-//! Protects the content of many new pins with one GC lock, so that a pin is acknowledged without a request to the daemon.
+//! Protects the content of many new pins with one GC lock, so that a pin is acknowledged without a
+//! request to the daemon.
 //!
 //! ```text
 //!   take the GC lock ─► pins arrive, and the tracker pins them ─► one temporary pin for the rest ─► release the lock
 //!   └──────────────── one window, of at most a second ──────────┘
 //! ```
 //!
-//! If the peer crashes during a window, the daemon releases the lock, and the content that the tracker has not pinned yet
-//! is unprotected. A clean stop closes the window with its temporary pin.
+//! If the peer crashes during a window, the daemon releases the lock, and the content that the
+//! tracker has not pinned yet is unprotected. A clean stop closes the window with its temporary
+//! pin.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,14 +28,15 @@ use tracker::Tracker;
 use crate::cluster::handles::Handles;
 use crate::cluster::writes::pending::PendingWrites;
 
-/// How long a window accepts pins. A garbage collection waits for it, and blocks all pins in the daemon meanwhile.
+/// How long a window accepts pins. A garbage collection waits for it, and blocks all pins in the
+/// daemon meanwhile.
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// Interval at which a window checks whether it is still needed.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// How long after the start of a window its pins wait for the lock. It takes longer only if the daemon hangs, or if a
-/// garbage collection was requested before the pin.
+/// How long after the start of a window its pins wait for the lock. It takes longer only if the
+/// daemon hangs, or if a garbage collection was requested before the pin.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// How long the request for the lock stays open.
@@ -84,7 +87,8 @@ struct Root {
     is_complete: bool,
 }
 
-/// What the daemon has of a root: the whole DAG and its approximate size, or with `None` only the root block.
+/// What the daemon has of a root: the whole DAG and its approximate size, or with `None` only the
+/// root block.
 type Local = (Cid, Option<u64>);
 
 impl Window {
@@ -104,7 +108,8 @@ impl Window {
             .is_some_and(|roots| roots.len() < MAX_ROOTS)
     }
 
-    /// Adds a DAG whose blocks were all stored since [`GcWindows::held`] returned. Returns false if it is too late.
+    /// Adds a DAG whose blocks were all stored since [`GcWindows::held`] returned. Returns false if
+    /// it is too late.
     pub(crate) fn add_stored(&self, cid: Cid) -> bool {
         self.push(Root {
             cid,
@@ -127,7 +132,8 @@ impl GcWindows {
         })
     }
 
-    /// Protects whatever the daemon has of a pin's content. Returns false if the daemon offers no GC lock.
+    /// Protects whatever the daemon has of a pin's content. Returns false if the daemon offers no
+    /// GC lock.
     pub(crate) async fn add(self: &Arc<Self>, pin: &Pin) -> bool {
         loop {
             let (window, lock) = self.open().await;
@@ -224,15 +230,18 @@ impl GcWindows {
             }
         }
         let roots = window.roots.lock().take().unwrap_or_default();
-        // A daemon that has not granted the lock is down or busy. The tracker pins the content as soon as it can.
+        // A daemon that has not granted the lock is down or busy. The tracker pins the content as
+        // soon as it can.
         if lock.is_held()
             && let Err(cause) = self.close(lock, roots).await
         {
-            warn!(target: "cluster", "the content of new pins is not protected from garbage collection until the IPFS daemon has pinned it: {cause}");
+            warn!(target: "cluster", "the content of new pins is not protected from garbage \
+                collection until the IPFS daemon has pinned it: {cause}");
         }
     }
 
-    /// Returns whether the pinset needs a root, or is about to, and the tracker has not pinned it yet.
+    /// Returns whether the pinset needs a root, or is about to, and the tracker has not pinned it
+    /// yet.
     fn is_exposed(&self, root: &Root) -> bool {
         self.pending.is_expected(&root.cid)
             || self.pinset.get(&root.cid).map_or(true, |pin| {

@@ -1,11 +1,12 @@
 //! Finds the blocks of one request on the daemons of the cluster.
 //!
-//! Each block is asked of the daemon that had the previous one, and then of the others. A download therefore continues when a
-//! holder fails, and can span the shards of a sharded pin.
+//! Each block is asked of the daemon that had the previous one, and then of the others. A download
+//! therefore continues when a holder fails, and can span the shards of a sharded pin.
 //!
-//! - Daemons are asked offline. Only a block of a pin is fetched, by the local daemon, because Go peers and untrusted
-//!   peers cannot be asked.
-//! - Each read runs in its own task, so a client that stops reading holds no stream to another peer.
+//! - Daemons are asked offline. Only a block of a pin is fetched, by the local daemon, because Go
+//!   peers and untrusted peers cannot be asked.
+//! - Each read runs in its own task, so a client that stops reading holds no stream to another
+//!   peer.
 
 #[cfg(test)]
 mod tests;
@@ -58,7 +59,8 @@ pub(crate) trait BlockReader: Send + Sync {
     }
 }
 
-/// The blocks of a request that are known to be pinned, and that the local daemon may therefore fetch.
+/// The blocks of a request that are known to be pinned, and that the local daemon may therefore
+/// fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fetchable {
     Nothing,
@@ -71,7 +73,8 @@ type Read = Shared<BoxFuture<'static, Result<Bytes, read::Error>>>;
 /// The [`BlockSource`] of one request.
 pub(crate) struct Holders {
     search: Arc<Search>,
-    /// The latest reads, the newest last. Dropping one cancels it. The lock is never held across an await.
+    /// The latest reads, the newest last. Dropping one cancels it. The lock is never held across an
+    /// await.
     recent: Mutex<VecDeque<(Cid, Read)>>,
     tasks: Tasks,
 }
@@ -149,7 +152,8 @@ impl BlockSource for Holders {
 
 struct Search {
     daemons: Arc<dyn BlockReader>,
-    /// The locations, with the one that had the latest block first. The lock is never held across an await.
+    /// The locations, with the one that had the latest block first. The lock is never held across
+    /// an await.
     order: Mutex<Vec<Location>>,
     fetchable: Fetchable,
 }
@@ -170,7 +174,8 @@ impl Search {
                 Ok(Some(None)) | Err(_) => {}
                 Ok(None) if is_pinned => {
                     return Err(read::Error::Message(format!(
-                        "no online peer has the block {cid} of this pin; \"why\" shows the peers that should have it"
+                        "no online peer has the block {cid} of this pin; \"why\" shows the peers \
+                         that should have it"
                     )));
                 }
                 Ok(None) => return Err(read::Error::NotFound(cid)),
@@ -201,7 +206,8 @@ impl Search {
                 |cause| debug!(target: "cluster", "reading {cid} from {location:?}: {cause}"),
             )
             .ok()?;
-        // Kubo does not verify what it reads from its disk. A hash function that only Kubo has cannot be checked.
+        // Kubo does not verify what it reads from its disk. A hash function that only Kubo has
+        // cannot be checked.
         if in_process.is_none()
             && let Err(Some(_)) = ipld::hash::verify(&cid, &block)
         {

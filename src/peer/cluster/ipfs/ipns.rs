@@ -1,11 +1,12 @@
 //! Keeps IPNS records pointing at the current versions of published names.
 //!
-//! The peer only calls `key/list`, `name/publish` and `routing/get`, so the keys stay in its daemon's keystore. The daemon renews the
-//! records.
+//! The peer only calls `key/list`, `name/publish` and `routing/get`, so the keys stay in its
+//! daemon's keystore. The daemon renews the records.
 //!
-//! A record's sequence number is the stamp of its version. Members that hold the same key therefore agree on the order
-//! of their records, and a daemon that has lost its last record does not start again at zero. A member never replaces
-//! a record whose number can be the stamp of a later version. It reports that it lags instead.
+//! A record's sequence number is the stamp of its version. Members that hold the same key therefore
+//! agree on the order of their records, and a daemon that has lost its last record does not start
+//! again at zero. A member never replaces a record whose number can be the stamp of a later
+//! version. It reports that it lags instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,9 +29,11 @@ use tracing::{info, warn};
 /// Pause after the first failure. It doubles with each further one, and a success resets it.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
-/// Interval at which an unchanged version is published again, in case the daemon's key or record was replaced.
+/// Interval at which an unchanged version is published again, in case the daemon's key or record
+/// was replaced.
 const REFRESH_EVERY: Duration = Duration::from_secs(3600);
-/// A sequence number this far ahead of the clock is no stamp, even if a clock is wrong. It is a year in microseconds.
+/// A sequence number this far ahead of the clock is no stamp, even if a clock is wrong. It is a
+/// year in microseconds.
 const MAX_STAMP_LEAD: u64 = 365 * 86_400 * 1_000_000;
 
 /// The current version of each name, or `None` while the peer does not know the pinset.
@@ -60,7 +63,8 @@ struct Record {
 }
 
 impl Record {
-    /// Reads the protobuf fields `value` and `sequence`. The daemon has verified them against the signed data.
+    /// Reads the protobuf fields `value` and `sequence`. The daemon has verified them against the
+    /// signed data.
     fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields::new(bytes);
         let mut record = Self::default();
@@ -76,8 +80,8 @@ impl Record {
         Some(record)
     }
 
-    /// Fails unless the daemon may choose the sequence number for `target` itself. It keeps the number of a record with
-    /// the same value, and outbids any other.
+    /// Fails unless the daemon may choose the sequence number for `target` itself. It keeps the
+    /// number of a record with the same value, and outbids any other.
     fn check_replaceable(&self, target: Target, now_micros: u64) -> Result<(), String> {
         let is_same =
             self.sequence >= target.sequence && self.value == format!("/ipfs/{}", target.cid);
@@ -85,8 +89,8 @@ impl Record {
             return Ok(());
         }
         Err(format!(
-            "this peer lags behind: the record stands for a later version than {}, and stays as it is. If the \
-             record was published by hand, publish a version or roll back",
+            "this peer lags behind: the record stands for a later version than {}, and stays as \
+             it is. If the record was published by hand, publish a version or roll back",
             target.cid
         ))
     }
@@ -113,7 +117,8 @@ pub(crate) struct Key {
     pub(crate) id: String,
 }
 
-/// Publishes the IPNS records of the names in `ipfs_connector.names.ipns_keys`, with one task for each.
+/// Publishes the IPNS records of the names in `ipfs_connector.names.ipns_keys`, with one task for
+/// each.
 pub(crate) struct IpnsPublisher {
     ipfs: kubo::Client,
     tasks: Tasks,
@@ -153,7 +158,8 @@ impl IpnsPublisher {
         name
     }
 
-    /// Describes the records that cannot be published, for the health summary. Empty if there are none.
+    /// Describes the records that cannot be published, for the health summary. Empty if there are
+    /// none.
     pub(crate) fn fault(&self) -> String {
         let statuses = self.statuses.lock();
         let failed = statuses
@@ -233,8 +239,8 @@ impl IpnsPublisher {
         let Some(target @ Target { cid, sequence }) = target else {
             return Ok(());
         };
-        // The content may be on other members only, so it is not resolved. A daemon without DHT peers stores the record,
-        // and announces it later.
+        // The content may be on other members only, so it is not resolved. A daemon without DHT
+        // peers stores the record, and announces it later.
         let command = format!(
             "name/publish?arg={}&key={}&ttl={}&resolve=false&allow-offline=true",
             escape(&format!("/ipfs/{cid}")),

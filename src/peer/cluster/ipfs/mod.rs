@@ -1,4 +1,5 @@
-//! The members' IPFS daemons: their connections, repositories, temporary pins, MFS and IPNS records.
+//! The members' IPFS daemons: their connections, repositories, temporary pins, MFS and IPNS
+//! records.
 
 pub(super) mod content;
 pub(super) mod daemon_connector;

@@ -20,8 +20,8 @@ use crate::cluster::reports::diagnostics::UNSUPPORTED_BY_GO_PEER;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
-/// Lists and removes orphans (daemon pins that the pinset does not allocate to their peer) on this peer and on other
-/// members.
+/// Lists and removes orphans (daemon pins that the pinset does not allocate to their peer) on this
+/// peer and on other members.
 pub(crate) struct Orphans {
     peer: PeerId,
     config: Arc<config::Cluster>,
@@ -49,8 +49,9 @@ impl Orphans {
         })
     }
 
-    /// Lists the orphans (daemon pins that are not allocated to their peer) of all members, or of this peer if `local`
-    /// is set. If `wanted` asks for removal, those that the cluster itself pinned are unpinned.
+    /// Lists the orphans (daemon pins that are not allocated to their peer) of all members, or of
+    /// this peer if `local` is set. If `wanted` asks for removal, those that the cluster itself
+    /// pinned are unpinned.
     pub(crate) fn orphans_of_members(
         self: &Arc<Self>,
         wanted: Wanted,
@@ -86,8 +87,9 @@ impl Orphans {
         stream::once(rows).flatten().boxed()
     }
 
-    /// Lists or removes the daemon pins that are not allocated to this peer. Removal first waits for all acknowledged
-    /// writes, because an outdated pinset could lack a CID that the cluster has pinned again.
+    /// Lists or removes the daemon pins that are not allocated to this peer. Removal first waits
+    /// for all acknowledged writes, because an outdated pinset could lack a CID that the cluster
+    /// has pinned again.
     pub(crate) fn own_orphans(
         self: &Arc<Self>,
         wanted: Wanted,
@@ -111,8 +113,8 @@ impl Orphans {
         stream::once(rows).try_flatten().boxed()
     }
 
-    /// Lists or removes the daemon pins of one member that are not allocated to it. A failure is returned as a row with
-    /// an error.
+    /// Lists or removes the daemon pins of one member that are not allocated to it. A failure is
+    /// returned as a row with an error.
     fn orphans_of(self: &Arc<Self>, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
         let peername = self.placement.membership().name_of(&peer);
         let error_row = {

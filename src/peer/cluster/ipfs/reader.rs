@@ -1,4 +1,5 @@
-//! Describes, lists and streams content in the forms of the REST API. It runs the same code as the embedded node's gateway.
+//! Describes, lists and streams content in the forms of the REST API. It runs the same code as the
+//! embedded node's gateway.
 
 #[cfg(test)]
 mod tests;
@@ -23,11 +24,12 @@ use ipld::read::{BlockSource, Error, Filter, Source, tar, tree, unixfs};
 
 /// Number of entries of a directory, or of listed blocks, that are read at a time.
 const CONCURRENT_READS: usize = 8;
-/// Maximum number of blocks in long identity CIDs that a request remembers. Each has at most 128 bytes.
+/// Maximum number of blocks in long identity CIDs that a request remembers. Each has at most 128
+/// bytes.
 const MAX_INLINED: usize = 16_384;
 
-/// What a request reads, and from where. It asks only for the root of the path, for blocks that it reaches from there by
-/// links, and for those that [`ContentFormat::Blocks`] lists.
+/// What a request reads, and from where. It asks only for the root of the path, for blocks that it
+/// reaches from there by links, and for those that [`ContentFormat::Blocks`] lists.
 pub(super) struct Reader {
     pub(super) blocks: Arc<dyn BlockSource>,
     pub(super) path: ContentPath,
@@ -133,7 +135,8 @@ impl Reader {
                 Ok(items(tar::pack(source, entry, root_name, times)))
             }
             ContentFormat::Car => {
-                // The header needs no block, so a missing root would otherwise be noticed only after the response began.
+                // The header needs no block, so a missing root would otherwise be noticed only
+                // after the response began.
                 source.block(cid).await.map_err(api_error)?;
                 let spec = ExportSpec {
                     root: cid,
@@ -165,10 +168,12 @@ impl Reader {
     }
 }
 
-/// Adds to a [`BlockSource`] the blocks that are inlined in identity CIDs, which daemons do not store.
+/// Adds to a [`BlockSource`] the blocks that are inlined in identity CIDs, which daemons do not
+/// store.
 struct Blocks {
     blocks: Arc<dyn BlockSource>,
-    /// The blocks of identity CIDs that are too long for `Cid`. The lock is never held across an await.
+    /// The blocks of identity CIDs that are too long for `Cid`. The lock is never held across an
+    /// await.
     inlined: parking_lot::Mutex<HashMap<Cid, Bytes>>,
 }
 

@@ -1,4 +1,5 @@
-//! Garbage collection and repository sizes of the members' IPFS daemons. Go: `cluster.go`, `RepoGC`.
+//! Garbage collection and repository sizes of the members' IPFS daemons. Go: `cluster.go`,
+//! `RepoGC`.
 
 use std::sync::Arc;
 
@@ -35,8 +36,8 @@ impl Repos {
         })
     }
 
-    /// Runs garbage collection on the daemons of the trusted members one at a time, and on those of untrusted members
-    /// in parallel. A member's failure is reported in its row of the response.
+    /// Runs garbage collection on the daemons of the trusted members one at a time, and on those of
+    /// untrusted members in parallel. A member's failure is reported in its row of the response.
     pub(crate) async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
         let own = self.peer;
         if local {
@@ -76,7 +77,8 @@ impl Repos {
         Ok(all)
     }
 
-    /// Runs garbage collection on one member's IPFS daemon. Returns `None` if the member refuses the call.
+    /// Runs garbage collection on one member's IPFS daemon. Returns `None` if the member refuses
+    /// the call.
     async fn gc_member(&self, peer: PeerId) -> Option<(PeerId, Result<RepoGc, String>)> {
         if peer == self.peer {
             return Some((peer, self.gc_local().await.map_err(|cause| cause.message)));
@@ -112,8 +114,8 @@ impl Repos {
         Ok(wire::gc::decode(&reply, peer)?)
     }
 
-    /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails only if all of them
-    /// do.
+    /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails
+    /// only if all of them do.
     pub(crate) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
         let members = self.consensus.peers().await.map_err(internal_error)?;
         let requests = members

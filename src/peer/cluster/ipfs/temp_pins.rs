@@ -13,7 +13,8 @@ use crate::cluster::pins::reader::PinReader;
 use crate::cluster::writes::pending::PendingWrites;
 use crate::pinset_sync::PinsetSync;
 
-/// Minimum time between two checks. Each finished pin makes its temporary pin due, and a check is a request to the daemon.
+/// Minimum time between two checks. Each finished pin makes its temporary pin due, and a check is a
+/// request to the daemon.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 
 /// Releases temporary pins that are no longer needed.
@@ -40,8 +41,8 @@ impl TempPinReleaser {
         })
     }
 
-    /// Starts the task that releases temporary pins: those of abandoned uploads, those whose content the IPFS daemon
-    /// has pinned, and at startup those left behind by a crash.
+    /// Starts the task that releases temporary pins: those of abandoned uploads, those whose
+    /// content the IPFS daemon has pinned, and at startup those left behind by a crash.
     pub(crate) fn spawn_releases(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let stop = self.tasks.token();
@@ -61,7 +62,8 @@ impl TempPinReleaser {
         });
     }
 
-    /// Whether a temporary pin is still needed, because one of the pins that it protects is not safely stored yet.
+    /// Whether a temporary pin is still needed, because one of the pins that it protects is not
+    /// safely stored yet.
     async fn is_needed(&self, temp_pin: &DueTempPin) -> bool {
         let mut has_absent_pins = false;
         for cid in &temp_pin.pins {
@@ -72,7 +74,8 @@ impl TempPinReleaser {
                 _ => return true,
             }
         }
-        // A peer that does not know the pinset cannot tell an abandoned upload from a pin that it has yet to hear of.
+        // A peer that does not know the pinset cannot tell an abandoned upload from a pin that it
+        // has yet to hear of.
         has_absent_pins && (temp_pin.is_submitted || !self.sync.is_synced())
     }
 
@@ -89,8 +92,8 @@ impl TempPinReleaser {
         }
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
         let is_safe = match pin.is_remote(peer) {
-            // The temporary pin may protect the only replica, so it stays until the allocated peers confirm that they
-            // have the content.
+            // The temporary pin may protect the only replica, so it stays until the allocated peers
+            // confirm that they have the content.
             true => tracker.retention_of(pin).await.is_none(),
             false => ipfs
                 .pin_ls_cid(cid, depth)

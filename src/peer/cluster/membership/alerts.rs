@@ -14,11 +14,12 @@ use super::members::MemberClient;
 use crate::cluster::feed::Feed;
 use crate::cluster::handles::Handles;
 
-/// Maximum number of alerts about trusted peers. The whole list is cleared when it is exceeded. Go: `cluster.go`,
-/// `maxAlerts`.
+/// Maximum number of alerts about trusted peers. The whole list is cleared when it is exceeded. Go:
+/// `cluster.go`, `maxAlerts`.
 const MAX_ALERTS: usize = 1000;
 
-/// Maximum number of additional alerts about untrusted peers. At the limit, a new alert replaces the oldest.
+/// Maximum number of additional alerts about untrusted peers. At the limit, a new alert replaces
+/// the oldest.
 const MAX_UNTRUSTED_ALERTS: usize = 256;
 
 /// Keeps the recent alerts in memory.
@@ -44,8 +45,8 @@ impl Alerts {
         })
     }
 
-    /// Starts the task that records alerts. A peer in follower mode ignores alerts. Replica repair does not depend on
-    /// alerts, because [`crate::placement`] has its own failure detector.
+    /// Starts the task that records alerts. A peer in follower mode ignores alerts. Replica repair
+    /// does not depend on alerts, because [`crate::placement`] has its own failure detector.
     pub(crate) fn spawn_alerts(self: &Arc<Self>, mut alerts: mpsc::Receiver<Alert>) {
         let this = Arc::clone(self);
         let stop = self.tasks.token();

@@ -1,7 +1,8 @@
 //! Keeps this peer connected to the other members.
 //!
-//! A reconciliation loop compares the members with the open connections. It dials each missing member with backoff, at
-//! the known addresses and at those that other members know, and logs the members that stay unreachable.
+//! A reconciliation loop compares the members with the open connections. It dials each missing
+//! member with backoff, at the known addresses and at those that other members know, and logs the
+//! members that stay unreachable.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -26,11 +27,12 @@ use tracing::{info, warn};
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
 use crate::cluster::handles::Handles;
 
-/// How long a newly connected peer counts as a member before its first ping arrives. Go: `cluster.go`, `pstoreman`.
+/// How long a newly connected peer counts as a member before its first ping arrives. Go:
+/// `cluster.go`, `pstoreman`.
 pub(crate) const NEW_PEER_LIFETIME: Duration = Duration::from_secs(30);
 
-/// Maximum number of addresses to dial when a member returns its list of peers. The remaining peers are found through
-/// the DHT.
+/// Maximum number of addresses to dial when a member returns its list of peers. The remaining peers
+/// are found through the DHT.
 const MAX_DIALED_ADDRESSES: usize = 128;
 
 /// Timeout for connecting to the members that one peer knows.
@@ -49,7 +51,8 @@ const LEARN_TIMEOUT: Duration = Duration::from_secs(3);
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// A member that has been unreachable for the first duration is dialled with the second as its backoff.
+/// A member that has been unreachable for the first duration is dialled with the second as its
+/// backoff.
 const LONG_OFFLINE_AFTER: Duration = Duration::from_mins(10);
 const LONG_OFFLINE_BACKOFF: Duration = Duration::from_mins(1);
 
@@ -92,7 +95,8 @@ impl Connector {
         usize::try_from(self.config.connection_manager.low_water).unwrap_or(0)
     }
 
-    /// Dials known peers until there are `wanted` connections. Newly connected peers count as members immediately.
+    /// Dials known peers until there are `wanted` connections. Newly connected peers count as
+    /// members immediately.
     pub(crate) async fn connect_to_known_peers(&self, wanted: usize) {
         match self.network.bootstrap(wanted).await {
             Ok(dialed) => {
@@ -105,8 +109,9 @@ impl Connector {
         }
     }
 
-    /// Connects to all members that `peer` knows. Otherwise two peers that joined through the same member could not
-    /// reach each other until the DHT finds them, and the Raft leader could not reach the peer that it is adding.
+    /// Connects to all members that `peer` knows. Otherwise two peers that joined through the same
+    /// member could not reach each other until the DHT finds them, and the Raft leader could not
+    /// reach the peer that it is adding.
     pub(crate) async fn connect_to_members_of(&self, peer: PeerId) {
         let connected = async {
             let others = self.learn_addresses(peer, |_| true).await;
@@ -116,7 +121,8 @@ impl Connector {
                 })
                 .await;
         };
-        // A timeout is not an error, because the reconciliation loop connects to the remaining members.
+        // A timeout is not an error, because the reconciliation loop connects to the remaining
+        // members.
         let _ = tokio::time::timeout(CONNECT_TIMEOUT, connected).await;
     }
 
@@ -188,7 +194,8 @@ impl Connector {
             if connected.len() >= self.low_water().max(1) {
                 return Vec::new();
             }
-            // A CRDT cluster has no list of members, and a peer that is cut off stops counting as one.
+            // A CRDT cluster has no list of members, and a peer that is cut off stops counting as
+            // one.
             let mut heard = self.monitor.last_received(PING);
             let oldest = Time::now().unix_nanos() - MAX_SILENCE_NANOS;
             heard.retain(|(peer, at)| *at > oldest && !connected.contains(peer));
@@ -209,7 +216,8 @@ impl Connector {
         let mut backoff = MIN_BACKOFF;
         let mut has_warned = false;
         loop {
-            // The addresses must outlast a long partition. Each has a peer ID, so storing it cannot fail.
+            // The addresses must outlast a long partition. Each has a peer ID, so storing it cannot
+            // fail.
             if !self.was_removed(peer).await {
                 last_known
                     .iter()
@@ -243,7 +251,8 @@ impl Connector {
         }
     }
 
-    /// Returns whether a peer that is being dialled has been removed. The loop notices that only at its next tick.
+    /// Returns whether a peer that is being dialled has been removed. The loop notices that only at
+    /// its next tick.
     async fn was_removed(&self, peer: PeerId) -> bool {
         if self.consensus.can_remove() {
             self.consensus
@@ -258,7 +267,8 @@ impl Connector {
         }
     }
 
-    /// Asks `source` for the addresses of its members, stores those of the `wanted` ones, and returns these members.
+    /// Asks `source` for the addresses of its members, stores those of the `wanted` ones, and
+    /// returns these members.
     async fn learn_addresses(
         &self,
         source: PeerId,

@@ -1,7 +1,8 @@
 //! Asks Go members to pin again what their daemons have lost.
 //!
-//! A Go peer that replays the history unpins everything that was ever removed and pinned again. By itself it notices
-//! only after `pin_recover_interval`, and a garbage collection before that deletes the content.
+//! A Go peer that replays the history unpins everything that was ever removed and pinned again. By
+//! itself it notices only after `pin_recover_interval`, and a garbage collection before that
+//! deletes the content.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,8 @@ const MAX_PER_ROUND: usize = 1000;
 /// Pause between two requests to recover a pin.
 const RECOVER_PAUSE: Duration = Duration::from_millis(10);
 
-/// A Go peer reads its whole pinset for each round, so a round is followed by this multiple of the time that it took.
+/// A Go peer reads its whole pinset for each round, so a round is followed by this multiple of the
+/// time that it took.
 const IDLE_FACTOR: u32 = 20;
 
 /// Watches the Go members of a CRDT cluster.

@@ -28,8 +28,8 @@ const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
 /// Maximum number of different join failures that are logged.
 const MAX_LOGGED: usize = 32;
 
-/// Timeout of the join request. The contacted member requests this peer's identity before it responds, and that request
-/// may have to wait for an IPFS daemon.
+/// Timeout of the join request. The contacted member requests this peer's identity before it
+/// responds, and that request may have to wait for an IPFS daemon.
 const JOIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// Joins a cluster through bootstrap addresses.
@@ -74,7 +74,8 @@ impl Joiner {
         })
     }
 
-    /// Starts the task that joins through the first address that works. It retries until this peer has joined a cluster.
+    /// Starts the task that joins through the first address that works. It retries until this peer
+    /// has joined a cluster.
     pub(crate) fn join_in_background(self: &Arc<Self>, mut addrs: Vec<Multiaddr>) {
         addrs
             .iter()
@@ -94,7 +95,8 @@ impl Joiner {
         });
     }
 
-    /// Whether this peer is still trying its bootstrap addresses, and has not heard from another member.
+    /// Whether this peer is still trying its bootstrap addresses, and has not heard from another
+    /// member.
     pub(crate) fn is_joining(&self) -> bool {
         self.is_trying.load(Ordering::Relaxed) && self.is_alone()
     }
@@ -106,11 +108,12 @@ impl Joiner {
             .all(|ping| ping.peer == Some(self.peer))
     }
 
-    /// Tries the addresses in turn until one works, and returns whether this peer is now a member. Failures in `logged`
-    /// are not logged again.
+    /// Tries the addresses in turn until one works, and returns whether this peer is now a member.
+    /// Failures in `logged` are not logged again.
     async fn join_once(self: &Arc<Self>, addrs: &[Multiaddr], logged: &mut Vec<String>) -> bool {
         let mut has_joined = false;
-        // All addresses are remembered, including those that are never tried. `join` reports the unusable ones.
+        // All addresses are remembered, including those that are never tried. `join` reports the
+        // unusable ones.
         let peers =
             futures::future::join_all(addrs.iter().map(|addr| self.network.import_addr(addr)))
                 .await;
@@ -142,7 +145,8 @@ impl Joiner {
                 Err(_) => {}
             }
         }
-        // A CRDT peer always counts itself as a member, so it needs another peer's ping as evidence.
+        // A CRDT peer always counts itself as a member, so it needs another peer's ping as
+        // evidence.
         let is_member = if self.consensus.can_remove() {
             self.consensus
                 .peers()
@@ -164,7 +168,8 @@ impl Joiner {
             return Ok(());
         }
         self.connector.connect_to_members_of(peer).await;
-        // The contacted member will request this peer's identity, at the address that this connection comes from.
+        // The contacted member will request this peer's identity, at the address that this
+        // connection comes from.
         let own = Writer::one(|out| out.peer(&self.peer));
         self.members
             .request(peer, Call::PeerAdd, &own, Some(JOIN_TIMEOUT))
@@ -172,7 +177,8 @@ impl Joiner {
             .map_err(internal_error)?;
         self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
         if self.consensus.can_remove() {
-            // A member that joined just before this peer may be needed for the quorum at any moment.
+            // A member that joined just before this peer may be needed for the quorum at any
+            // moment.
             self.connector.connect_to_members_of(peer).await;
         }
         self.publisher.publish_informers().await;

@@ -1,4 +1,5 @@
-//! Requests to other members, and the information from their last pings that describes members that do not respond.
+//! Requests to other members, and the information from their last pings that describes members that
+//! do not respond.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,28 +23,34 @@ use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::pins::allocate::PING;
 
-/// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in three places.
+/// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in
+/// three places.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A peer counts as offline if no ping from it has arrived within this many local ping intervals. Ping expiry alone is
-/// not enough, because the pings of a peer whose clock is far ahead never expire.
+/// A peer counts as offline if no ping from it has arrived within this many local ping intervals.
+/// Ping expiry alone is not enough, because the pings of a peer whose clock is far ahead never
+/// expire.
 const MAX_MISSED_PINGS: u32 = 4;
 
 /// Interval at which the pings of a peer are checked while a response from it is outstanding.
 const LIVENESS_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Maximum number of members that are queried concurrently. It exceeds the maximum number of untrusted members, so slow
-/// untrusted members cannot take all slots and delay the requests to trusted ones.
+/// Maximum number of members that are queried concurrently. It exceeds the maximum number of
+/// untrusted members, so slow untrusted members cannot take all slots and delay the requests to
+/// trusted ones.
 pub(crate) const MAX_CONCURRENT_REQUESTS: usize = 256 + net::monitor::MAX_UNTRUSTED_PEERS;
 
-/// An untrusted member that lists its pins may send at most this many more rows than the pinset has pins.
+/// An untrusted member that lists its pins may send at most this many more rows than the pinset has
+/// pins.
 const MAX_EXTRA_ROWS: usize = 4096;
 
-/// Each list row that an untrusted member sends extends the time allowed for its response by this much.
+/// Each list row that an untrusted member sends extends the time allowed for its response by this
+/// much.
 const TIME_PER_ROW: Duration = Duration::from_millis(2);
 
-/// The remaining time that this peer will wait for an untrusted member. The budget starts at [`REQUEST_TIMEOUT`] and
-/// each completed step refills it a little, so the member can neither stall nor respond arbitrarily slowly.
+/// The remaining time that this peer will wait for an untrusted member. The budget starts at
+/// [`REQUEST_TIMEOUT`] and each completed step refills it a little, so the member can neither stall
+/// nor respond arbitrarily slowly.
 #[derive(Clone, Copy)]
 pub(crate) struct WaitBudget {
     left: Duration,
@@ -58,8 +65,8 @@ impl WaitBudget {
         }
     }
 
-    /// Awaits `step` and charges the elapsed time to the member's budget of waiting time. Returns `None` if the budget
-    /// runs out.
+    /// Awaits `step` and charges the elapsed time to the member's budget of waiting time. Returns
+    /// `None` if the budget runs out.
     pub(crate) async fn wait<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
         if self.left.is_zero() {
             return None;
@@ -69,8 +76,8 @@ impl WaitBudget {
             self.left = Duration::ZERO;
             return None;
         };
-        // If much more time has passed than the budget allowed, this peer's own client was slow and the future was not
-        // being polled. That time is not charged to the member.
+        // If much more time has passed than the budget allowed, this peer's own client was slow and
+        // the future was not being polled. That time is not charged to the member.
         let was_polling = begun.elapsed() < self.left + Duration::from_secs(1);
         let left = if was_polling {
             self.left.saturating_sub(begun.elapsed())
@@ -82,7 +89,8 @@ impl WaitBudget {
     }
 }
 
-/// Wraps the replies of an untrusted member so that they end with an error if they are too slow or too many.
+/// Wraps the replies of an untrusted member so that they end with an error if they are too slow or
+/// too many.
 fn limit_replies(replies: Replies, max_rows: usize) -> Replies {
     let start = Some((replies, WaitBudget::new(TIME_PER_ROW), 0));
     stream::unfold(start, move |state| async move {
@@ -108,7 +116,8 @@ pub(crate) struct MemberClient {
 }
 
 impl MemberClient {
-    /// Requests a peer's description of itself, which includes its daemon and the members that it knows.
+    /// Requests a peer's description of itself, which includes its daemon and the members that it
+    /// knows.
     pub(crate) async fn id_of(&self, peer: PeerId) -> Option<cluster_compat::types::Id> {
         let reply = self
             .request(peer, Call::Id, rpc::NOTHING, Some(REQUEST_TIMEOUT))
@@ -127,7 +136,8 @@ impl MemberClient {
         })
     }
 
-    /// Returns the members that requests fan out to, including this peer. A follower returns only itself.
+    /// Returns the members that requests fan out to, including this peer. A follower returns only
+    /// itself.
     pub(crate) async fn visible_members(&self) -> Result<Vec<PeerId>> {
         if self.config.follower_mode {
             return Ok(vec![self.peer]);
@@ -135,8 +145,8 @@ impl MemberClient {
         self.consensus.peers().await.map_err(internal_error)
     }
 
-    /// Makes one call to a member. If `limit` is `None`, a trusted member has no timeout as long as its pings arrive,
-    /// and an untrusted member has [`REQUEST_TIMEOUT`].
+    /// Makes one call to a member. If `limit` is `None`, a trusted member has no timeout as long as
+    /// its pings arrive, and an untrusted member has [`REQUEST_TIMEOUT`].
     pub(crate) async fn request(
         &self,
         peer: PeerId,
@@ -153,8 +163,9 @@ impl MemberClient {
         }
     }
 
-    /// Requests a list with one row per pin from a member. A trusted member has no timeout as long as its pings arrive.
-    /// An untrusted member must stay within a [`WaitBudget`], and cannot send many more rows than there are pins.
+    /// Requests a list with one row per pin from a member. A trusted member has no timeout as long
+    /// as its pings arrive. An untrusted member must stay within a [`WaitBudget`], and cannot send
+    /// many more rows than there are pins.
     pub(crate) fn request_list(
         self: &Arc<Self>,
         peer: PeerId,
@@ -183,8 +194,9 @@ impl MemberClient {
         .boxed()
     }
 
-    /// Resolves when a peer's last ping has expired, by its clock or by the local one, but not before
-    /// [`REQUEST_TIMEOUT`] has passed. A peer that still sends pings is only slow, and is waited for.
+    /// Resolves when a peer's last ping has expired, by its clock or by the local one, but not
+    /// before [`REQUEST_TIMEOUT`] has passed. A peer that still sends pings is only slow, and is
+    /// waited for.
     pub(crate) async fn wait_until_offline(&self, peer: &PeerId) {
         tokio::time::sleep(REQUEST_TIMEOUT).await;
         let lifetime = self.config.monitor_ping_interval.to_std() * MAX_MISSED_PINGS;
@@ -202,8 +214,8 @@ impl MemberClient {
         }
     }
 
-    /// Builds a status entry on behalf of a member that did not report one. The member's name and IPFS daemon come from
-    /// its last ping, even if that has expired.
+    /// Builds a status entry on behalf of a member that did not report one. The member's name and
+    /// IPFS daemon come from its last ping, even if that has expired.
     pub(crate) fn status_from_ping(
         &self,
         peer: &PeerId,

@@ -1,4 +1,5 @@
-//! The members: joining and removing them, staying connected to them, and exchanging pings and metrics.
+//! The members: joining and removing them, staying connected to them, and exchanging pings and
+//! metrics.
 
 pub(super) mod alerts;
 pub(super) mod connector;

@@ -52,7 +52,8 @@ impl PeerDirectory {
         })
     }
 
-    /// Describes this peer and its IPFS daemon. If the daemon does not respond, `ipfs.error` has the reason.
+    /// Describes this peer and its IPFS daemon. If the daemon does not respond, `ipfs.error` has
+    /// the reason.
     pub(crate) async fn id(&self) -> Id {
         let ipfs = match self.ipfs.id().await {
             Ok(id) => id,
@@ -102,8 +103,8 @@ impl PeerDirectory {
             .collect()
     }
 
-    /// Lists every member's description of itself, in the order the responses arrive. A member that does not respond
-    /// gets a row with the error, and a member that refuses the call is left out.
+    /// Lists every member's description of itself, in the order the responses arrive. A member that
+    /// does not respond gets a row with the error, and a member that refuses the call is left out.
     pub(crate) fn peers(self: &Arc<Self>) -> Items<Id> {
         let this = Arc::clone(self);
         let responses = async move {
@@ -185,8 +186,8 @@ impl PeerDirectory {
         Ok(id)
     }
 
-    /// Builds the connection graph of the cluster peers and of their IPFS daemons. A member's daemon is included only
-    /// if that member lists itself among its peers.
+    /// Builds the connection graph of the cluster peers and of their IPFS daemons. A member's
+    /// daemon is included only if that member lists itself among its peers.
     pub(crate) async fn connect_graph(self: &Arc<Self>) -> Result<ConnectGraph> {
         let mut graph = ConnectGraph {
             cluster_id: self.peer,

@@ -22,16 +22,19 @@ use crate::placement::Placement;
 /// The TTL of a ping, in ping intervals. Go: `cluster.go`, `pingMetricTTL`.
 const PINGS_PER_TTL: i32 = 2;
 
-/// Publishing interval of an informer that has no valid metric: half of the default metric TTL of 30 s.
+/// Publishing interval of an informer that has no valid metric: half of the default metric TTL of
+/// 30 s.
 const INFORMER_PAUSE: Duration = Duration::from_secs(15);
 
 /// Minimum publishing interval of an informer, so that a TTL of zero does not cause a busy loop.
 const MIN_INFORMER_PAUSE: Duration = Duration::from_millis(50);
 
-/// Delay between a new subscriber and the early publication of metrics, in which the subscriber joins the gossip mesh.
+/// Delay between a new subscriber and the early publication of metrics, in which the subscriber
+/// joins the gossip mesh.
 const GREETING_DELAY: Duration = Duration::from_millis(500);
 
-/// Pause after an early publication, per subscriber. It keeps the total traffic low while a large cluster starts.
+/// Pause after an early publication, per subscriber. It keeps the total traffic low while a large
+/// cluster starts.
 const GREETING_PAUSE_PER_PEER: Duration = Duration::from_millis(500);
 
 /// Publishes the metrics of this peer.
@@ -45,7 +48,8 @@ pub(crate) struct MetricPublisher {
     daemon_seen: DaemonSeen,
     tasks: Tasks,
     informers: Vec<Arc<Informer>>,
-    /// Number of times that this peer has published metrics. Uploads watch it to wait for the first metrics.
+    /// Number of times that this peer has published metrics. Uploads watch it to wait for the first
+    /// metrics.
     n_publications: watch::Sender<u64>,
 }
 
@@ -70,8 +74,8 @@ impl MetricPublisher {
         self.n_publications.subscribe()
     }
 
-    /// Publishes this peer's heartbeat, which includes the identity of its IPFS daemon. While the daemon does not
-    /// respond, its last known identity is repeated.
+    /// Publishes this peer's heartbeat, which includes the identity of its IPFS daemon. While the
+    /// daemon does not respond, its last known identity is repeated.
     pub(crate) async fn ping(&self) {
         let daemon = self.ipfs.id().await;
         self.tracker
@@ -112,8 +116,8 @@ impl MetricPublisher {
         self.n_publications.send_modify(|n| *n += 1);
     }
 
-    /// Starts one publishing task for each informer (source of metrics), and a task that publishes all metrics ahead of
-    /// schedule when triggered.
+    /// Starts one publishing task for each informer (source of metrics), and a task that publishes
+    /// all metrics ahead of schedule when triggered.
     pub(crate) fn spawn_informers(self: &Arc<Self>) {
         for informer in &self.informers {
             self.spawn_informer(Arc::clone(informer));
@@ -122,8 +126,8 @@ impl MetricPublisher {
         self.spawn_greetings();
     }
 
-    /// Starts the task that publishes all metrics early for a peer that has just connected or returned, so that the two
-    /// need not wait a ping interval to count each other as members.
+    /// Starts the task that publishes all metrics early for a peer that has just connected or
+    /// returned, so that the two need not wait a ping interval to count each other as members.
     fn spawn_greetings(self: &Arc<Self>) {
         let Some(mut subscribers) = self.monitor.subscribers() else {
             return;
@@ -165,8 +169,8 @@ impl MetricPublisher {
         });
     }
 
-    /// Publishes an informer's metrics. Returns the delay until the next publication, which is half of the shortest
-    /// remaining TTL.
+    /// Publishes an informer's metrics. Returns the delay until the next publication, which is half
+    /// of the shortest remaining TTL.
     async fn publish_informer(&self, informer: &Informer) -> Duration {
         let metrics = informer.metrics().await;
         let now = Time::now().unix_nanos();
@@ -178,7 +182,8 @@ impl MetricPublisher {
         let is_drained = self.placement.peers().is_drained(&self.peer);
         for metric in metrics {
             match is_drained {
-                // A drained peer withdraws its metrics, so that no allocator, including Go's, gives it new pins.
+                // A drained peer withdraws its metrics, so that no allocator, including Go's, gives
+                // it new pins.
                 true => self.monitor.withdraw(&metric.name, self.peer),
                 false => self.monitor.publish(Metric {
                     peer: Some(self.peer),
@@ -195,8 +200,9 @@ impl MetricPublisher {
         }
     }
 
-    /// Starts the task that publishes all informers' metrics early: after every `informer_trigger_interval` pins and
-    /// blocks, and when this peer may have been drained or undrained.
+    /// Starts the task that publishes all informers' metrics early: after every
+    /// `informer_trigger_interval` pins and blocks, and when this peer may have been drained or
+    /// undrained.
     fn spawn_informer_trigger(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let trigger = self.ipfs.informer_trigger();
@@ -234,9 +240,9 @@ struct PingValue<'a> {
     ipfs_addresses: Vec<String>,
 }
 
-/// Whether an address of the IPFS daemon is announced to other peers. DNS names and global unicast addresses are. As in
-/// Go, global unicast includes private ranges and excludes loopback, link-local, multicast, unspecified and broadcast
-/// addresses.
+/// Whether an address of the IPFS daemon is announced to other peers. DNS names and global unicast
+/// addresses are. As in Go, global unicast includes private ranges and excludes loopback,
+/// link-local, multicast, unspecified and broadcast addresses.
 fn may_be_announced(addr: &Multiaddr) -> bool {
     match addr.iter().next() {
         Some(Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_)) => {

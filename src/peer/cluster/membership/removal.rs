@@ -1,5 +1,5 @@
-//! Permanent removal of members. If the consensus has an explicit membership, as Raft does, the member's pins are moved
-//! to other peers first.
+//! Permanent removal of members. If the consensus has an explicit membership, as Raft does, the
+//! member's pins are moved to other peers first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,14 +58,14 @@ impl PeerRemoval {
         })
     }
 
-    /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes it. Otherwise only an
-    /// offline member can be removed, and all peers are told to forget it.
+    /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes
+    /// it. Otherwise only an offline member can be removed, and all peers are told to forget it.
     pub(crate) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
         if !self.consensus.can_remove() && self.placement.membership().is_missing(&peer) {
             self.warn_about_last_replicas(peer).await;
             self.forget_member(&peer).await;
-            // Notify all connected peers, not only the known members, because a member whose ping is late must also
-            // forget the removed peer.
+            // Notify all connected peers, not only the known members, because a member whose ping
+            // is late must also forget the removed peer.
             let mut live: std::collections::BTreeSet<PeerId> =
                 self.network.connected_peers().into_iter().collect();
             live.extend(self.consensus.peers().await.map_err(internal_error)?);
@@ -88,8 +88,8 @@ impl PeerRemoval {
         self.remove_local(peer).await
     }
 
-    /// Removes a member like [`Self::peer_rm`], but without notifying other peers. This method also handles incoming
-    /// `RmPeer` calls.
+    /// Removes a member like [`Self::peer_rm`], but without notifying other peers. This method also
+    /// handles incoming `RmPeer` calls.
     pub(crate) async fn remove_local(&self, peer: PeerId) -> Result<()> {
         if self.consensus.can_remove() {
             if self.config.disable_repinning {
@@ -130,12 +130,13 @@ impl PeerRemoval {
                 Ok((_, None)) => {}
                 Ok((n_pins, Some(example))) => warn!(
                     target: "cluster",
-                    "the removed peer {peer} may have the last replica of {n_pins} {}, for example {example}; keep its \
-                     IPFS repository",
+                    "the removed peer {peer} may have the last replica of {n_pins} {}, for \
+                     example {example}; keep its IPFS repository",
                     if n_pins == 1 { "pin" } else { "pins" }
                 ),
                 Err(cause) => {
-                    warn!(target: "cluster", "cannot check whether the removed peer {peer} has the last replica of a pin: {cause}");
+                    warn!(target: "cluster", "cannot check whether the removed peer {peer} has the \
+                        last replica of a pin: {cause}");
                 }
             }
             let _ = done.send(());
@@ -156,8 +157,8 @@ impl PeerRemoval {
         match only_there.try_next().await? {
             None => Ok(()),
             Some(pin) => Err(Error::internal(format!(
-                "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain {peer}` and remove the peer \
-                 when no pin is left",
+                "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain \
+                 {peer}` and remove the peer when no pin is left",
                 pin.cid
             ))),
         }

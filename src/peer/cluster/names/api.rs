@@ -19,8 +19,8 @@ use crate::cluster::writes::{Options, Request};
 use crate::cluster::{Cluster, refuse_follower};
 
 impl Cluster {
-    /// Refuses a caller that may not change a name. The claims of a version are not the caller's own, so the write
-    /// path cannot do that.
+    /// Refuses a caller that may not change a name. The claims of a version are not the caller's
+    /// own, so the write path cannot do that.
     fn check_publisher(&self, name: Option<&str>) -> Result<()> {
         let is_listed = self
             .publishable

@@ -34,14 +34,17 @@ pub(super) type CurrentVersions = Option<Arc<BTreeMap<String, NameVersion>>>;
 pub(crate) struct NameDirectory {
     consensus: Arc<dyn Consensus>,
     sync: Arc<PinsetSync>,
-    /// The CIDs that are known to be versions, with their names. They select the events that matter, and replace the index while it is
-    /// being built. The lock is never held across an await.
+    /// The CIDs that are known to be versions, with their names. They select the events that
+    /// matter, and replace the index while it is being built. The lock is never held across an
+    /// await.
     cids: Mutex<HashMap<Cid, BTreeSet<String>>>,
     /// The names that must be read again. The lock is never held across an await.
     dirty: Mutex<BTreeSet<String>>,
-    /// Counts the times that pins may have changed without an event for each: the start, and bulk loads.
+    /// Counts the times that pins may have changed without an event for each: the start, and bulk
+    /// loads.
     n_gaps: AtomicU64,
-    /// The value of `n_gaps` before the last scan of the pinset. The lock lets one scan run at a time.
+    /// The value of `n_gaps` before the last scan of the pinset. The lock lets one scan run at a
+    /// time.
     n_scanned_gaps: tokio::sync::Mutex<u64>,
     changed: Notify,
     pub(super) all: watch::Sender<BTreeMap<String, PublishedName>>,
@@ -112,7 +115,8 @@ impl NameDirectory {
         self.keep_surplus_version(pin).await
     }
 
-    /// Turns a restored version that its name would release again at once into a claim of the users.
+    /// Turns a restored version that its name would release again at once into a claim of the
+    /// users.
     pub(crate) async fn keep_surplus_version(&self, pin: &mut Pin) -> Result<()> {
         if !pin.has_versions() {
             return Ok(());
@@ -167,7 +171,8 @@ impl NameDirectory {
         pins.map_err(internal_error)
     }
 
-    /// Finds the versions in the whole pinset, unless the events have reported all changes since the last scan.
+    /// Finds the versions in the whole pinset, unless the events have reported all changes since
+    /// the last scan.
     async fn scan(&self) -> Result<()> {
         let mut n_scanned_gaps = self.n_scanned_gaps.lock().await;
         let n_gaps = self.n_gaps.load(Ordering::Relaxed);
@@ -217,7 +222,8 @@ impl NameDirectory {
             }
         }
         for version in found.iter().flat_map(|name| &name.versions) {
-            // The removal of an unknown CID is ignored, and may have happened since the names were read.
+            // The removal of an unknown CID is ignored, and may have happened since the names were
+            // read.
             let is_new = self
                 .cids
                 .lock()

@@ -20,7 +20,8 @@ const MAX_VERSIONS: usize = 2 * MAX_KEEP as usize;
 /// A version whose content may still be uploading.
 pub(crate) struct Draft {
     publisher: Arc<Publisher>,
-    /// The claim without its number and ID. Its stamp is taken first, so a slow upload overrides no later request.
+    /// The claim without its number and ID. Its stamp is taken first, so a slow upload overrides no
+    /// later request.
     claim: VersionClaim,
     pub(super) written: OnceLock<NameVersion>,
 }
@@ -48,12 +49,14 @@ impl Draft {
         match &found {
             None if publisher.directory.all.borrow().len() >= MAX_NAMES => {
                 return Err(Error::bad_request(format!(
-                    "the cluster has {MAX_NAMES} published names, which is the limit; remove one with `names rm`"
+                    "the cluster has {MAX_NAMES} published names, which is the limit; remove one \
+                     with `names rm`"
                 )));
             }
             Some(found) if found.versions.len() >= MAX_VERSIONS => {
                 return Err(Error::bad_request(format!(
-                    "{name} has {MAX_VERSIONS} versions, which is the limit; remove one with `names rm {name} VERSION`"
+                    "{name} has {MAX_VERSIONS} versions, which is the limit; remove one with \
+                     `names rm {name} VERSION`"
                 )));
             }
             _ => {}

@@ -17,7 +17,8 @@ pub struct PublishedNames {
 }
 
 impl PublishedNames {
-    /// Returns the current version of a name, if it has one. Fails if the peer does not know the pinset.
+    /// Returns the current version of a name, if it has one. Fails if the peer does not know the
+    /// pinset.
     pub async fn current(&self, name: &str) -> Result<Option<NameVersion>, String> {
         let directory = self
             .directory
@@ -30,7 +31,8 @@ impl PublishedNames {
             .and_then(|name| name.current))
     }
 
-    /// Returns a receiver of the current version of every name. Its value is `None` until the peer knows the pinset.
+    /// Returns a receiver of the current version of every name. Its value is `None` until the peer
+    /// knows the pinset.
     pub fn subscribe(&self) -> watch::Receiver<Option<Arc<BTreeMap<String, NameVersion>>>> {
         self.changes.clone()
     }

@@ -22,7 +22,8 @@ use crate::pinset_sync::PinsetSync;
 /// How long a request waits for a peer that has just started to know the pinset.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Number of times that a removal is repeated, because an activation has replaced a claim meanwhile.
+/// Number of times that a removal is repeated, because an activation has replaced a claim
+/// meanwhile.
 const MAX_REMOVALS: usize = 4;
 
 /// Changes published names.
@@ -33,9 +34,11 @@ pub(crate) struct Publisher {
     pub(super) writer: Arc<PinWriter>,
     /// The last stamp of this peer. The lock is never held across an await.
     clock: Mutex<u64>,
-    /// Held from choosing the number of a version until it is written, so that this peer never repeats a number.
+    /// Held from choosing the number of a version until it is written, so that this peer never
+    /// repeats a number.
     pub(super) numbering: tokio::sync::Mutex<()>,
-    /// The requests through this peer that the [`Switcher`] has not seen yet. The lock is never held across an await.
+    /// The requests through this peer that the [`Switcher`] has not seen yet. The lock is never
+    /// held across an await.
     pub(super) own: Mutex<Vec<VersionClaim>>,
 }
 
@@ -127,7 +130,8 @@ impl Publisher {
             Some(wanted) => found.version(wanted).map_err(Error::bad_request)?,
             None => found.previous().ok_or_else(|| {
                 Error::bad_request(format!(
-                    "{name} keeps no version before the current one; `names ls {name}` lists the versions"
+                    "{name} keeps no version before the current one; `names ls {name}` lists the \
+                     versions"
                 ))
             })?,
         };

@@ -1,7 +1,8 @@
-//! Activates a pending version once it has its replicas, and releases the versions that a name no longer keeps.
+//! Activates a pending version once it has its replicas, and releases the versions that a name no
+//! longer keeps.
 //!
-//! Both steps follow from the pinset and can be repeated, so any member takes them. The peer that received a request
-//! acts first, and the others follow in the order of their distance to the CID.
+//! Both steps follow from the pinset and can be repeated, so any member takes them. The peer that
+//! received a request acts first, and the others follow in the order of their distance to the CID.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,20 +22,23 @@ use crate::cluster::handles::Handles;
 use crate::cluster::writes::{Change, Request};
 use crate::placement::{Placement, n_closer};
 
-/// How long a version stays pinned after its name has stopped keeping it, so that its readers can finish.
+/// How long a version stays pinned after its name has stopped keeping it, so that its readers can
+/// finish.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// How long a member waits for the contacted peer, and for each member that is closer to the CID.
 const TURN: Duration = Duration::from_secs(2);
 
-/// The delay between two checks of a version is a quarter of the time that it has waited, within these limits.
+/// The delay between two checks of a version is a quarter of the time that it has waited, within
+/// these limits.
 const MIN_DELAY: Duration = Duration::from_millis(25);
 const MAX_DELAY: Duration = Duration::from_secs(10);
 
 /// Maximum number of steps that run concurrently.
 const MAX_RUNNING: usize = 16;
 
-/// Identifies a step: a version's latest claim, and whether the version must be released rather than activated.
+/// Identifies a step: a version's latest claim, and whether the version must be released rather
+/// than activated.
 type Key = (Party, bool);
 
 struct Step {
@@ -142,7 +146,8 @@ impl Switcher {
         if !is_release && !self.is_replicated(planned).await? {
             return Ok(());
         }
-        // Another member may have taken the step, or a client may have rolled back or removed the name.
+        // Another member may have taken the step, or a client may have rolled back or removed the
+        // name.
         let versions = self
             .publisher
             .read(&planned.name)
@@ -179,8 +184,9 @@ impl Switcher {
             .await
     }
 
-    /// Returns the last version that was requested after `version` and has its replicas, with the party to activate.
-    /// A restore makes all versions of a name pending at once, and the older ones must not be served on the way.
+    /// Returns the last version that was requested after `version` and has its replicas, with the
+    /// party to activate. A restore makes all versions of a name pending at once, and the older
+    /// ones must not be served on the way.
     async fn latest_replicated_after<'a>(
         &self,
         version: &NameVersion,

@@ -1,4 +1,5 @@
-//! Allocation of pins and uploads: passes the metrics of live peers to [`crate::allocator`]. Go: `allocate.go`.
+//! Allocation of pins and uploads: passes the metrics of live peers to [`crate::allocator`]. Go:
+//! `allocate.go`.
 
 use std::sync::Arc;
 
@@ -48,8 +49,9 @@ impl PinAllocator {
         })
     }
 
-    /// Chooses the peers for a pin that a user writes. A peer that may have the content stays allocated until enough of
-    /// the chosen peers report it as pinned. The placement controller then removes that peer.
+    /// Chooses the peers for a pin that a user writes. A peer that may have the content stays
+    /// allocated until enough of the chosen peers report it as pinned. The placement controller
+    /// then removes that peer.
     pub(crate) async fn reallocate(
         &self,
         cid: &Cid,
@@ -67,8 +69,8 @@ impl PinAllocator {
             let is_same_factor =
                 options.replication_factor_max == existing.options.replication_factor_max;
             if is_same_factor && current.len() > max && n_usable >= max {
-                // The pin has more allocations than its maximum because a replica is being moved. Keep them all; the
-                // placement controller decides which one to drop.
+                // The pin has more allocations than its maximum because a replica is being moved.
+                // Keep them all; the placement controller decides which one to drop.
                 return Ok(current);
             }
             if current.len() <= max && n_usable == current.len() {
@@ -85,8 +87,9 @@ impl PinAllocator {
                 self.allocate(cid, &[], options, &[])?
             }
             true => {
-                // The pin was allocated to every peer, and in that case Go allocates as if no peer had the content. If
-                // our allocation fails, repeat it Go's way, so that the error message shows the same peer counts.
+                // The pin was allocated to every peer, and in that case Go allocates as if no peer
+                // had the content. If our allocation fails, repeat it Go's way, so that the error
+                // message shows the same peer counts.
                 let go_error = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
                 self.allocate(cid, &holders.pinned, options, &holders.pinned)
                     .map_err(go_error)?
@@ -105,8 +108,8 @@ impl PinAllocator {
         Ok(holders.kept_after(chosen, was_everywhere))
     }
 
-    /// Returns the peers that a pin is allocated to. For a pin that is replicated everywhere, these are the trusted
-    /// members.
+    /// Returns the peers that a pin is allocated to. For a pin that is replicated everywhere, these
+    /// are the trusted members.
     pub(crate) fn possible_holders(&self, pin: &Pin) -> Vec<PeerId> {
         if pin.is_pin_everywhere() {
             self.placement.membership().members()
@@ -126,8 +129,8 @@ impl PinAllocator {
         self.placement.may_hold(peer) && self.allocate_by.iter().all(is_valid)
     }
 
-    /// Chooses the peers for a pin whose replication factors are valid. An empty result means every peer. `complete`
-    /// lists the peers that are known to have the content.
+    /// Chooses the peers for a pin whose replication factors are valid. An empty result means every
+    /// peer. `complete` lists the peers that are known to have the content.
     fn allocate(
         &self,
         cid: &Cid,
@@ -183,8 +186,8 @@ impl PinAllocator {
         Ok(chosen)
     }
 
-    /// Records the current metrics as the ones that were used to allocate an upload's CID. The `why` command shows
-    /// them.
+    /// Records the current metrics as the ones that were used to allocate an upload's CID. The
+    /// `why` command shows them.
     pub(crate) fn record_choice(&self, cid: &Cid) {
         let metrics = self
             .allocate_by
@@ -194,8 +197,9 @@ impl PinAllocator {
             .record(*cid, Time::now(), metrics.collect(), &[]);
     }
 
-    /// Chooses the destinations for the blocks of an upload: the peers that a pin with these options would get, or all
-    /// live peers if it is pinned everywhere. The `excluded` peers are not chosen.
+    /// Chooses the destinations for the blocks of an upload: the peers that a pin with these
+    /// options would get, or all live peers if it is pinned everywhere. The `excluded` peers are
+    /// not chosen.
     pub(crate) async fn allocate_blocks(
         &self,
         options: &PinOptions,
@@ -205,8 +209,8 @@ impl PinAllocator {
             .await
     }
 
-    /// Like [`Self::allocate_blocks`], for an upload that has already sent some shards. The metrics of free space are too
-    /// slow to show that.
+    /// Like [`Self::allocate_blocks`], for an upload that has already sent some shards. The metrics
+    /// of free space are too slow to show that.
     pub(crate) async fn allocate_shard(
         &self,
         options: &PinOptions,
@@ -235,13 +239,14 @@ impl PinAllocator {
         self.allocate_except(&pin.cid, &[], &pin.options, &[], excluded, sent)
     }
 
-    /// Returns this peer as the destination of blocks that are not pinned. A follower accepts no uploads.
+    /// Returns this peer as the destination of blocks that are not pinned. A follower accepts no
+    /// uploads.
     pub(crate) fn local_destination(&self) -> Result<PeerId> {
         refuse_follower(&self.config).map(|()| self.peer)
     }
 
-    /// Waits up to [`OWN_METRICS_TIMEOUT`] for this peer's first metrics. Without them, an upload right after startup
-    /// would find no peer to allocate.
+    /// Waits up to [`OWN_METRICS_TIMEOUT`] for this peer's first metrics. Without them, an upload
+    /// right after startup would find no peer to allocate.
     async fn wait_for_own_metrics(&self) {
         let has_metrics = || {
             std::iter::once(PING)
@@ -259,13 +264,13 @@ impl PinAllocator {
                 }
             }
         };
-        // A metric may never appear, such as `freespace` on a full disk. The allocator's error then names the missing
-        // metric.
+        // A metric may never appear, such as `freespace` on a full disk. The allocator's error then
+        // names the missing metric.
         let _ = tokio::time::timeout(OWN_METRICS_TIMEOUT, wait).await;
     }
 
-    /// Replaces unset replication factors with the configured defaults, and clears the allocations of a pin that is
-    /// replicated everywhere.
+    /// Replaces unset replication factors with the configured defaults, and clears the allocations
+    /// of a pin that is replicated everywhere.
     fn apply_default_factors(&self, pin: &mut Pin) {
         let config = &self.config;
         let options = &mut pin.options;
@@ -280,7 +285,8 @@ impl PinAllocator {
         }
     }
 
-    /// Returns the metrics and preferred peers on which this peer based its most recent allocation of a CID.
+    /// Returns the metrics and preferred peers on which this peer based its most recent allocation
+    /// of a CID.
     pub(crate) fn last_choice(&self, cid: &Cid) -> Option<Choice> {
         self.choices.latest(cid, self.peer)
     }

@@ -1,7 +1,7 @@
 //! Online backups: a point-in-time copy of the pinset.
 //!
-//! The pins are first copied out of one read transaction at disk speed, and then sent. A slow client therefore never
-//! keeps LMDB from reusing its pages.
+//! The pins are first copied out of one read transaction at disk speed, and then sent. A slow
+//! client therefore never keeps LMDB from reusing its pages.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use crate::cluster::{internal_error, with_memory};
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
-/// Maximum number of concurrent backups. Each uses a thread and may keep a copy of the pinset on disk.
+/// Maximum number of concurrent backups. Each uses a thread and may keep a copy of the pinset on
+/// disk.
 const MAX_BACKUPS: u64 = 4;
 
 /// Memory reserved for one backup, regardless of the size of the pinset.
@@ -94,8 +95,8 @@ impl Backups {
             )),
         };
         let (batches, mut received) = mpsc::channel(1);
-        // The backup thread ends when the receiver is dropped. If the thread panics, the client sees a backup that
-        // lacks its final trailer line.
+        // The backup thread ends when the receiver is dropped. If the thread panics, the client
+        // sees a backup that lacks its final trailer line.
         drop(tokio::task::spawn_blocking(move || {
             if let Err(cause) = self.send_backup(unconfirmed, &batches) {
                 let _ = batches.blocking_send(vec![Err(cause)]);
@@ -106,8 +107,8 @@ impl Backups {
             .boxed()
     }
 
-    /// Copies the pinset and sends it as batches of lines. `unconfirmed` is the reason why the copy may be outdated, if
-    /// any. Performs blocking I/O.
+    /// Copies the pinset and sends it as batches of lines. `unconfirmed` is the reason why the copy
+    /// may be outdated, if any. Performs blocking I/O.
     fn send_backup(
         &self,
         unconfirmed: Option<String>,
@@ -121,7 +122,8 @@ impl Backups {
         let mut warnings = Vec::new();
         if let Some(unconfirmed) = unconfirmed {
             warnings.push(format!(
-                "the peer could not confirm that the backup has every acknowledged change: {unconfirmed}"
+                "the peer could not confirm that the backup has every acknowledged change: \
+                 {unconfirmed}"
             ));
         }
         if snapshot.n_unreadable() > 0 {

@@ -7,10 +7,12 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Choice, Cid, Metric, PeerId};
 use parking_lot::Mutex;
 
-/// Maximum number of allocations in the log. Consecutive allocations with equal metrics share one snapshot of them.
+/// Maximum number of allocations in the log. Consecutive allocations with equal metrics share one
+/// snapshot of them.
 const MAX_ENTRIES: usize = 10_000;
 
-/// Maximum number of distinct snapshots of the metrics in the allocation log. With 100 members, each takes about 40 KB.
+/// Maximum number of distinct snapshots of the metrics in the allocation log. With 100 members,
+/// each takes about 40 KB.
 const MAX_COPIES: usize = 100;
 
 /// The metrics of all candidate peers, grouped by the metric names in `allocate_by`.
@@ -70,8 +72,8 @@ impl ChoiceLog {
     }
 }
 
-/// Evicts the allocations that were based on the oldest snapshot of the metrics, if the log holds more than
-/// [`MAX_COPIES`] snapshots.
+/// Evicts the allocations that were based on the oldest snapshot of the metrics, if the log holds
+/// more than [`MAX_COPIES`] snapshots.
 fn drop_oldest_copies(entries: &mut VecDeque<Entry>) {
     let changes = |entries: &VecDeque<Entry>| {
         entries

@@ -1,8 +1,9 @@
-//! Resolves conflicts between automatic writes, such as repairs, and concurrent user writes in favour of the user,
-//! and merges concurrent claims.
+//! Resolves conflicts between automatic writes, such as repairs, and concurrent user writes in
+//! favour of the user, and merges concurrent claims.
 //!
-//! The CRDT reports a pin if a repair may have undone its removal or overwritten an edit. The peer whose id is closest
-//! to the CID resolves the conflict first. The other peers try after a delay that grows with their distance rank.
+//! The CRDT reports a pin if a repair may have undone its removal or overwritten an edit. The peer
+//! whose id is closest to the CID resolves the conflict first. The other peers try after a delay
+//! that grows with their distance rank.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,11 +21,13 @@ use crate::cluster::internal_error;
 use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::placement::{Placement, n_closer};
 
-/// Maximum number of conflicts kept in memory. The CRDT reports the dropped ones again at the next start.
+/// Maximum number of conflicts kept in memory. The CRDT reports the dropped ones again at the next
+/// start.
 const MAX_CONFLICTS: usize = 100_000;
 
-/// Peers take turns to resolve a conflict, starting with the peer whose id is closest to the CID. This is how many
-/// times per turn a peer checks whether it must act. Checks are at most [`MAX_PAUSE`] apart.
+/// Peers take turns to resolve a conflict, starting with the peer whose id is closest to the CID.
+/// This is how many times per turn a peer checks whether it must act. Checks are at most
+/// [`MAX_PAUSE`] apart.
 const CHECKS_PER_TURN: u32 = 8;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
@@ -93,7 +96,8 @@ impl Conflicts {
         let mut due = self.reported_at.lock().clone();
         due.retain(|cid, at| *at + membership.turn() * n_closer(cid, &self.peer, &live) <= now);
         for cid in due.into_keys() {
-            // Remove the entry first, because resolving the conflict may report a new conflict for the same CID.
+            // Remove the entry first, because resolving the conflict may report a new conflict for
+            // the same CID.
             self.reported_at.lock().remove(&cid);
             if let Err(cause) = self.resolve(cid).await {
                 self.insert(cid);

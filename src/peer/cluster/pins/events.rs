@@ -1,4 +1,5 @@
-//! Passes pinset changes to the tracker, the placement controller and the event log, in the order they were applied.
+//! Passes pinset changes to the tracker, the placement controller and the event log, in the order
+//! they were applied.
 
 use std::sync::Arc;
 
@@ -63,16 +64,22 @@ impl EventDispatcher {
         })
     }
 
-    /// Returns the name of the token whose write caused an event. Restores the claims that the write has displaced.
+    /// Returns the name of the token whose write caused an event. Restores the claims that the
+    /// write has displaced.
     fn match_write(&self, cid: Cid, pin: Option<&Pin>) -> String {
         let applied = self.pending.on_event(&cid, pin);
         if let Some(lost) = applied.lost {
             let writer = Arc::clone(&self.writer);
-            self.tasks.spawn_until_stopped("restoring a displaced claim", async move {
-                if let Err(cause) = writer.apply(Request::new(cid, Party::users(), Change::Restore(lost))).await {
-                    error!(target: "cluster", "a concurrent claim on {cid} was overwritten and could not be restored: {cause}");
-                }
-            });
+            self.tasks
+                .spawn_until_stopped("restoring a displaced claim", async move {
+                    if let Err(cause) = writer
+                        .apply(Request::new(cid, Party::users(), Change::Restore(lost)))
+                        .await
+                    {
+                        error!(target: "cluster", "a concurrent claim on {cid} was overwritten and \
+                        could not be restored: {cause}");
+                    }
+                });
         }
         applied.author
     }

@@ -1,7 +1,8 @@
 //! Ends expired claims, and unpins the pins that have no other. Go: `cluster.go`, `StateSync`.
 //!
-//! Expiry deletes content based on one peer's pinset and clock. A peer therefore expires pins only if it is in contact
-//! with a quorum of the members, has caught up with them, and its clock is not ahead of theirs.
+//! Expiry deletes content based on one peer's pinset and clock. A peer therefore expires pins only
+//! if it is in contact with a quorum of the members, has caught up with them, and its clock is not
+//! ahead of theirs.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -23,7 +24,8 @@ use crate::cluster::membership::members::REQUEST_TIMEOUT;
 use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::placement::{Placement, n_closer};
 
-/// A member that has been offline for this long is left out when computing the majority that is needed to expire pins.
+/// A member that has been offline for this long is left out when computing the majority that is
+/// needed to expire pins.
 const COUNTED_WHILE_OFFLINE: Duration = Duration::from_secs(24 * 3600);
 
 /// Proof that this peer is in contact with a majority of the members and may expire pins.
@@ -76,8 +78,8 @@ impl Expiry {
         let mut pins = self.reader.expired(now).chain(shared);
         let mut cached_quorum = None;
         while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
-            // The parts of a sharded pin are skipped here, because they are unpinned together with its root (the meta
-            // pin).
+            // The parts of a sharded pin are skipped here, because they are unpinned together with
+            // its root (the meta pin).
             if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag)
                 || !has_expired_claim(&listed, now)
             {
@@ -93,7 +95,8 @@ impl Expiry {
             if listed.is_expired_at(due) {
                 info!(target: "cluster", "Unpinning {}: pin expired at {}", listed.cid, listed.options.expire_at);
             }
-            // The write reads the pin again behind a read barrier, because any member may have edited it meanwhile.
+            // The write reads the pin again behind a read barrier, because any member may have
+            // edited it meanwhile.
             let request = Request::new(listed.cid, Party::users(), Change::Expire(due));
             if let Err(cause) = self.writer.apply(request).await
                 && cause.kind != ErrorKind::NotFound
@@ -110,7 +113,8 @@ impl Quorum {
         let membership = expiry.placement.membership();
         let now = Time::now();
         membership.refresh().await;
-        // A ping's expiry time comes from the sender's clock, so a peer whose clock is ahead sees all pings as expired.
+        // A ping's expiry time comes from the sender's clock, so a peer whose clock is ahead sees
+        // all pings as expired.
         let agrees = |peer: &PeerId| {
             let ping = expiry.monitor.latest_of(PING, peer);
             !membership.is_missing(peer)
@@ -129,8 +133,9 @@ impl Quorum {
         others.retain(agrees);
         if (others.len() + 1) * 2 <= n_members {
             return Err(format!(
-                "only {} of {n_members} members are online with a clock that agrees with this one; check the clocks, and \
-                 remove members that are gone for good with `ipfs-cluster-ctl peers rm <peer>`",
+                "only {} of {n_members} members are online with a clock that agrees with this \
+                 one; check the clocks, and remove members that are gone for good with \
+                 `ipfs-cluster-ctl peers rm <peer>`",
                 others.len() + 1
             ));
         }
@@ -153,8 +158,9 @@ impl Quorum {
         Ok(Self { others, differing })
     }
 
-    /// If this peer should end expired claims now, returns the time by which they must have expired. The member whose
-    /// id is closest to the CID acts first. Every other member waits twice `state_sync_interval` for each closer one.
+    /// If this peer should end expired claims now, returns the time by which they must have
+    /// expired. The member whose id is closest to the CID acts first. Every other member waits
+    /// twice `state_sync_interval` for each closer one.
     fn due_at(&self, expiry: &Expiry, pin: &Pin, now: Time) -> Option<Time> {
         let turn = expiry.config.state_sync_interval.0.saturating_mul(2);
         let delay = turn.saturating_mul(i64::from(n_closer(&pin.cid, &expiry.peer, &self.others)));

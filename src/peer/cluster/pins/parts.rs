@@ -1,7 +1,8 @@
 //! Writes, changes and removes the parts of a sharded pin together with its root.
 //!
-//! The parts are written before the root and removed after it, so an interrupted request never leaves a root without
-//! its parts. A part stays while another sharded pin or a running upload needs it.
+//! The parts are written before the root and removed after it, so an interrupted request never
+//! leaves a root without its parts. A part stays while another sharded pin or a running upload
+//! needs it.
 
 use cluster_compat::api::{ErrorKind, Result};
 use cluster_compat::types::{
@@ -11,8 +12,8 @@ use tracing::{info, warn};
 
 use crate::cluster::writes::{Change, PinWriter, Request};
 
-/// Prepares the parts of a sharded pin for the change of its root from `before` to `now`. The request can be repeated
-/// after a partial failure.
+/// Prepares the parts of a sharded pin for the change of its root from `before` to `now`. The
+/// request can be repeated after a partial failure.
 pub(crate) async fn prepare(
     writer: &PinWriter,
     before: &Pin,
@@ -57,7 +58,8 @@ pub(crate) async fn prepare(
             ..edit.clone()
         };
         if shared.contains(&part.cid) {
-            // Another sharded pin uses this shard too, so the edit may only raise its replication factors.
+            // Another sharded pin uses this shard too, so the edit may only raise its replication
+            // factors.
             factors = larger_factors(factors, part.options.factors());
             of_part = PinEdit::default();
         }
@@ -80,7 +82,8 @@ pub(crate) async fn prepare(
 
 /// Writes some parts of a sharded pin again. Those that the pinset lacks follow from the root.
 pub(crate) async fn keep(writer: &PinWriter, root: &Pin, parts: Vec<Cid>) -> Result<()> {
-    // The cluster DAG comes first, because it tells whose parts they are if the root is never written.
+    // The cluster DAG comes first, because it tells whose parts they are if the root is never
+    // written.
     for cid in parts.into_iter().rev() {
         writer
             .apply(Request::new(
@@ -145,8 +148,8 @@ pub(crate) async fn release(writer: &PinWriter, root: &Pin) {
 
 /// Removes those of `parts` that nobody needs.
 pub(crate) async fn remove_unused(writer: &PinWriter, parts: Vec<Cid>) -> Result<()> {
-    // An upload writes its meta pin before it releases its parts. So a part that has no such claim now is either found
-    // below, or is claimed later and then differs from what was read.
+    // An upload writes its meta pin before it releases its parts. So a part that has no such claim
+    // now is either found below, or is claimed later and then differs from what was read.
     let parts = read_parts(writer, parts).await?;
     let used = writer.shards.used_parts(None).await?;
     for part in parts {

@@ -1,4 +1,5 @@
-//! Periodic maintenance of the pinset: restoring pins that the IPFS daemon has lost, and unpinning expired ones.
+//! Periodic maintenance of the pinset: restoring pins that the IPFS daemon has lost, and unpinning
+//! expired ones.
 //!
 //! Both jobs run in one loop, so they never overlap.
 
@@ -52,14 +53,15 @@ impl PinsetWatch {
         })
     }
 
-    /// Returns the time at which this peer will next check its IPFS daemon for lost pins, or `None` until the first
-    /// check has finished.
+    /// Returns the time at which this peer will next check its IPFS daemon for lost pins, or `None`
+    /// until the first check has finished.
     pub(crate) fn next_recover_at(&self) -> Option<Time> {
         self.recover_at.get()
     }
 
-    /// Starts the loop that recovers lost pins immediately and then every `pin_recover_interval`, and unpins expired
-    /// pins every `state_sync_interval`. Each interval starts when the previous run ends.
+    /// Starts the loop that recovers lost pins immediately and then every `pin_recover_interval`,
+    /// and unpins expired pins every `state_sync_interval`. Each interval starts when the previous
+    /// run ends.
     pub(crate) fn spawn_pinset_watch(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let stop = self.tasks.token();
@@ -95,7 +97,8 @@ impl PinsetWatch {
         });
     }
 
-    /// Pins again the content that the IPFS daemon has lost. Failed operations are retried by the tracker itself.
+    /// Pins again the content that the IPFS daemon has lost. Failed operations are retried by the
+    /// tracker itself.
     pub(crate) async fn recover_lost_now(&self) {
         let mut items = self.tracker.recover_lost();
         while let Some(item) = items.next().await {

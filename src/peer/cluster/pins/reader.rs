@@ -33,19 +33,21 @@ impl PinReader {
         })
     }
 
-    /// Waits until this peer's pinset has every acknowledged write. In Raft mode this fails without a quorum.
+    /// Waits until this peer's pinset has every acknowledged write. In Raft mode this fails without
+    /// a quorum.
     pub(crate) async fn read_barrier(&self) -> Result<()> {
         self.consensus.read_barrier().await.map_err(internal_error)
     }
 
-    /// Reads a pin after waiting for all acknowledged writes. Code that writes must use this method, or it could act on
-    /// an outdated pinset.
+    /// Reads a pin after waiting for all acknowledged writes. Code that writes must use this
+    /// method, or it could act on an outdated pinset.
     pub(crate) async fn get_current(&self, cid: &Cid) -> Result<Option<Stored>> {
         self.read_barrier().await?;
         self.consensus.pinset().stored(cid).map_err(internal_error)
     }
 
-    /// Reads a pin like [`Self::get_current`], after also committing a write of the CID that waits in a CRDT batch.
+    /// Reads a pin like [`Self::get_current`], after also committing a write of the CID that waits
+    /// in a CRDT batch.
     pub(crate) async fn get_fresh(&self, cid: &Cid) -> Result<Option<Pin>> {
         self.consensus
             .refresh_pin(cid)
@@ -54,7 +56,8 @@ impl PinReader {
         self.get_local(cid)
     }
 
-    /// Reads a pin from this peer's copy of the pinset, after committing a write of the CID that waits in a CRDT batch.
+    /// Reads a pin from this peer's copy of the pinset, after committing a write of the CID that
+    /// waits in a CRDT batch.
     pub(crate) async fn get_submitted(&self, cid: &Cid) -> Result<Option<Pin>> {
         match self.consensus.kind() {
             "crdt" => self.get_fresh(cid).await,
@@ -93,7 +96,8 @@ impl PinReader {
         self.consensus.pinset().get(cid).map_err(internal_error)
     }
 
-    /// Streams the pins of the given types. Waits first until the memory budget for list responses allows another one.
+    /// Streams the pins of the given types. Waits first until the memory budget for list responses
+    /// allows another one.
     pub(crate) fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let pinset = self.consensus.pinset();
         with_memory(&self.list_memory, LIST_BYTES, move || {
@@ -104,8 +108,8 @@ impl PinReader {
         })
     }
 
-    /// Returns one page of a query's results. It uses the index, or scans the whole pinset while the index is being
-    /// built.
+    /// Returns one page of a query's results. It uses the index, or scans the whole pinset while
+    /// the index is being built.
     pub(crate) async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
         self.find_files(query.into()).await
     }
@@ -137,7 +141,8 @@ impl PinReader {
         Ok(shortlist.finish())
     }
 
-    /// Returns one page of a query's results from the index, or `None` if the index is not available yet.
+    /// Returns one page of a query's results from the index, or `None` if the index is not
+    /// available yet.
     async fn indexed(&self, query: FileQuery) -> Result<Option<Page<Pin>>> {
         let pinset = self.consensus.pinset();
         let found = base::task::spawn_blocking(move || pinset.find_files(query)).await;
@@ -149,8 +154,8 @@ impl PinReader {
             })
     }
 
-    /// Lists the pins that expired before `now`: the earliest first, or in pinset order while the index is not
-    /// available.
+    /// Lists the pins that expired before `now`: the earliest first, or in pinset order while the
+    /// index is not available.
     pub(crate) fn expired(self: &Arc<Self>, now: Time) -> Items<Pin> {
         let this = Arc::clone(self);
         let first = PinQuery {

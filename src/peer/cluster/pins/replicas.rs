@@ -1,4 +1,5 @@
-//! Counts the replicas of a pin. Every decision on whether a pin is stored well enough comes from here.
+//! Counts the replicas of a pin. Every decision on whether a pin is stored well enough comes from
+//! here.
 //!
 //! Callers choose only a threshold, and whether they will release other content on the answer.
 
@@ -58,7 +59,8 @@ impl ReplicaCounter {
         self.count(pin, purpose).await.has(threshold)
     }
 
-    /// Like [`Self::count`] for a few dozen CIDs at most, with one request to each peer. CIDs without a pin are left out.
+    /// Like [`Self::count`] for a few dozen CIDs at most, with one request to each peer. CIDs
+    /// without a pin are left out.
     pub(crate) async fn count_all(
         &self,
         cids: &[Cid],
@@ -79,8 +81,8 @@ impl ReplicaCounter {
         Ok(counts)
     }
 
-    /// Like [`Self::count`] for a report, from statuses that have just been listed. Those do not tell a lost replica from a
-    /// first download.
+    /// Like [`Self::count`] for a report, from statuses that have just been listed. Those do not
+    /// tell a lost replica from a first download.
     pub(crate) async fn count_listed(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
         match pin.pin_type {
             PinType::Meta => self.count_shards(pin, Purpose::Report).await,

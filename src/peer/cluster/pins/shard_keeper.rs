@@ -1,8 +1,10 @@
-//! Makes the parts of sharded pins follow from their roots, after partitions, kills and the writes of other
-//! implementations. A root gets its missing parts back, and parts without a root are released.
+//! Makes the parts of sharded pins follow from their roots, after partitions, kills and the writes
+//! of other implementations. A root gets its missing parts back, and parts without a root are
+//! released.
 //!
-//! A root and its parts are separate writes, which arrive one by one and in any order. So the keeper acts only on what
-//! it has found in two consecutive passes, and only while its pinset is current.
+//! A root and its parts are separate writes, which arrive one by one and in any order. So the
+//! keeper acts only on what it has found in two consecutive passes, and only while its pinset is
+//! current.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +29,8 @@ use crate::cluster::uploads::running::RunningUploads;
 use crate::cluster::writes::{Change, PinWriter, Request, UPLOAD_LIFETIME};
 use crate::pinset_sync::PinsetSync;
 
-/// The pause between two passes starts at the first value, and doubles up to the second while nothing changes.
+/// The pause between two passes starts at the first value, and doubles up to the second while
+/// nothing changes.
 const MIN_PAUSE: Duration = Duration::from_secs(3);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
@@ -55,7 +58,8 @@ pub(crate) struct ShardKeeper {
     uploads: Arc<RunningUploads>,
     /// Whether the pinset may have sharded pins. If not, an unpin needs no pass.
     has_sharded_pins: AtomicBool,
-    /// The roots whose shards are not known to contain their DAG. The lock is never held across an await.
+    /// The roots whose shards are not known to contain their DAG. The lock is never held across an
+    /// await.
     broken: Mutex<BTreeSet<Cid>>,
     changed: Notify,
 }
@@ -102,7 +106,8 @@ impl ShardKeeper {
         }
     }
 
-    /// Returns the sharded pins that lack a part or their root block, or have lacked a part and have no replica yet.
+    /// Returns the sharded pins that lack a part or their root block, or have lacked a part and
+    /// have no replica yet.
     pub(crate) fn broken_roots(&self) -> Vec<Cid> {
         self.broken.lock().iter().copied().collect()
     }
@@ -221,8 +226,8 @@ impl ShardKeeper {
         Ok(())
     }
 
-    /// Releases those of the `unused` parts that are known to be abandoned. Any other may belong to an upload of a Go peer
-    /// or to a restore, which write the root last and make no claims.
+    /// Releases those of the `unused` parts that are known to be abandoned. Any other may belong to
+    /// an upload of a Go peer or to a restore, which write the root last and make no claims.
     async fn release(
         &self,
         unused: &BTreeSet<Cid>,
@@ -292,8 +297,8 @@ impl ShardKeeper {
         parts::remove_unused(&self.writer, due).await
     }
 
-    /// Returns when the root of a cluster DAG stopped needing it, if that is known. A pin that has replaced a sharded one
-    /// needs its shards as a source until it is stored.
+    /// Returns when the root of a cluster DAG stopped needing it, if that is known. A pin that has
+    /// replaced a sharded one needs its shards as a source until it is stored.
     async fn root_ended_at(&self, index: &Pin) -> Result<Option<Time>> {
         let Some(cid) = index.reference else {
             return Ok(None);

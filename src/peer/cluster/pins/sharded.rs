@@ -1,6 +1,7 @@
 //! Reads the structure of sharded pins. Go: `cluster.go`, `cidsFromMetaPin`.
 //!
-//! A meta pin references a cluster DAG, which links to the shards. Uploads that start with the same data share shards.
+//! A meta pin references a cluster DAG, which links to the shards. Uploads that start with the same
+//! data share shards.
 
 use std::collections::{HashMap, HashSet};
 use std::pin::pin;
@@ -42,7 +43,8 @@ pub(crate) struct ShardedPins {
     ipfs: kubo::Client,
     tracker: Tracker,
     daemons: Arc<Daemons>,
-    /// The shards of recently read cluster DAGs, which never change. No lock is held across an await.
+    /// The shards of recently read cluster DAGs, which never change. No lock is held across an
+    /// await.
     shards: Mutex<HashMap<Cid, Arc<[Cid]>>>,
     /// Whether the shards of a cluster DAG contain a root block, by both CIDs.
     has_root: Mutex<HashMap<(Cid, Cid), bool>>,
@@ -98,7 +100,8 @@ impl ShardedPins {
                 return Ok(Arc::clone(shards));
             }
             let mut links = self.links(index).await?;
-            // Only a cluster DAG of thousands of shards links to intermediate nodes, and its first one is full.
+            // Only a cluster DAG of thousands of shards links to intermediate nodes, and its first
+            // one is full.
             if let [first, _, ..] = links[..] {
                 let pinset = self.consensus.pinset();
                 let is_part = |cid: &Cid| pinset.is_known(cid).unwrap_or(false);
@@ -121,8 +124,9 @@ impl ShardedPins {
         .boxed()
     }
 
-    /// Returns whether a shard of a sharded pin lists its root block. Go peers and older Rust peers do not check that an
-    /// uploaded CAR file is complete, but their shards are pinned with everything below the blocks that they list.
+    /// Returns whether a shard of a sharded pin lists its root block. Go peers and older Rust peers
+    /// do not check that an uploaded CAR file is complete, but their shards are pinned with
+    /// everything below the blocks that they list.
     pub(crate) async fn contain_root(&self, meta: &Pin) -> Result<bool> {
         if self.contain(meta, meta.cid).await? {
             return Ok(true);
@@ -160,7 +164,8 @@ impl ShardedPins {
         for shard in order {
             let links = self.links(shard).await?;
             has_root = lists_root(&links);
-            // A shard of thousands of blocks links to intermediate nodes, and its first one is full.
+            // A shard of thousands of blocks links to intermediate nodes, and its first one is
+            // full.
             if !has_root && links.iter().all(is_index_node) {
                 for (n, leaf) in links.into_iter().enumerate() {
                     let below = self
@@ -181,8 +186,8 @@ impl ShardedPins {
         Ok(has_root)
     }
 
-    /// Returns the shards and cluster DAGs of all sharded pins. Fails if one of them cannot be read, because it may need
-    /// any shard.
+    /// Returns the shards and cluster DAGs of all sharded pins. Fails if one of them cannot be
+    /// read, because it may need any shard.
     pub(crate) async fn used_parts(&self, except: Option<Cid>) -> Result<HashSet<Cid>> {
         let roots = self
             .consensus

@@ -1,7 +1,7 @@
 //! Releases a replaced pin once the pin that replaces it is replicated.
 //!
-//! The wait is a claim in the pinset, so it survives restarts, and any member can end it. The peer that made the claim
-//! acts first. The others follow in the order of their distance to the CID.
+//! The wait is a claim in the pinset, so it survives restarts, and any member can end it. The peer
+//! that made the claim acts first. The others follow in the order of their distance to the CID.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::pinset_sync::PinsetSync;
 use crate::placement::{Placement, n_closer};
 
-/// The delay between two checks of a successor starts at the first value, and doubles up to the second.
+/// The delay between two checks of a successor starts at the first value, and doubles up to the
+/// second.
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
@@ -40,7 +41,8 @@ pub(crate) struct Successors {
     placement: Placement,
     sync: Arc<PinsetSync>,
     writer: Arc<PinWriter>,
-    /// The pins that were replaced through this peer since the last search. The lock is never held across an await.
+    /// The pins that were replaced through this peer since the last search. The lock is never held
+    /// across an await.
     own: Mutex<Vec<Cid>>,
     changed: Notify,
 }

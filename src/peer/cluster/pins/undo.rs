@@ -1,5 +1,5 @@
-//! Lists, restores and forgets the pins in the log of removed pins ([`state::removed`]), and keeps that log within its
-//! limits.
+//! Lists, restores and forgets the pins in the log of removed pins ([`state::removed`]), and keeps
+//! that log within its limits.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -118,8 +118,8 @@ impl Undo {
         Time::from_unix_nanos(Time::now().unix_nanos().saturating_sub(age.0))
     }
 
-    /// Deletes the records that are too old or too many. Tokens and secrets have a limit of their own, so that they cannot
-    /// push out the records of the users.
+    /// Deletes the records that are too old or too many. Tokens and secrets have a limit of their
+    /// own, so that they cannot push out the records of the users.
     async fn trim(&self) -> Result<()> {
         let horizon = self.horizon(None);
         let max_pins = self.limits.max_pins;
@@ -208,7 +208,8 @@ impl Undo {
             .unwrap_or_default();
         let mut claims = record.pin.claims();
         if !present.is_empty() && record.pin.has_versions() {
-            // No content is lost while the pin is there, so only the versions that their name would keep are offered.
+            // No content is lost while the pin is there, so only the versions that their name would
+            // keep are offered.
             let version = |claim: &Claim| VersionClaim::of(&claim.party, &cid);
             let has = |claims: &[Claim], wanted: &VersionClaim| {
                 claims
@@ -223,7 +224,8 @@ impl Undo {
                 version(claim).is_none_or(|own| has(&kept, &own) && !has(&present, &own))
             });
         }
-        // An expiry of one claim has removed nothing if the pin is still there, and a restore would make it permanent.
+        // An expiry of one claim has removed nothing if the pin is still there, and a restore would
+        // make it permanent.
         claims.retain(|claim| {
             !claim.party.is_internal()
                 && present.iter().all(|other| other.party != claim.party)
@@ -271,7 +273,8 @@ impl Undo {
         records.boxed()
     }
 
-    /// Restores the pins of clients and published names that were removed within `since`. A pin that fails does not stop the others.
+    /// Restores the pins of clients and published names that were removed within `since`. A pin
+    /// that fails does not stop the others.
     pub(crate) fn restore_recent(
         self: &Arc<Self>,
         since: time::Duration,
@@ -320,7 +323,8 @@ impl Undo {
             } else {
                 Error {
                     message: format!(
-                        "this peer does not remember a removed pin of {cid}; unless it was forgotten, a peer that has been a member for longer may"
+                        "this peer does not remember a removed pin of {cid}; unless it was \
+                         forgotten, a peer that has been a member for longer may"
                     ),
                     ..Error::not_found()
                 }
@@ -354,8 +358,9 @@ impl Undo {
         Ok(RestoredPin::new(pin, content, was_expired))
     }
 
-    /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of those that hold its content. If no
-    /// daemon has the list of the shards, the root gets them back when that list returns.
+    /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of those that
+    /// hold its content. If no daemon has the list of the shards, the root gets them back when that
+    /// list returns.
     async fn restore_parts(&self, meta: &Pin, index: Cid, author: &str) -> Result<Vec<Cid>> {
         let shards = self
             .writer
@@ -379,7 +384,8 @@ impl Undo {
         })
     }
 
-    /// Writes the claims of a removed pin again. Returns the pin, and whether an expiry time had to be removed.
+    /// Writes the claims of a removed pin again. Returns the pin, and whether an expiry time had to
+    /// be removed.
     async fn write_back(&self, mut pin: Pin, author: &str) -> Result<(Pin, bool)> {
         let mut claims = pin.claims();
         let now = Time::now();
@@ -443,7 +449,8 @@ impl Undo {
             Ok(())
         } else {
             Err(Error::internal(format!(
-                "some members may still remember {cid}; repeat the command when they are online: {}",
+                "some members may still remember {cid}; repeat the command when they are online: \
+                 {}",
                 missed.join(", ")
             )))
         }

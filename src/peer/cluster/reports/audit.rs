@@ -27,11 +27,12 @@ use crate::cluster::refuse_follower;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 
-/// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes about 150 bytes.
+/// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes
+/// about 150 bytes.
 const MAX_STRAYS: usize = 1_000_000;
 
-/// An audit has a time budget for waiting on untrusted members. Each status request for a direct pin adds this much to
-/// the budget.
+/// An audit has a time budget for waiting on untrusted members. Each status request for a direct
+/// pin adds this much to the budget.
 const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// The state of one running check of the pins' replica counts.
@@ -54,7 +55,8 @@ impl Audit {
             auditor.placement.membership().missing_peers()
         };
         let mut strays = HashMap::<Cid, Vec<PeerId>>::new();
-        // Errors are ignored here, because a member that cannot list its pins also appears as failed in the audit rows.
+        // Errors are ignored here, because a member that cannot list its pins also appears as
+        // failed in the audit rows.
         let mut orphans = auditor.orphans.orphans_of_members(Wanted::default(), false);
         while let Some(orphan) = orphans.next().await.filter(|_| strays.len() < MAX_STRAYS) {
             if let Ok(orphan) = orphan
@@ -74,8 +76,8 @@ impl Audit {
         }
     }
 
-    /// Builds the audit row of a pin. Returns `None` for the root of a sharded pin, whose row is built after those of
-    /// all shards.
+    /// Builds the audit row of a pin. Returns `None` for the root of a sharded pin, whose row is
+    /// built after those of all shards.
     fn row(&self, mut pin: Pin, mut info: GlobalPinInfo) -> Option<AuditRow> {
         let auditor = &self.auditor;
         if pin.pin_type == PinType::Meta {
@@ -133,7 +135,8 @@ impl Audit {
         Some(row)
     }
 
-    /// Builds the audit row of a sharded pin, which is only as well replicated as its least replicated shard.
+    /// Builds the audit row of a sharded pin, which is only as well replicated as its least
+    /// replicated shard.
     async fn sharded_row(&self, meta: Pin) -> AuditRow {
         let row = AuditRow::compose(&meta, &GlobalPinInfo::default(), &[], self.now);
         let count = self.auditor.replicas.count(&meta, Purpose::Report).await;
@@ -196,7 +199,8 @@ impl Auditor {
         })
     }
 
-    /// Returns one audit row per pin. Pins that are correctly replicated are left out unless `includes_healthy` is set.
+    /// Returns one audit row per pin. Pins that are correctly replicated are left out unless
+    /// `includes_healthy` is set.
     pub(crate) fn audit(self: &Arc<Self>, includes_healthy: bool) -> Items<AuditRow> {
         if let Err(cause) = self.sync.require() {
             return stream::iter([Err(cause)]).boxed();
@@ -221,8 +225,8 @@ impl Auditor {
 
     /// Lists every pin of the pinset with its status on all members.
     fn pins_with_statuses(self: &Arc<Self>) -> Items<(Pin, GlobalPinInfo)> {
-        // A failure of the local listing must end the stream with an error, or the result would look like a smaller
-        // pinset.
+        // A failure of the local listing must end the stream with an error, or the result would
+        // look like a smaller pinset.
         let failure = Arc::new(OnceLock::new());
         let own = self.tracker.status_of_pinset().inspect({
             let failure = Arc::clone(&failure);
@@ -268,8 +272,8 @@ impl Auditor {
             .boxed()
     }
 
-    /// Queries the status of a direct pin again on the members that listed it as lost. Go peers list every direct pin
-    /// as lost, but report it correctly when asked for that CID alone.
+    /// Queries the status of a direct pin again on the members that listed it as lost. Go peers
+    /// list every direct pin as lost, but report it correctly when asked for that CID alone.
     pub(crate) async fn correct_direct_pin(
         &self,
         cid: &Cid,
@@ -311,7 +315,8 @@ impl Auditor {
     }
 }
 
-/// Restricts a pin's allocations and replication factors to this peer, because a follower sees no other member.
+/// Restricts a pin's allocations and replication factors to this peer, because a follower sees no
+/// other member.
 fn keep_own_replica(pin: &mut Pin, own: PeerId) {
     if pin.is_pin_everywhere() {
         return;

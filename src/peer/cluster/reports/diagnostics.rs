@@ -1,4 +1,5 @@
-//! Diagnostic reports: what the members know about one CID, what their IPFS daemons are working on, and a summary.
+//! Diagnostic reports: what the members know about one CID, what their IPFS daemons are working on,
+//! and a summary.
 
 use std::sync::Arc;
 
@@ -75,7 +76,8 @@ impl Diagnostics {
         let held = match status {
             TrackerStatus::PINNED => Some(true),
             TrackerStatus::UNEXPECTEDLY_UNPINNED => Some(false),
-            // Query the IPFS daemon, because the report also shows replicas on peers that the pin is not allocated to.
+            // Query the IPFS daemon, because the report also shows replicas on peers that the pin
+            // is not allocated to.
             TrackerStatus::REMOTE | TrackerStatus::UNPINNED => {
                 let held = self.ipfs.pin_ls_cid(cid, -1).await;
                 held.ok()
@@ -147,7 +149,8 @@ impl Diagnostics {
         responses.buffered(MAX_CONCURRENT_REQUESTS).collect().await
     }
 
-    /// Returns the progress of the members that are fetching a CID. Members that do not respond are left out.
+    /// Returns the progress of the members that are fetching a CID. Members that do not respond are
+    /// left out.
     pub(crate) async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
         Ok(self
             .fetching_with_bytes(cid)
@@ -189,7 +192,8 @@ impl Diagnostics {
         Ok(responses.into_iter().flatten().collect())
     }
 
-    /// Explains the state of a CID by querying every member, and every allocated peer that is no longer a member.
+    /// Explains the state of a CID by querying every member, and every allocated peer that is no
+    /// longer a member.
     pub(crate) async fn why(&self, cid: Cid) -> Result<Why> {
         let pin = self.reader.get_local(&cid)?;
         let members = self.members.visible_members().await?;

@@ -1,8 +1,9 @@
-//! Merges the status rows of several members into one `GlobalPinInfo` per CID. Go: `cluster.go`, `globalPinInfoStream`.
+//! Merges the status rows of several members into one `GlobalPinInfo` per CID. Go: `cluster.go`,
+//! `globalPinInfoStream`.
 //!
-//! The entry for a CID is emitted as soon as every member that is still sending has sent its row. Members usually list
-//! their pins in the same order, so few entries are incomplete at a time. After a member has failed, it gets an error
-//! row in every entry that lacks its own row.
+//! The entry for a CID is emitted as soon as every member that is still sending has sent its row.
+//! Members usually list their pins in the same order, so few entries are incomplete at a time.
+//! After a member has failed, it gets an error row in every entry that lacks its own row.
 
 use std::collections::{HashMap, VecDeque};
 use std::task::{Context, Poll};
@@ -15,7 +16,8 @@ use tracing::error;
 /// The reason why a member's rows ended early.
 #[derive(Debug)]
 pub(crate) enum RowError {
-    /// The member does not authorize the call. It has no rows, and this is not reported as a failure.
+    /// The member does not authorize the call. It has no rows, and this is not reported as a
+    /// failure.
     Refused,
     /// The request to a member failed with this error message.
     Failed(String),
@@ -24,35 +26,36 @@ pub(crate) enum RowError {
 /// The stream of status rows from one member.
 pub(crate) type Rows = BoxStream<'static, Result<PinInfo, RowError>>;
 
-/// Backpressure threshold: if more CIDs than this still lack some member's status row, only the members whose row is
-/// missing for the oldest CID are polled.
+/// Backpressure threshold: if more CIDs than this still lack some member's status row, only the
+/// members whose row is missing for the oldest CID are polled.
 const MAX_UNFINISHED: usize = 65_536;
 
-/// The same threshold for the [excess bytes](GlobalPinInfo::excess_bytes) of those CIDs. A member's turn also ends after
-/// rows with this many.
+/// The same threshold for the [excess bytes](GlobalPinInfo::excess_bytes) of those CIDs. A member's
+/// turn also ends after rows with this many.
 const MAX_EXCESS_BYTES: usize = 512 << 10;
 
 /// Maximum number of rows read from one member before the next member is polled.
 const ROWS_PER_TURN: usize = 64;
 
-/// Maximum number of status rows from one member, which stops an endless list. The limit is raised to twice this peer's
-/// own number of rows if that is larger. It is high because a Go peer can queue a million operations.
+/// Maximum number of status rows from one member, which stops an endless list. The limit is raised
+/// to twice this peer's own number of rows if that is larger. It is high because a Go peer can
+/// queue a million operations.
 const MAX_ROWS: usize = if cfg!(test) { 1024 } else { 1 << 24 };
 
-/// Maximum number of members that fit into the bit sets which record who has sent a status row. With more members, no
-/// merged status is emitted until all lists have ended.
+/// Maximum number of members that fit into the bit sets which record who has sent a status row.
+/// With more members, no merged status is emitted until all lists have ended.
 const MAX_TRACKED_MEMBERS: usize = 128;
 
-/// Merges the rows of `members`. The pin's fields are taken from the row of `own` if it has one. `row_of` builds the
-/// error row for a member that failed.
+/// Merges the rows of `members`. The pin's fields are taken from the row of `own` if it has one.
+/// `row_of` builds the error row for a member that failed.
 pub(crate) fn merge_rows(
     own: PeerId,
     members: Vec<(PeerId, Rows)>,
     row_of: impl Fn(&PeerId, String) -> PinInfoShort + Send + 'static,
 ) -> BoxStream<'static, GlobalPinInfo> {
     if members.len() == 1 {
-        // A single member's list needs no merging. If it fails, it just ends, because there are no other rows to attach
-        // the error to.
+        // A single member's list needs no merging. If it fails, it just ends, because there are no
+        // other rows to attach the error to.
         let rows = members
             .into_iter()
             .map(|(_, rows)| rows)
@@ -115,7 +118,8 @@ struct Merge<F> {
     emits_early: bool,
     failed: Vec<(usize, PeerId, String)>,
     unfinished: HashMap<Cid, Entry>,
-    /// The CIDs that still lack some member's row, oldest first. It may also contain CIDs that were already emitted.
+    /// The CIDs that still lack some member's row, oldest first. It may also contain CIDs that were
+    /// already emitted.
     oldest: VecDeque<Cid>,
     finished: VecDeque<GlobalPinInfo>,
     row_of: F,
@@ -143,7 +147,8 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         }
     }
 
-    /// Reads the rows that are available without waiting. Returns `Ready` if any member made progress.
+    /// Reads the rows that are available without waiting. Returns `Ready` if any member made
+    /// progress.
     fn poll_members(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let is_full =
             self.unfinished.len() > MAX_UNFINISHED || self.n_excess_bytes > MAX_EXCESS_BYTES;
@@ -173,8 +178,8 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         progress
     }
 
-    /// Finds the oldest CID whose merged status is incomplete, and returns the members that have not reported on it
-    /// yet, as a bit set.
+    /// Finds the oldest CID whose merged status is incomplete, and returns the members that have
+    /// not reported on it yet, as a bit set.
     fn lagging(&mut self) -> u128 {
         while let Some(cid) = self.oldest.front() {
             if let Some(entry) = self.unfinished.get(cid) {
@@ -339,7 +344,8 @@ mod tests {
         })
     }
 
-    /// Formats an entry as `name:` and one character per peer: `.` for no row, `p` for pinned, `e` for an error.
+    /// Formats an entry as `name:` and one character per peer: `.` for no row, `p` for pinned, `e`
+    /// for an error.
     fn format_entry(info: &GlobalPinInfo) -> String {
         let rows = (0..3).map(|n| match info.peer_map.get(&peer(n).to_string()) {
             None => '.',

@@ -1,5 +1,5 @@
-//! Pin status across the members: of one CID, of all pins, after a recover, and where two peers disagree.
-//! Go: `cluster.go`, `globalPinInfoCid` and `RecoverAll`.
+//! Pin status across the members: of one CID, of all pins, after a recover, and where two peers
+//! disagree. Go: `cluster.go`, `globalPinInfoCid` and `RecoverAll`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,14 +27,16 @@ use crate::cluster::pins::sharded::ShardedPins;
 use crate::cluster::{DaemonSeen, internal_error};
 use crate::placement::Placement;
 
-/// Timeout for asking a member whether it still keeps a replica of a pin that is allocated to other peers.
+/// Timeout for asking a member whether it still keeps a replica of a pin that is allocated to other
+/// peers.
 const RETAINED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// Number of bytes by which a status row from an untrusted member may exceed the size of its pin. The margin leaves
-/// space for addresses and an error message.
+/// Number of bytes by which a status row from an untrusted member may exceed the size of its pin.
+/// The margin leaves space for addresses and an error message.
 const MAX_ROW_BYTES: usize = 16 << 10;
 
-/// Statuses of pins with a pending or failed operation. A peer can list these without querying its IPFS daemon.
+/// Statuses of pins with a pending or failed operation. A peer can list these without querying its
+/// IPFS daemon.
 const PENDING_OR_FAILED: TrackerStatus = TrackerStatus(
     TrackerStatus::ERROR.0
         | TrackerStatus::PINNING.0
@@ -128,8 +130,8 @@ impl StatusQueries {
         )
     }
 
-    /// Collects the status of a pin from the members. Allocated peers are queried with `call`, and this peer's row
-    /// comes from `own`. Every other member gets a `remote` row.
+    /// Collects the status of a pin from the members. Allocated peers are queried with `call`, and
+    /// this peer's row comes from `own`. Every other member gets a `remote` row.
     async fn gather_status(
         &self,
         pin: &Pin,
@@ -143,7 +145,8 @@ impl StatusQueries {
         } else {
             pin.allocations.clone().unwrap_or_default()
         };
-        // The CID and the name are initialized from the pinset, so they are set even if no member returns a row.
+        // The CID and the name are initialized from the pinset, so they are set even if no member
+        // returns a row.
         let mut global = GlobalPinInfo {
             cid: Some(pin.cid),
             name: pin.options.name.clone(),
@@ -173,8 +176,8 @@ impl StatusQueries {
         };
         let (mut responses, own, remote) = tokio::join!(others, own, remote);
         remote.into_iter().for_each(|row| global.add(row));
-        // The merged status takes the pin's fields from the row that is added last, so add the rows in allocation
-        // order, as the Go implementation does.
+        // The merged status takes the pin's fields from the row that is added last, so add the rows
+        // in allocation order, as the Go implementation does.
         let position_of =
             |peer: &PeerId| queried.iter().position(|queried_peer| queried_peer == peer);
         if let Some(own) = own {
@@ -200,8 +203,9 @@ impl StatusQueries {
         Ok(global)
     }
 
-    /// Builds a pin's status row for a member that the pin is not allocated to. The member is queried only if it has
-    /// announced that it still keeps replicas which are no longer allocated to it.
+    /// Builds a pin's status row for a member that the pin is not allocated to. The member is
+    /// queried only if it has announced that it still keeps replicas which are no longer allocated
+    /// to it.
     async fn remote_row(&self, pin: &Pin, peer: PeerId) -> PinInfo {
         let mut row = self.placeholder_row(pin, &peer, TrackerStatus::REMOTE, String::new());
         if peer == self.peer {
@@ -235,7 +239,8 @@ impl StatusQueries {
         wire::status::decode(&reply, peer).map_err(|cause| RowError::Failed(cause.to_string()))
     }
 
-    /// Requests a status list from every other member with `call`, and merges the lists with this peer's list `own`.
+    /// Requests a status list from every other member with `call`, and merges the lists with this
+    /// peer's list `own`.
     pub(crate) fn gather_lists(
         self: &Arc<Self>,
         own: BoxStream<'static, Result<PinInfo, tracker::Error>>,
@@ -290,8 +295,8 @@ impl StatusQueries {
         .boxed()
     }
 
-    /// Whether an untrusted member's row is much larger than its pin. Such rows are rejected, because rows are buffered
-    /// in memory until the other members' rows arrive.
+    /// Whether an untrusted member's row is much larger than its pin. Such rows are rejected,
+    /// because rows are buffered in memory until the other members' rows arrive.
     fn is_oversized(&self, row: &PinInfo, n_bytes: usize) -> bool {
         let pin_bytes = || {
             self.reader
@@ -305,8 +310,8 @@ impl StatusQueries {
             && n_bytes > MAX_ROW_BYTES + pin_bytes()
     }
 
-    /// Builds the status of a CID that is not in the pinset. Every member is reported as `unpinned` without being
-    /// queried.
+    /// Builds the status of a CID that is not in the pinset. Every member is reported as `unpinned`
+    /// without being queried.
     async fn unpinned_status(&self, cid: Cid) -> Result<GlobalPinInfo> {
         let pin = Pin {
             timestamp: Time::now(),
@@ -390,7 +395,8 @@ impl StatusQueries {
         self.tracker.recover(cid).await.map_err(internal_error)
     }
 
-    /// Queues every failed operation again, on this peer or on all members, and lists the affected pins.
+    /// Queues every failed operation again, on this peer or on all members, and lists the affected
+    /// pins.
     pub(crate) fn recover_all(self: &Arc<Self>, local: bool) -> Items<GlobalPinInfo> {
         let own = self.tracker.recover_all();
         if local {
@@ -401,8 +407,8 @@ impl StatusQueries {
         self.gather_lists(own, Call::RecoverAllLocal, Vec::new())
     }
 
-    /// Lists the pins whose status differs between this peer and `other`, with the rows of both. If the consensus
-    /// cannot compare the two pinsets, the statuses of all pins are scanned.
+    /// Lists the pins whose status differs between this peer and `other`, with the rows of both. If
+    /// the consensus cannot compare the two pinsets, the statuses of all pins are scanned.
     pub(crate) fn differing(self: &Arc<Self>, other: PeerId) -> Items<GlobalPinInfo> {
         let this = Arc::clone(self);
         let infos = async move {
@@ -433,8 +439,8 @@ impl StatusQueries {
         stream::once(infos).try_flatten().boxed()
     }
 
-    /// Returns the CIDs on which two peers may disagree: pinset differences and the pending or failed operations of
-    /// either peer. Returns `None` if the pinsets cannot be compared.
+    /// Returns the CIDs on which two peers may disagree: pinset differences and the pending or
+    /// failed operations of either peer. Returns `None` if the pinsets cannot be compared.
     async fn candidate_cids(self: &Arc<Self>, other: PeerId) -> Result<Option<BTreeSet<Cid>>> {
         let unreachable =
             |cause: &dyn std::fmt::Display| Error::internal(format!("{other}: {cause}"));
@@ -478,8 +484,8 @@ impl StatusQueries {
             RowError::Failed(cause) => Error::internal(format!("{other}: {cause}")),
         })?;
         let mut info = GlobalPinInfo::default();
-        // The merged status takes the pin's fields from the row that is added last. The order matters because one of
-        // the two peers may not know the pin.
+        // The merged status takes the pin's fields from the row that is added last. The order
+        // matters because one of the two peers may not know the pin.
         let rows = if own.name.is_empty() {
             [own, theirs]
         } else {

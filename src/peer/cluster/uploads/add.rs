@@ -1,4 +1,5 @@
-//! Adding content: runs the importer on an upload and implements the importer's `Host` trait for this peer.
+//! Adding content: runs the importer on an upload and implements the importer's `Host` trait for
+//! this peer.
 
 mod restore;
 
@@ -139,8 +140,8 @@ pub(crate) struct Client {
     pub(crate) draft: Option<Arc<Draft>>,
 }
 
-/// The guards of the roots that the local daemon has and that are not pinned in the cluster yet. The lock is never held
-/// across an await.
+/// The guards of the roots that the local daemon has and that are not pinned in the cluster yet.
+/// The lock is never held across an await.
 type Guards = Arc<Mutex<HashMap<Cid, Protection>>>;
 
 /// This peer's IPFS daemon as a destination for the blocks of an upload.
@@ -181,7 +182,8 @@ impl LocalDestination {
                 .for_each(|root| tracker.protect_later(&Pin::new(*root)));
             return Ok(());
         }
-        // Kubo would drop and recreate an existing pin, and needs long to read a large DAG. It cannot pin a partial one.
+        // Kubo would drop and recreate an existing pin, and needs long to read a large DAG. It
+        // cannot pin a partial one.
         if !may_lack && (self.needs_pin || self.ingest.is_short()) {
             let n_pins = consensus
                 .pinset()
@@ -228,8 +230,8 @@ impl LocalDestination {
     }
 }
 
-/// The temporary pin that protects an upload until its cluster pin is submitted. It is `None` if the local daemon
-/// failed and only other destinations have the blocks.
+/// The temporary pin that protects an upload until its cluster pin is submitted. It is `None` if
+/// the local daemon failed and only other destinations have the blocks.
 struct TempPinGuard(Option<kubo::TempPinGuard>);
 
 impl adder::Guard for TempPinGuard {
@@ -289,7 +291,8 @@ struct UploadHost {
     guards: Guards,
     /// The parts that have such a claim. The lock is never held across an await.
     parts: Mutex<HashSet<Cid>>,
-    /// The descriptions of the roots that are not pinned yet. The lock is never held across an await.
+    /// The descriptions of the roots that are not pinned yet. The lock is never held across an
+    /// await.
     files: Mutex<HashMap<Cid, FileInfo>>,
     /// The archived pin that is written for the root, if the upload restores one.
     restored: Option<Pin>,
@@ -359,7 +362,8 @@ impl UploadHost {
         let cleanup = async {
             writer.reader.get_submitted(&meta.cid).await?;
             for cid in writer.shards.parts_of(&meta).await? {
-                // If the pin has kept its old shards, the new ones are removed when the upload ends.
+                // If the pin has kept its old shards, the new ones are removed when the upload
+                // ends.
                 if pin.reference == meta.reference && self.parts.lock().contains(&cid) {
                     writer
                         .apply(Request::new(cid, self.party.clone(), Change::Release))
@@ -408,7 +412,8 @@ impl Host for UploadHost {
                 .ok(),
             _ => None,
         };
-        // The client may read the content through the local daemon next, and a destination that fails must fetch it.
+        // The client may read the content through the local daemon next, and a destination that
+        // fails must fetch it.
         connect_daemons.notify_one();
         match without_self {
             Some(peers) => Ok(peers),
@@ -433,8 +438,8 @@ impl Host for UploadHost {
     }
 
     fn hold(&self, destinations: &[PeerId]) -> Option<Arc<dyn adder::Hold>> {
-        // Go peers do not protect received blocks from garbage collection. If all destinations are Go peers, this peer
-        // keeps a replica until they have pinned the content.
+        // Go peers do not protect received blocks from garbage collection. If all destinations are
+        // Go peers, this peer keeps a replica until they have pinned the content.
         let network = &self.uploads.network;
         let is_go = |peer: &PeerId| {
             network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, SNAPSHOT_PROTOCOL)
@@ -495,8 +500,8 @@ impl Host for UploadHost {
         let pinset = self.uploads.consensus.pinset();
         let party = &self.client.party;
         let mut file = self.files.lock().remove(&cid);
-        // Everybody sees the file names of a pin. So a restricted party that shares the pin, or that sees only its own
-        // claims, has its file name in its claim instead.
+        // Everybody sees the file names of a pin. So a restricted party that shares the pin, or
+        // that sees only its own claims, has its file name in its claim instead.
         let is_shared = || matches!(pinset.get(&cid), Ok(Some(pin)) if pin.claims().iter().any(|claim| claim.party != *party));
         if let Some(file) = &mut file
             && self.client.draft.is_none()
@@ -523,8 +528,9 @@ impl Host for UploadHost {
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
-        // The pinset must be up to date for this read. A failed upload is rolled back by unpinning every CID that was
-        // reported here as not pinned, so an outdated result could remove an existing pin.
+        // The pinset must be up to date for this read. A failed upload is rolled back by unpinning
+        // every CID that was reported here as not pinned, so an outdated result could remove an
+        // existing pin.
         Ok(self.uploads.writer.reader.get_fresh(cid).await?.is_some())
     }
 
@@ -536,7 +542,8 @@ impl Host for UploadHost {
         self.uploads
             .tasks
             .spawn("taking back the pins of a failed add", async move {
-                // Without a Raft leader each write would time out, so the client gets its error without waiting for them.
+                // Without a Raft leader each write would time out, so the client gets its error
+                // without waiting for them.
                 let has_leader = uploads
                     .consensus
                     .health(false)

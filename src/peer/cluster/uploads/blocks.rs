@@ -1,5 +1,5 @@
-//! Sends the blocks of an upload to their destinations: directly to the local IPFS daemon, and by one RPC stream to
-//! each other peer.
+//! Sends the blocks of an upload to their destinations: directly to the local IPFS daemon, and by
+//! one RPC stream to each other peer.
 
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
@@ -30,12 +30,13 @@ use crate::cluster::transfers::{Transfer, Transfers};
 /// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
 const QUEUE_BATCHES: usize = 2;
 
-/// How long a peer that receives an upload may take to accept the next batch of blocks. It is also how long that peer
-/// may take to finish once another receiving peer has finished.
+/// How long a peer that receives an upload may take to accept the next batch of blocks. It is also
+/// how long that peer may take to finish once another receiving peer has finished.
 const DESTINATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// If a trusted peer receives an upload, the untrusted peers that also receive it have a time budget. Each batch of
-/// blocks adds this much to the budget. A peer that runs out of time fetches the content through IPFS later.
+/// If a trusted peer receives an upload, the untrusted peers that also receive it have a time
+/// budget. Each batch of blocks adds this much to the budget. A peer that runs out of time fetches
+/// the content through IPFS later.
 const TIME_PER_BATCH: Duration = Duration::from_millis(100);
 
 /// The error for a destination that was too slow.
@@ -76,8 +77,8 @@ impl BlockSender {
         })
     }
 
-    /// Sends all blocks to all destinations, and succeeds if at least one stores them. The work runs in its own task so
-    /// that it can use another core. Dropping the future cancels it.
+    /// Sends all blocks to all destinations, and succeeds if at least one stores them. The work
+    /// runs in its own task so that it can use another core. Dropping the future cancels it.
     pub(crate) async fn stream_blocks(
         self: &Arc<Self>,
         destinations: Vec<PeerId>,
@@ -102,7 +103,8 @@ impl BlockSender {
             let work =
                 AssertUnwindSafe(this.send_blocks(&destinations, hold, blocks)).catch_unwind();
             if let Some(ended) = stop.run_until_cancelled_owned(work).await {
-                // A send error is ignored, because the caller may no longer be waiting for the transfer's result.
+                // A send error is ignored, because the caller may no longer be waiting for the
+                // transfer's result.
                 let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
             }
         });
@@ -141,8 +143,8 @@ impl BlockSender {
                 (*peer, ended.unwrap_or_else(|| Err(TOO_SLOW.to_owned())))
             });
         }
-        // If all destinations have failed, the remaining blocks are read and discarded so that the upload ends
-        // normally.
+        // If all destinations have failed, the remaining blocks are read and discarded so that the
+        // upload ends normally.
         let feed = async {
             while let Some(batch) = blocks.recv().await {
                 let needs_bytes = queues
@@ -175,13 +177,13 @@ impl BlockSender {
                     Some(PushOutcome::Accepted) => true,
                     Some(PushOutcome::TimedOut) => {
                         error!(target: "adder", "{peer} {TOO_SLOW}");
-                        // Cancel the block stream, or the destination peer would mistake its closed queue for the
-                        // normal end of the upload.
+                        // Cancel the block stream, or the destination peer would mistake its closed
+                        // queue for the normal end of the upload.
                         cut.cancel();
                         false
                     }
-                    // No error is recorded here, because the future that sends to this destination returns the reason
-                    // for the failure.
+                    // No error is recorded here, because the future that sends to this destination
+                    // returns the reason for the failure.
                     Some(PushOutcome::Closed) | None => false,
                 });
             }
@@ -221,7 +223,8 @@ impl BlockSender {
             n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
             n_succeeded += count(end);
         }
-        // All untrusted destinations share one deadline, which starts when the last trusted destination has finished.
+        // All untrusted destinations share one deadline, which starts when the last trusted
+        // destination has finished.
         let mut deadline = None;
         loop {
             let next = match (n_trusted, n_succeeded) {
@@ -259,7 +262,8 @@ impl BlockSender {
         Ok(())
     }
 
-    /// Builds the error for an upload that no destination stored, including the destinations' reasons.
+    /// Builds the error for an upload that no destination stored, including the destinations'
+    /// reasons.
     fn all_failed_error(&self, failures: &[(PeerId, String)]) -> Error {
         let named = failures.iter().take(MAX_REASONS).map(|(peer, cause)| {
             let name = if *peer == self.peer {
@@ -309,8 +313,8 @@ impl BlockSender {
         });
         let blocks = batches.flat_map(stream::iter);
         let mut replies = self.rpc.stream(peer, Call::BlockStream, blocks.boxed());
-        // The block stream needs no timeout: an offline peer is detected by its expired pings, and a slow peer by its
-        // full send queue.
+        // The block stream needs no timeout: an offline peer is detected by its expired pings, and
+        // a slow peer by its full send queue.
         let ended = async {
             while let Some(reply) = replies.next().await {
                 reply?;
@@ -341,8 +345,8 @@ impl Queue {
             }
         };
         let outcome = match self {
-            // If the local daemon is the only destination, no timeout is needed here, because the IPFS client has its
-            // own.
+            // If the local daemon is the only destination, no timeout is needed here, because the
+            // IPFS client has its own.
             Self::Own(_) if is_alone => Ok(pushed.await),
             Self::Own(_) | Self::Other(_) => {
                 tokio::time::timeout(DESTINATION_TIMEOUT, pushed).await

@@ -1,16 +1,19 @@
-//! Writes the blocks of an upload to this peer's daemon and protects them from its garbage collector.
+//! Writes the blocks of an upload to this peer's daemon and protects them from its garbage
+//! collector.
 //!
 //! ```text
 //!   GC lock ─► blocks ─► temporary pin │ GC lock ─► blocks ─► temporary pin │ … │ GC lock ─► blocks ─► roots
 //!   └─────────── one segment ──────────┘
 //! ```
 //!
-//! A garbage collection that waits for the GC lock blocks all other pins of the daemon. An upload is therefore cut into
-//! segments of [`SEGMENT_DURATION`]. Each holds the lock while its blocks arrive, and is then sealed with a temporary
-//! pin. An upload that fits into one segment pins its roots directly.
+//! A garbage collection that waits for the GC lock blocks all other pins of the daemon. An upload
+//! is therefore cut into segments of [`SEGMENT_DURATION`]. Each holds the lock while its blocks
+//! arrive, and is then sealed with a temporary pin. An upload that fits into one segment pins its
+//! roots directly.
 //!
-//! A small upload is written without the lock, and stays in memory until it is pinned. The daemon pins only a complete
-//! DAG. If that fails, for example because a garbage collection came first, the blocks are written again under the lock.
+//! A small upload is written without the lock, and stays in memory until it is pinned. The daemon
+//! pins only a complete DAG. If that fails, for example because a garbage collection came first,
+//! the blocks are written again under the lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,19 +32,21 @@ use crate::cluster::ipfs::gc_windows::GcWindows;
 /// How long an upload holds the IPFS daemon's GC lock at a time.
 const SEGMENT_DURATION: Duration = Duration::from_secs(3);
 
-/// How long an upload waits for the daemon's GC lock. After this timeout the next blocks are written without the lock,
-/// and pinning them fails if a garbage collection has removed one or is still running.
+/// How long an upload waits for the daemon's GC lock. After this timeout the next blocks are
+/// written without the lock, and pinning them fails if a garbage collection has removed one or is
+/// still running.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Limits of an upload that is written without the GC lock.
 const MAX_SMALL_BYTES: usize = 512 << 10;
 const MAX_SMALL_BLOCKS: usize = 128;
 
-/// How long the daemon may take to pin a root of a small upload before its blocks are written again.
+/// How long the daemon may take to pin a root of a small upload before its blocks are written
+/// again.
 const SMALL_PIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The blocks of one upload in this peer's IPFS daemon. If this value is dropped before the roots are pinned, the
-/// blocks lose their protection from garbage collection.
+/// The blocks of one upload in this peer's IPFS daemon. If this value is dropped before the roots
+/// are pinned, the blocks lose their protection from garbage collection.
 pub(crate) struct Ingest {
     ipfs: kubo::Client,
     tasks: Tasks,
@@ -55,8 +60,8 @@ struct Segments {
     sealed: Vec<TempPinGuard>,
     /// The most recently written segment (run of blocks) of the upload.
     last: Option<ClosedSegment>,
-    /// The error from creating the temporary pin for some of the upload's blocks. Once it is set, the upload is
-    /// incomplete.
+    /// The error from creating the temporary pin for some of the upload's blocks. Once it is set,
+    /// the upload is incomplete.
     failure: Option<Error>,
 }
 
@@ -75,8 +80,9 @@ struct Segment {
     deadline: Instant,
 }
 
-/// A run of blocks that an upload has finished writing under the daemon's GC lock. The upload can reclaim it until a
-/// deadline. After that, a background task protects the blocks with a temporary pin and releases the lock.
+/// A run of blocks that an upload has finished writing under the daemon's GC lock. The upload can
+/// reclaim it until a deadline. After that, a background task protects the blocks with a temporary
+/// pin and releases the lock.
 struct ClosedSegment {
     unclaimed: Arc<Mutex<Option<Segment>>>,
     sealed: oneshot::Receiver<Result<TempPinGuard, Error>>,
@@ -140,7 +146,8 @@ impl Ingest {
                 stored = &mut stored => return stored,
                 () = segment.feed(first, &mut blocks, tx) => {}
             }
-            // Create the temporary pin for the previous run of blocks while the daemon finishes storing this one.
+            // Create the temporary pin for the previous run of blocks while the daemon finishes
+            // storing this one.
             tokio::try_join!(stored, self.seal_last())?;
             self.close(segment);
             next = blocks.recv().await;
@@ -148,8 +155,8 @@ impl Ingest {
         Ok(())
     }
 
-    /// Calls `pin` on the blocks of a small upload. Returns `None` if the upload is not small, or if `pin` failed and
-    /// the blocks are now in an ordinary segment.
+    /// Calls `pin` on the blocks of a small upload. Returns `None` if the upload is not small, or
+    /// if `pin` failed and the blocks are now in an ordinary segment.
     async fn pin_small<T, F>(&self, pin: impl FnOnce(Segment) -> F) -> Result<Option<T>, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -182,8 +189,8 @@ impl Ingest {
         self.segments.lock().sealed.is_empty()
     }
 
-    /// Writes a small upload of a burst under the GC lock that `windows` shares between requests. Returns false if the
-    /// upload is not of that kind, or if the lock was not held throughout.
+    /// Writes a small upload of a burst under the GC lock that `windows` shares between requests.
+    /// Returns false if the upload is not of that kind, or if the lock was not held throughout.
     pub(crate) async fn store_in_window(
         &self,
         windows: &Arc<GcWindows>,
@@ -207,8 +214,9 @@ impl Ingest {
         Ok(roots.iter().all(|root| window.add_stored(*root)))
     }
 
-    /// Pins roots that the IPFS daemon has not pinned yet. Fails if a block of their DAGs is missing. Returns false if
-    /// the daemon was busy, so that only temporary pins protect the blocks.
+    /// Pins roots that the IPFS daemon has not pinned yet. Fails if a block of their DAGs is
+    /// missing. Returns false if the daemon was busy, so that only temporary pins protect the
+    /// blocks.
     pub(crate) async fn pin_roots(&self, roots: &[Cid]) -> Result<bool, Error> {
         let pin = |segment: Segment| segment.lock.pin_roots(roots, segment.n_bytes);
         if self.pin_small(pin).await?.is_some() {
@@ -219,14 +227,15 @@ impl Ingest {
         {
             return pin(segment).await.map(|()| true);
         }
-        // Traversing a large DAG takes a long time, so pin with `pin/add`, which reports progress, rather than
-        // `dag/import`, which does not.
+        // Traversing a large DAG takes a long time, so pin with `pin/add`, which reports progress,
+        // rather than `dag/import`, which does not.
         self.seal_last().await?;
         for root in roots {
             match self.ipfs.pin_offline(root, -1).await {
                 Ok(()) => {}
                 Err(cause @ Error::Daemon { .. }) => return Err(cause),
-                // The daemon is busy. The temporary pins protect the blocks until the tracker has pinned the roots.
+                // The daemon is busy. The temporary pins protect the blocks until the tracker has
+                // pinned the roots.
                 Err(_) => {
                     self.keep_until(AwaitedPins {
                         cids: roots,
@@ -241,8 +250,8 @@ impl Ingest {
         Ok(true)
     }
 
-    /// Keeps all blocks under temporary pins until the IPFS daemon has pinned `pins`. The blocks may link to missing
-    /// blocks.
+    /// Keeps all blocks under temporary pins until the IPFS daemon has pinned `pins`. The blocks
+    /// may link to missing blocks.
     pub(crate) async fn keep_until(&self, pins: AwaitedPins<'_>) -> Result<TempPinGuard, Error> {
         if let Some(sealed) = self.pin_small(|segment| segment.seal(pins)).await? {
             return Ok(sealed);
@@ -275,13 +284,14 @@ impl Ingest {
                 let Some(segment) = unclaimed.lock().take() else {
                     return;
                 };
-                // If the upload has already ended, the send fails and drops the guard, which releases the temporary pin.
+                // If the upload has already ended, the send fails and drops the guard, which
+                // releases the temporary pin.
                 let _ = respond_to.send(segment.seal(AwaitedPins::default()).await);
             });
     }
 
-    /// Returns the upload's most recent run of blocks if the GC lock still protects it. Otherwise waits until a
-    /// temporary pin protects those blocks, and returns `None`.
+    /// Returns the upload's most recent run of blocks if the GC lock still protects it. Otherwise
+    /// waits until a temporary pin protects those blocks, and returns `None`.
     async fn claim_last(&self) -> Result<Option<Segment>, Error> {
         let last = self.segments.lock().last.take();
         if let Some(last) = last {
@@ -329,7 +339,8 @@ impl Segment {
         }
     }
 
-    /// Forwards batches of blocks to the IPFS daemon until the input ends or it is time to release the GC lock.
+    /// Forwards batches of blocks to the IPFS daemon until the input ends or it is time to release
+    /// the GC lock.
     async fn feed(
         &mut self,
         first: Batch,
@@ -340,7 +351,8 @@ impl Segment {
         while let Some(batch) = next {
             self.add(&batch);
             if to.send(batch).await.is_err() {
-                // The daemon has failed. The caller gets the reason from the daemon's response and drops this future.
+                // The daemon has failed. The caller gets the reason from the daemon's response and
+                // drops this future.
                 return std::future::pending().await;
             }
             if Instant::now() >= self.deadline {

@@ -1,7 +1,7 @@
 //! Stores the blocks that another peer sends during an upload.
 //!
-//! The blocks get a temporary pin before the sender gets its response. The temporary pin stays until the cluster pins
-//! of their roots have arrived.
+//! The blocks get a temporary pin before the sender gets its response. The temporary pin stays
+//! until the cluster pins of their roots have arrived.
 
 use base::task::Tasks;
 use futures::StreamExt as _;

@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use cluster_compat::types::{Party, PeerId};
 use parking_lot::Mutex;
 
-/// Names the uploads of this peer, so that it recognises the claims of those that did not end, also after a restart.
+/// Names the uploads of this peer, so that it recognises the claims of those that did not end, also
+/// after a restart.
 pub(crate) struct RunningUploads {
     /// The upper half of the ID of each upload, which is the end of this peer's ID.
     prefix: u32,

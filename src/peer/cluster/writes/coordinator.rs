@@ -1,12 +1,15 @@
-//! Forwards edits and the requests of upper clusters to the *coordinator* of their CID: the reachable Rust peer that is
-//! closest to it. Connected peers choose the same coordinator, which serialises these requests.
+//! Forwards edits and the requests of upper clusters to the *coordinator* of their CID: the
+//! reachable Rust peer that is closest to it. Connected peers choose the same coordinator, which
+//! serialises these requests.
 //!
-//! In CRDT mode, the condition of an edit is checked on one peer only. And an upper cluster that moves a pin claims and
-//! releases it at the same time through different peers, which must not unpin it in between.
+//! In CRDT mode, the condition of an edit is checked on one peer only. And an upper cluster that
+//! moves a pin claims and releases it at the same time through different peers, which must not
+//! unpin it in between.
 //!
-//! Peers can disagree about the coordinator while connections change. So the coordinator first catches up with the
-//! sender's version of the pin, and the sender then with the coordinator's. A request therefore sees the result of each
-//! earlier request through the same peer, wherever that was applied.
+//! Peers can disagree about the coordinator while connections change. So the coordinator first
+//! catches up with the sender's version of the pin, and the sender then with the coordinator's. A
+//! request therefore sees the result of each earlier request through the same peer, wherever that
+//! was applied.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -63,7 +66,8 @@ impl Coordinators {
             return Vec::new();
         }
         let membership = self.placement.membership();
-        // Until their next periodic refresh, the peers would disagree about a member that has just joined.
+        // Until their next periodic refresh, the peers would disagree about a member that has just
+        // joined.
         Box::pin(membership.refresh()).await;
         let mut members = membership.live_members();
         let connected = self.network.connected_peers();
@@ -76,8 +80,8 @@ impl Coordinators {
             .collect()
     }
 
-    /// Sends a request to the first of `peers` that accepts it, and waits until its result is visible on this peer.
-    /// Returns `None` if none does.
+    /// Sends a request to the first of `peers` that accepts it, and waits until its result is
+    /// visible on this peer. Returns `None` if none does.
     pub(super) async fn forward(&self, request: &Request, peers: &[PeerId]) -> Result<Option<Pin>> {
         let cid = request.cid;
         let version = self.version_of(&request.cid)?;
@@ -132,7 +136,8 @@ impl Coordinators {
                     return Err(Error::not_found());
                 }
                 Err(rpc::Error::Method(cause)) => return Err(internal_error(cause)),
-                // These requests are idempotent, so it does not matter whether the failed peer has applied it.
+                // These requests are idempotent, so it does not matter whether the failed peer has
+                // applied it.
                 Err(cause) => {
                     debug!(target: "cluster", "{peer} does not coordinate a write of {cid}: {cause}")
                 }
@@ -145,23 +150,27 @@ impl Coordinators {
         self.consensus.pin_version(cid).map_err(internal_error)
     }
 
-    /// Waits for the version of the pin that the sender of a request has. Returns whether this peer may coordinate it.
+    /// Waits for the version of the pin that the sender of a request has. Returns whether this peer
+    /// may coordinate it.
     pub(super) async fn catch_up_with_sender(
         &self,
         request: &Request,
         version: &PinVersion,
     ) -> bool {
-        // An older peer sends only a height, which never arrives if this peer has just removed the pin.
+        // An older peer sends only a height, which never arrives if this peer has just removed the
+        // pin.
         let is_required = matches!(request.change, Change::Edit(_)) || !version.nodes.is_empty();
-        // The heads that stand for an absent pin depend on all other writes, so a busy peer can miss the time limit.
+        // The heads that stand for an absent pin depend on all other writes, so a busy peer can
+        // miss the time limit.
         self.catch_up(&request.cid, version, None, |own| own >= version.height)
             .await
             || !is_required
             || version.height == 0
     }
 
-    /// Waits until this peer has seen the writes of a pin that another peer has seen. Returns `false` on timeout. If the
-    /// version names no DAG nodes, `is_height_reached` judges the local pin's height instead.
+    /// Waits until this peer has seen the writes of a pin that another peer has seen. Returns
+    /// `false` on timeout. If the version names no DAG nodes, `is_height_reached` judges the local
+    /// pin's height instead.
     async fn catch_up(
         &self,
         cid: &Cid,

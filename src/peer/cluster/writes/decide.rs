@@ -14,7 +14,8 @@ use wire::pin_pb::encode;
 
 use super::request::{Change, Request, Source, check_size};
 
-/// How long the claim of a sharded upload keeps others from removing a shard, in case its peer has crashed.
+/// How long the claim of a sharded upload keeps others from removing a shard, in case its peer has
+/// crashed.
 pub(crate) const UPLOAD_LIFETIME: Duration = Duration::from_hours(7 * 24);
 
 /// What a decision depends on, apart from the request.
@@ -49,9 +50,11 @@ pub(super) enum Action {
     Delete,
     /// Write it with its allocations.
     Write,
-    /// Write it with the allocations that it has copied from another pin, and keep its holders until those have it.
+    /// Write it with the allocations that it has copied from another pin, and keep its holders
+    /// until those have it.
     WriteCopy,
-    /// Allocate and write it. Unless that is required, it keeps its allocations if too few peers are available.
+    /// Allocate and write it. Unless that is required, it keeps its allocations if too few peers
+    /// are available.
     Allocate {
         is_required: bool,
     },
@@ -90,8 +93,8 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
                 action,
             ));
         }
-        // A pin from an archive keeps its time, and its peers have been chosen for its content. A part gets the present
-        // time, or it would look abandoned until its root is restored.
+        // A pin from an archive keeps its time, and its peers have been chosen for its content. A
+        // part gets the present time, or it would look abandoned until its root is restored.
         (Change::Restore(pin), None) if request.source == Source::Upload => {
             let timestamp = if is_part(pin) {
                 facts.now
@@ -235,7 +238,8 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
     Ok(with_claims(existing.clone(), claims, facts))
 }
 
-/// Adds the claim of a successor. Parties that name the same successor share one claim, which must satisfy them all.
+/// Adds the claim of a successor. Parties that name the same successor share one claim, which must
+/// satisfy them all.
 fn add_successor(claims: &mut Vec<Claim>, new: Claim) {
     let Some(shared) = claims.iter_mut().find(|claim| claim.party == new.party) else {
         return claims.push(new);
@@ -256,13 +260,14 @@ fn refuse_version(pin: &Pin) -> Result<()> {
         return Ok(());
     };
     Err(Error::bad_request(format!(
-        "{} is version {number} of the published name {name}; release it with `names rm {name} {number}`, \
-         or remove the whole name with `names rm {name}`",
+        "{} is version {number} of the published name {name}; release it with `names rm {name} \
+         {number}`, or remove the whole name with `names rm {name}`",
         pin.cid
     )))
 }
 
-/// Activates the claim of `party`, if it is still there, and drops the earlier claims of the same version.
+/// Activates the claim of `party`, if it is still there, and drops the earlier claims of the same
+/// version.
 fn activate(claims: &mut Vec<Claim>, party: &Party, pin: &Pin) {
     let Some(mut version) = VersionClaim::of(party, &pin.cid) else {
         return;
@@ -313,7 +318,8 @@ fn complete_factors(options: &mut PinOptions, (min, max): (i64, i64)) -> Result<
     options.check_factors().map_err(Error::internal)
 }
 
-/// Gives an existing pin other claims. It keeps its allocations unless its replication factors change.
+/// Gives an existing pin other claims. It keeps its allocations unless its replication factors
+/// change.
 fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Action) {
     let Some(existing) = facts.existing.filter(|_| !claims.is_empty()) else {
         return (pin, Action::Delete);
@@ -359,7 +365,8 @@ fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, 
     )
 }
 
-/// Writes a part of a sharded pin. Another sharded pin may use the same part, so its options never get weaker.
+/// Writes a part of a sharded pin. Another sharded pin may use the same part, so its options never
+/// get weaker.
 fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> Decision {
     complete_factors(&mut pin.options, facts.default_factors)?;
     pin.options.check_expiry().map_err(Error::internal)?;
@@ -407,7 +414,8 @@ fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> 
     ))
 }
 
-/// Applies an edit. One that only repeats the replication factors reallocates the pin, which replaces offline peers.
+/// Applies an edit. One that only repeats the replication factors reallocates the pin, which
+/// replaces offline peers.
 fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     let mut pin = existing.clone();
     let mut claims = existing.claims();
@@ -418,11 +426,13 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
         && let Some(VersionClaim { name, number, .. }) = existing.version_claims().next()
     {
         return Err(Error::bad_request(format!(
-            "{} is version {number} of the published name {name}, which cannot expire; release it with `names rm`",
+            "{} is version {number} of the published name {name}, which cannot expire; release \
+             it with `names rm`",
             existing.cid
         )));
     }
-    // Neither MFS nor an upper cluster nor a successor has asked for an expiry, so it needs a claim of the users.
+    // Neither MFS nor an upper cluster nor a successor has asked for an expiry, so it needs a claim
+    // of the users.
     if let Some(lead) = claims
         .first()
         .filter(|lead| !lead.party.is_client() && edit.expire_at.is_some())
@@ -434,7 +444,8 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     let has_users = claims.iter().any(|claim| is_users(&claim.party));
     for (n, claim) in claims.iter_mut().enumerate() {
         if n == 0 || !has_users && claim.party.is_restricted() {
-            // The other tokens must follow in what decides the pin's fate, but they keep their names and metadata.
+            // The other tokens must follow in what decides the pin's fate, but they keep their
+            // names and metadata.
             let PinOptions {
                 name,
                 metadata,
@@ -483,7 +494,8 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     ))
 }
 
-/// Limits the size of the lead claim. One that already exceeds the limit may be changed, but must not grow.
+/// Limits the size of the lead claim. One that already exceeds the limit may be changed, but must
+/// not grow.
 fn check_growth(existing: Option<&Pin>, pin: &Pin) -> Result<()> {
     let text_bytes = |pin: &Pin| {
         let entries = pin
@@ -505,12 +517,13 @@ fn check_growth(existing: Option<&Pin>, pin: &Pin) -> Result<()> {
     check_size(&lead)
 }
 
-/// Rejects a repin that changes the pin's type or turns a recursive pin into a direct one, or whose fields are invalid
-/// for its type. Go: `cluster.go`, `setupPin`.
+/// Rejects a repin that changes the pin's type or turns a recursive pin into a direct one, or whose
+/// fields are invalid for its type. Go: `cluster.go`, `setupPin`.
 fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
     if existing.pin_type != pin.pin_type {
         return Err(Error::internal(format!(
-            "cannot repin CID with different tracking method, clear state with pin rm to proceed. New: {}. Was: {}",
+            "cannot repin CID with different tracking method, clear state with pin rm to \
+             proceed. New: {}. Was: {}",
             pin.pin_type.as_str(),
             existing.pin_type.as_str()
         )));
@@ -520,7 +533,8 @@ fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
         && pin.max_depth == 0
     {
         return Err(Error::internal(
-            "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
+            "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as \
+             direct). Unpin it first.",
         ));
     }
     let message = match pin.pin_type {

@@ -1,9 +1,10 @@
 //! Pins that complete only when a replica exists, as Kubo's do.
 //!
-//! One daemon fetches and pins the content first, and the cluster pin is written afterwards. A request that fails or is
-//! cancelled therefore needs no rollback in the pinset. The daemon keeps its replica until the allocated peers have
-//! theirs. The local daemon does the work, because the client may have connected it to the provider. If it is down, or
-//! lacks blocks of an offline request, the request goes to another peer.
+//! One daemon fetches and pins the content first, and the cluster pin is written afterwards. A
+//! request that fails or is cancelled therefore needs no rollback in the pinset. The daemon keeps
+//! its replica until the allocated peers have theirs. The local daemon does the work, because the
+//! client may have connected it to the provider. If it is down, or lacks blocks of an offline
+//! request, the request goes to another peer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +35,8 @@ use crate::cluster::transfers::{Transfer, Transfers};
 /// Kubo's error message for a pin that exceeded its `timeout`.
 const TIMED_OUT: &str = "pin: context deadline exceeded";
 
-/// How long another peer may take to show that its daemon responds, or to make its pin visible on this peer.
+/// How long another peer may take to show that its daemon responds, or to make its pin visible on
+/// this peer.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
@@ -85,7 +87,8 @@ impl PinFetcher {
         })
     }
 
-    /// Runs a request while its progress is read. Progress that the reader is too slow for is skipped.
+    /// Runs a request while its progress is read. Progress that the reader is too slow for is
+    /// skipped.
     pub(crate) fn fetch_and_pin(
         self: Arc<Self>,
         request: FetchRequest,
@@ -130,7 +133,8 @@ impl PinFetcher {
                 }
                 return Err(daemon_error(cause));
             }
-            // A lower cluster may have put the content on other daemons than the one that this peer can check.
+            // A lower cluster may have put the content on other daemons than the one that this peer
+            // can check.
             if !self.ipfs.is_cluster() {
                 write.source = Source::LocalDag;
             }
@@ -215,7 +219,8 @@ impl PinFetcher {
                 return Err(kubo::Error::Reply(kubo::PIN_UNCONFIRMED.to_owned()));
             }
         }
-        // The proxy of a lower cluster may accept a pin before it has the content. That of a Go cluster never tells.
+        // The proxy of a lower cluster may accept a pin before it has the content. That of a Go
+        // cluster never tells.
         while self.ipfs.merges_pins() {
             match self.ipfs.pin_state(&cid, depth).await? {
                 (IpfsPinStatus::Below(TrackerStatus::PIN_ERROR), reason) => {
@@ -230,8 +235,8 @@ impl PinFetcher {
         Ok(())
     }
 
-    /// Passes a request to another peer whose daemon responds. An offline request is tried on each such peer. Returns
-    /// `None` if there is no such peer.
+    /// Passes a request to another peer whose daemon responds. An offline request is tried on each
+    /// such peer. Returns `None` if there is no such peer.
     async fn forward(
         &self,
         request: FetchRequest,
@@ -295,7 +300,8 @@ impl PinFetcher {
             let _ =
                 progress.try_send(wire::daemon::decode_progress(&reply).map_err(internal_error)?);
         }
-        // The client's next command should see the pin. It has been written, so a timeout is not an error.
+        // The client's next command should see the pin. It has been written, so a timeout is not an
+        // error.
         let until = Instant::now() + PEER_TIMEOUT;
         while version(self.writer.reader.get_local(&request.pin.cid)?) == before
             && Instant::now() < until

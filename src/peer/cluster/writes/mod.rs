@@ -1,5 +1,6 @@
-//! The write path. Every change that a client or a job of this peer makes to a pin is a [`Request`], and
-//! [`PinWriter::apply`] applies it. Only the placement controller writes otherwise, and it changes only allocations.
+//! The write path. Every change that a client or a job of this peer makes to a pin is a
+//! [`Request`], and [`PinWriter::apply`] applies it. Only the placement controller writes
+//! otherwise, and it changes only allocations.
 //!
 //! ```text
 //!   authorise ─► forward to the coordinator ─► lock the CID ─► read ─► decide ─► allocate ─► protect ─► commit
@@ -7,9 +8,11 @@
 //! ```
 //!
 //! Invariants:
-//! - A request changes only the claims that its party may change. `decide` enforces that, and does no I/O.
-//! - In Raft mode, every write is conditional on what was read. In CRDT mode, and under a Raft leader of an older release,
-//!   only a pin with marks is. If another write displaces a claim that it had not seen, the claim is restored (`pending`).
+//! - A request changes only the claims that its party may change. `decide` enforces that, and does
+//!   no I/O.
+//! - In Raft mode, every write is conditional on what was read. In CRDT mode, and under a Raft
+//!   leader of an older release, only a pin with marks is. If another write displaces a claim that
+//!   it had not seen, the claim is restored (`pending`).
 //!
 //! `docs/design/writes.md` explains the design.
 

@@ -1,7 +1,8 @@
-//! This peer's writes that have not reached its pinset yet, because they are being prepared, committed or batched.
+//! This peer's writes that have not reached its pinset yet, because they are being prepared,
+//! committed or batched.
 //!
-//! Pinset events arrive in order, so the event before that of a write shows what the write has replaced. If that is not
-//! what the writer had read, another peer's claim may have been lost.
+//! Pinset events arrive in order, so the event before that of a write shows what the write has
+//! replaced. If that is not what the writer had read, another peer's claim may have been lost.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,10 +12,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::pin_pb;
 
-/// How long the event of a write is expected. A CRDT batch can delay it, and a write that loses has none.
+/// How long the event of a write is expected. A CRDT batch can delay it, and a write that loses has
+/// none.
 const MAX_EVENT_DELAY: Duration = Duration::from_secs(3600);
 
-/// After this time, an event that matches a write is not trusted to show what that write has replaced.
+/// After this time, an event that matches a write is not trusted to show what that write has
+/// replaced.
 const MAX_RACE: Duration = Duration::from_secs(30);
 
 /// Maximum number of writes that wait for their event. At the limit, all are forgotten.
@@ -24,7 +27,8 @@ const MAX_WRITES: usize = 100_000;
 #[derive(Default)]
 pub(crate) struct PendingWrites {
     writes: Mutex<HashMap<Cid, Write>>,
-    /// The number of guards that protect the content of each CID for a write that is being prepared.
+    /// The number of guards that protect the content of each CID for a write that is being
+    /// prepared.
     n_guards: Mutex<HashMap<Cid, usize>>,
 }
 
@@ -33,7 +37,8 @@ struct Write {
     value: Option<Vec<u8>>,
     author: String,
     at: Instant,
-    /// The parties of the claims that the writer has read, if the write is unconditional and must keep all others.
+    /// The parties of the claims that the writer has read, if the write is unconditional and must
+    /// keep all others.
     seen: Option<Vec<Party>>,
     /// The pin of the latest event of another write.
     replaced: Option<Box<Pin>>,

@@ -1,4 +1,5 @@
-//! Keeps the local daemon's garbage collector from removing the content of a new pin until the tracker has pinned it.
+//! Keeps the local daemon's garbage collector from removing the content of a new pin until the
+//! tracker has pinned it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,15 +30,18 @@ pub(crate) struct Protector {
     pending: Arc<PendingWrites>,
     pub(crate) windows: Arc<GcWindows>,
     pub(super) locks: CidLocks,
-    /// Whether the proxy is in `kubo` mode, in which stored content is pinned in the daemon before the response.
+    /// Whether the proxy is in `kubo` mode, in which stored content is pinned in the daemon before
+    /// the response.
     pub(crate) is_kubo_mode: AtomicBool,
 }
 
-/// Guards the content of one pin. Unless it is committed, dropping it restores what the daemon had before.
+/// Guards the content of one pin. Unless it is committed, dropping it restores what the daemon had
+/// before.
 pub(crate) struct Protection {
     protector: Arc<Protector>,
     cid: Cid,
-    /// Set if the request has made a pin in the daemon, to whether the daemon had a direct pin before.
+    /// Set if the request has made a pin in the daemon, to whether the daemon had a direct pin
+    /// before.
     was_direct: Option<bool>,
     is_committed: bool,
 }
@@ -67,7 +71,8 @@ impl Protector {
         }
     }
 
-    /// Protects what the daemon has of a pin's content. Fails if it has lost what it should have according to `source`.
+    /// Protects what the daemon has of a pin's content. Fails if it has lost what it should have
+    /// according to `source`.
     pub(super) async fn protect(
         &self,
         pin: &Pin,
@@ -108,7 +113,8 @@ impl Protector {
             (Source::LocalBlock, None | Some(LocalContent::Absent))
             | (Source::LocalDag, Some(LocalContent::Absent | LocalContent::Incomplete)) => {
                 Err(Error::internal(format!(
-                    "{} could not be pinned before a garbage collection or a failure of the IPFS daemon; store it again",
+                    "{} could not be pinned before a garbage collection or a failure of the IPFS \
+                     daemon; store it again",
                     pin.cid
                 )))
             }
@@ -127,12 +133,14 @@ impl Protector {
 }
 
 impl Protection {
-    /// Records that the request makes a pin in the daemon, which had no pin before or only a direct one.
+    /// Records that the request makes a pin in the daemon, which had no pin before or only a direct
+    /// one.
     pub(crate) fn on_daemon_pin(&mut self, was_direct: bool) {
         self.was_direct.get_or_insert(was_direct);
     }
 
-    /// Leaves the content to the tracker, because the pin has been written. No daemon pins the root of a sharded pin.
+    /// Leaves the content to the tracker, because the pin has been written. No daemon pins the root
+    /// of a sharded pin.
     pub(super) fn commit(mut self, pin: &Pin) {
         self.is_committed = pin.pin_type != PinType::Meta || self.was_direct.is_none();
     }
@@ -153,7 +161,8 @@ impl Drop for Protection {
         self.protector
             .tasks
             .spawn_until_stopped("undoing the protection of a pin", async move {
-                // A write that has failed may still take effect, and this daemon may have the only replica.
+                // A write that has failed may still take effect, and this daemon may have the only
+                // replica.
                 this.consensus.wait_for_pending_writes().await;
                 tokio::time::sleep(CANCEL_DELAY).await;
                 let _lock = this.locks.lock(cid).await;

@@ -42,18 +42,21 @@ pub(crate) enum Change {
     Refill,
     /// Ends the party's claim. For the users, also those of tokens and secrets.
     Release,
-    /// Adds the claim of a successor. The claims that a release would end do so now, or together with the new claim.
+    /// Adds the claim of a successor. The claims that a release would end do so now, or together
+    /// with the new claim.
     Supersede { successor: Cid, keeps_claims: bool },
     /// Ends the claim of a successor, and the claims that it supersedes.
     Succeed,
-    /// Turns the pending claim of a version into an active one, which replaces the earlier claims of that version.
+    /// Turns the pending claim of a version into an active one, which replaces the earlier claims
+    /// of that version.
     Activate,
     /// Ends the claims that have expired by this time.
     Expire(Time),
-    /// Removes the pin, whoever needs it. Only the versions of published names stay, and content that MFS has just
-    /// linked to, until MFS is replicated.
+    /// Removes the pin, whoever needs it. Only the versions of published names stay, and content
+    /// that MFS has just linked to, until MFS is replicated.
     Remove,
-    /// Writes a shard or a cluster DAG again, so that it outlives a concurrent removal, or writes this one if it is absent.
+    /// Writes a shard or a cluster DAG again, so that it outlives a concurrent removal, or writes
+    /// this one if it is absent.
     KeepPart(Box<Pin>),
     /// Removes a shard or a cluster DAG if it is still as given, and no running upload needs it.
     RemovePart(Box<Pin>),
@@ -79,7 +82,8 @@ pub(crate) enum Source {
     LocalBlock,
     /// This peer's daemon has just fetched and pinned all of the content.
     LocalDag,
-    /// The content comes from an upload, which has already protected its blocks from garbage collection.
+    /// The content comes from an upload, which has already protected its blocks from garbage
+    /// collection.
     Upload,
 }
 
@@ -125,11 +129,12 @@ impl Request {
         }
     }
 
-    /// Refuses what the party may not do, and keeps a client from forging or removing claims through metadata. Marks that
-    /// it has read from the `existing` pin and posts back are ignored.
+    /// Refuses what the party may not do, and keeps a client from forging or removing claims
+    /// through metadata. Marks that it has read from the `existing` pin and posts back are ignored.
     pub(super) fn authorise(&mut self, existing: Option<&Pin>) -> Result<()> {
         let party = &self.party;
-        // A token with the scope `own` reads no marks. Accepting a correct guess would tell it who else has the pin.
+        // A token with the scope `own` reads no marks. Accepting a correct guess would tell it who
+        // else has the pin.
         let visible = existing.filter(|_| !self.may_remove);
         let shown = |key: &str| {
             visible?
@@ -154,7 +159,8 @@ impl Request {
                         "{party} may not set the metadata key {key:?}"
                     )));
                 }
-                // Clients copy pins together with their metadata, so the marks of the users' requests are only dropped.
+                // Clients copy pins together with their metadata, so the marks of the users'
+                // requests are only dropped.
                 pin.options.clear_owners();
                 check_size(pin)
             }
@@ -175,7 +181,8 @@ impl Request {
                 });
                 match edit.metadata.keys().find(|key| is_mark(key)) {
                     Some(key) => Err(Error::bad_request(format!(
-                        "the metadata key {key:?} records who needs the pin and cannot be edited; leave it out"
+                        "the metadata key {key:?} records who needs the pin and cannot be \
+                         edited; leave it out"
                     ))),
                     None => Ok(()),
                 }

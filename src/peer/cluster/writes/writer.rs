@@ -108,7 +108,8 @@ impl PinWriter {
             }
         }
         if self.protector.locks.is_held(&cid) {
-            // Without a quorum, the requests for one CID must time out together, and not one after the other.
+            // Without a quorum, the requests for one CID must time out together, and not one after
+            // the other.
             self.consensus
                 .refresh_pin(&cid)
                 .await
@@ -156,8 +157,8 @@ impl PinWriter {
         )))
     }
 
-    /// Applies a request that another peer has forwarded together with its version of the pin. Returns `None` if this
-    /// peer is a follower, or does not receive that version in time.
+    /// Applies a request that another peer has forwarded together with its version of the pin.
+    /// Returns `None` if this peer is a follower, or does not receive that version in time.
     pub(crate) async fn coordinate(
         &self,
         request: Request,
@@ -182,7 +183,8 @@ impl PinWriter {
         Ok(Some((pin, self.coordinators.version_of(&cid)?)))
     }
 
-    /// Returns the existing pin, or the reason why [`Self::apply`] would refuse a request. Changes nothing.
+    /// Returns the existing pin, or the reason why [`Self::apply`] would refuse a request. Changes
+    /// nothing.
     pub(crate) async fn check(&self, request: &mut Request) -> Result<Option<Pin>> {
         refuse_follower(&self.config)?;
         self.authorise(request)?;
@@ -207,7 +209,8 @@ impl PinWriter {
         let cid = &request.cid;
         let pinset = self.consensus.pinset();
         let mut read = pinset.stored(cid).map_err(internal_error)?;
-        // The users' new pin does not depend on what it replaces, so it need not wait for a quorum or a batch.
+        // The users' new pin does not depend on what it replaces, so it need not wait for a quorum
+        // or a batch.
         let is_independent = matches!(request.change, Change::Claim(_, Options::Replace))
             && request.party.kind() == PartyKind::Users;
         if read.is_some() || !is_independent || self.pending.has_marks(cid) {
@@ -289,8 +292,9 @@ impl PinWriter {
         Ok(())
     }
 
-    /// Appends the members that had a removed pin to its new allocations, even if they are drained or full. They may have
-    /// the only replica, which must not stay garbage. The placement controller removes them once the others have it.
+    /// Appends the members that had a removed pin to its new allocations, even if they are drained
+    /// or full. They may have the only replica, which must not stay garbage. The placement
+    /// controller removes them once the others have it.
     fn keep_former_holders(&self, pin: &mut Pin, removed: &Pin) {
         let members = self.placement.membership().members();
         let peers = pin.allocations.get_or_insert_default();
@@ -349,7 +353,8 @@ impl PinWriter {
                     &request.author,
                     seen,
                 );
-                // A write that has arrived since the read has no event left by which `pending` could notice it.
+                // A write that has arrived since the read has no event left by which `pending`
+                // could notice it.
                 match self.consensus.pinset().stored(&cid) {
                     Ok(now)
                         if now.as_ref().map(|now| &now.bytes)

@@ -1,4 +1,5 @@
-//! Tests of the plan: single situations, and seeded random histories that track which peers hold the content.
+//! Tests of the plan: single situations, and seeded random histories that track which peers hold
+//! the content.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use super::super::view::PeerView;
 use super::Health::{Failed, Fetching, Pinned, Unknown};
 use super::*;
 
-/// A simulated cluster whose peers are addressed by index. At first all are online and trusted, and have no content.
+/// A simulated cluster whose peers are addressed by index. At first all are online and trusted, and
+/// have no content.
 struct World {
     peers: Vec<PeerId>,
     view: ClusterView,
@@ -59,7 +61,8 @@ impl World {
         self.view.peers.get_mut(&self.peers[n]).unwrap()
     }
 
-    /// Takes a peer offline. Its pins are repaired at 60 s if they are below their minimum, and at 120 s otherwise.
+    /// Takes a peer offline. Its pins are repaired at 60 s if they are below their minimum, and at
+    /// 120 s otherwise.
     fn stop(&mut self, n: usize) {
         self.peer(n).repair_at = Some((Duration::from_secs(60), Duration::from_secs(120)));
     }
@@ -260,9 +263,9 @@ fn move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
     );
 }
 
-/// The simulated peers delete content as soon as it is not allocated to them, as Go peers do, so only the order of the
-/// planned steps prevents data loss. `PLACEMENT_SEED=n` runs the random scenario with that seed, and
-/// `PLACEMENT_HISTORIES=n` runs `n` scenarios.
+/// The simulated peers delete content as soon as it is not allocated to them, as Go peers do, so
+/// only the order of the planned steps prevents data loss. `PLACEMENT_SEED=n` runs the random
+/// scenario with that seed, and `PLACEMENT_HISTORIES=n` runs `n` scenarios.
 #[test]
 fn no_history_loses_content_and_every_history_converges() {
     histories("PLACEMENT", 100, |seed| {

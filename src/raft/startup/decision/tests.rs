@@ -1,4 +1,5 @@
-//! Table-driven tests of the start-up decision. The deciding peer is B; peer A has a lower id and peer C a higher one.
+//! Table-driven tests of the start-up decision. The deciding peer is B; peer A has a lower id and
+//! peer C a higher one.
 
 use openraft::CommittedLeaderId;
 
@@ -15,8 +16,8 @@ const HOME: ClusterIdentity = ClusterIdentity {
     origin: [1; 16],
     id: Some([1; 16]),
 };
-/// The deciding peer's usual cluster before it has had a leader, and so without an id. The deciding peer would found
-/// this cluster.
+/// The deciding peer's usual cluster before it has had a leader, and so without an id. The deciding
+/// peer would found this cluster.
 const NEW_HOME: ClusterIdentity = ClusterIdentity { id: None, ..HOME };
 /// A different, later cluster with the same founders as the deciding peer's usual cluster.
 const REFOUNDED: ClusterIdentity = ClusterIdentity {
@@ -70,7 +71,8 @@ fn without_pins(view: ClusterView) -> ClusterView {
     ClusterView { n_pins: 0, ..view }
 }
 
-/// Returns the cluster view of a member that has a different data directory id on record for the deciding peer.
+/// Returns the cluster view of a member that has a different data directory id on record for the
+/// deciding peer.
 fn replaced(view: ClusterView, seen_at: u64) -> ClusterView {
     ClusterView {
         requester_incarnation: Some(vec![9]),

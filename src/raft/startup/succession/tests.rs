@@ -1,4 +1,5 @@
-//! Tests of the election among the members of a Go cluster. The deciding peer is 2, and the members are 1, 2 and 3.
+//! Tests of the election among the members of a Go cluster. The deciding peer is 2, and the members
+//! are 1, 2 and 3.
 
 use super::super::decision::{Intent, Responses, State};
 use super::*;

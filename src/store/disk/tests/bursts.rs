@@ -68,7 +68,8 @@ fn random_key(rng: &mut Chance) -> Vec<u8> {
     key
 }
 
-/// Runs random lookups and scans, and returns a digest of the results for comparison with the model.
+/// Runs random lookups and scans, and returns a digest of the results for comparison with the
+/// model.
 fn query_results(view: &dyn KvRead, mut rng: Chance) -> Result<Vec<(Vec<u8>, u64)>, Error> {
     let mut found = Vec::new();
     let short = |row: &[u8]| row.len() as u64 * 256 + u64::from(row.first().copied().unwrap_or(0));
@@ -89,7 +90,8 @@ fn query_results(view: &dyn KvRead, mut rng: Chance) -> Result<Vec<(Vec<u8>, u64
     Ok(found)
 }
 
-/// Makes random changes, some of which fill the log or exceed its record size. Returns the results of the deletes.
+/// Makes random changes, some of which fill the log or exceed its record size. Returns the results
+/// of the deletes.
 fn change(t: &mut dyn KvWrite, mut rng: Chance) -> Result<Vec<bool>, Error> {
     let mut removed = Vec::new();
     for _ in 0..rng.below(6) {

@@ -1,5 +1,5 @@
-//! Tests the IPFS proxy with the `ipfs-api-backend-hyper` client library. Each test step prints its outcome as a line
-//! of JSON.
+//! Tests the IPFS proxy with the `ipfs-api-backend-hyper` client library. Each test step prints its
+//! outcome as a line of JSON.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -10,7 +10,8 @@ use futures::TryStreamExt;
 use ipfs_api_backend_hyper::{IpfsApi, IpfsClient, TryFromUri};
 use serde_json::{json, Value};
 
-/// Runs one test step and prints its outcome as JSON. Returns the step's result, or `None` if it failed or timed out.
+/// Runs one test step and prints its outcome as JSON. Returns the step's result, or `None` if it
+/// failed or timed out.
 async fn step<T, E: Display>(name: &str, action: impl Future<Output = Result<(Value, T), E>>) -> Option<T> {
     let (ok, value, result) = match tokio::time::timeout(Duration::from_secs(30), action).await {
         Ok(Ok((value, result))) => (true, value, Some(result)),

@@ -9,7 +9,8 @@ use tokio_util::sync::CancellationToken;
 #[derive(Default)]
 struct Line {
     stop: CancellationToken,
-    /// Each running command holds a read guard. It guards no data, and only tells when they have ended.
+    /// Each running command holds a read guard. It guards no data, and only tells when they have
+    /// ended.
     running: RwLock<()>,
 }
 
@@ -17,8 +18,8 @@ tokio::task_local! {
     static LINE: Arc<Line>;
 }
 
-/// Runs a line until `interrupt` completes, and then returns `None`. It first waits for an `archive` command to release
-/// its lock, unless `interrupt` completes again.
+/// Runs a line until `interrupt` completes, and then returns `None`. It first waits for an
+/// `archive` command to release its lock, unless `interrupt` completes again.
 pub(crate) async fn until_interrupted<T>(
     work: impl Future<Output = T>,
     mut interrupt: impl AsyncFnMut(),
@@ -40,7 +41,8 @@ pub(crate) async fn until_interrupted<T>(
     }
 }
 
-/// Runs a command that ends when its token is cancelled. The rest of an interrupted line does not run.
+/// Runs a command that ends when its token is cancelled. The rest of an interrupted line does not
+/// run.
 pub(in crate::cli::ctl) async fn stoppable<T>(
     command: impl AsyncFnOnce(CancellationToken) -> T,
 ) -> T {

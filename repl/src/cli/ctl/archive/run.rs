@@ -1,4 +1,5 @@
-//! Runs the `archive` commands of ctl: their arguments, output and exit codes. The crate `archive` does the work.
+//! Runs the `archive` commands of ctl: their arguments, output and exit codes. The crate `archive`
+//! does the work.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -30,8 +31,8 @@ const MAX_PARALLEL: usize = 64;
 const READING_ARGUMENTS: &str = "reading the arguments";
 const USING_ARCHIVE: &str = "using the archive";
 
-/// Runs one of the `archive` commands as the only work of the process, which then handles signals. It connects to a
-/// peer only if the command needs one.
+/// Runs one of the `archive` commands as the only work of the process, which then handles signals.
+/// It connects to a peer only if the command needs one.
 pub async fn run_archive(
     run: &Run,
     dialer: DialerOf<'_>,
@@ -348,7 +349,8 @@ impl<'a> Command<'a, '_> {
         )?;
         finish(
             !done.unconfirmed,
-            "the run is unconfirmed and may lack pins; also restore an earlier one from \"archive ls\"",
+            "the run is unconfirmed and may lack pins; also restore an earlier one from \
+             \"archive ls\"",
         )
     }
 

@@ -17,7 +17,8 @@ use super::transfer::{Retries, next_piece};
 /// The start of the error of a peer whose release lacks `format=tree`.
 const UNKNOWN_FORMAT: &str = "the format must be";
 
-/// Resolves a path with verified blocks, so that the peer cannot choose its result. Returns its CID and the source.
+/// Resolves a path with verified blocks, so that the peer cannot choose its result. Returns its CID
+/// and the source.
 pub(super) async fn resolve(
     client: &RestClient,
     path: &ContentPath,
@@ -78,12 +79,13 @@ impl BlockSource for Peer {
     }
 }
 
-/// The blocks of a tree, in the order of [`read::tree`]. They come as one response, which is continued if it breaks.
+/// The blocks of a tree, in the order of [`read::tree`]. They come as one response, which is
+/// continued if it breaks.
 pub(super) struct BlockStream {
     peer: Peer,
     response: Option<Sections<'static>>,
-    /// Whether the peer runs an earlier release. It can send only the whole DAG without repetitions, so repeated blocks,
-    /// and all blocks after a break, are requested one by one.
+    /// Whether the peer runs an earlier release. It can send only the whole DAG without
+    /// repetitions, so repeated blocks, and all blocks after a break, are requested one by one.
     pub(super) is_peer_old: bool,
     /// A block of such a response that is not needed yet.
     ahead: Option<Block>,
@@ -110,8 +112,9 @@ impl BlockStream {
             let mut read = self.read(cid, position).await;
             if let Err(error) = &read {
                 self.response = None;
-                // A peer breaks a response at an entry that it cannot send, and the blocks just before that one are
-                // lost with it. Single requests get past them, so that the entry's own request shows the cause.
+                // A peer breaks a response at an entry that it cannot send, and the blocks just
+                // before that one are lost with it. Single requests get past them, so that the
+                // entry's own request shows the cause.
                 if error.code == 0 && is_new_request && !self.is_peer_old {
                     read = self.peer.request(cid).await;
                 }
@@ -142,7 +145,8 @@ impl BlockStream {
             Some(response) if !self.is_peer_old => return Ok(next_block(response).await?.data),
             Some(response) if self.ahead.is_none() => match next_block(response).await {
                 Ok(block) => self.ahead = Some(block),
-                // The response has ended or broken. A single request shows whether the block can be read.
+                // The response has ended or broken. A single request shows whether the block can be
+                // read.
                 Err(_) => self.response = None,
             },
             _ => {}

@@ -1,7 +1,7 @@
 //! The `get` command: downloads a file or a directory.
 //!
-//! The blocks of the tree arrive as one stream, and each is verified against its CID. So is whatever an earlier run has
-//! left. The target appears only when it is complete.
+//! The blocks of the tree arrive as one stream, and each is verified against its CID. So is
+//! whatever an earlier run has left. The target appears only when it is complete.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -32,7 +32,8 @@ use crate::cli::ctl::request::Request;
 const ERROR_CONTEXT: &str = "downloading";
 /// Maximum number of entries in a download. A small DAG can describe an endless number.
 const MAX_ENTRIES: usize = 2_000_000;
-const OLD_PEER: &str = "This peer runs an earlier release, so repeated and resumed content is downloaded block by block.";
+const OLD_PEER: &str = "This peer runs an earlier release, so repeated and resumed content is \
+    downloaded block by block.";
 
 /// The result of a download.
 #[derive(Serialize)]
@@ -179,7 +180,8 @@ fn check_free(target: &Path, may_replace: bool) -> Result<(), Failure> {
     }
 }
 
-/// Takes from a downloaded file the permissions that the file it replaces denies to the group and to others.
+/// Takes from a downloaded file the permissions that the file it replaces denies to the group and
+/// to others.
 fn keep_private(content: &Path, target: &Path) -> io::Result<()> {
     let new = fs::symlink_metadata(content)?;
     let Ok(old) = fs::symlink_metadata(target) else {

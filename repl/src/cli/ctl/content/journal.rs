@@ -1,13 +1,15 @@
-//! The journal of a download, with which a later run verifies the saved files without downloading them again.
+//! The journal of a download, with which a later run verifies the saved files without downloading
+//! them again.
 //!
-//! It has a record for each block, in the order of the download. A record is the block without the bytes that are in a
-//! saved file:
+//! It has a record for each block, in the order of the download. A record is the block without the
+//! bytes that are in a saved file:
 //!
 //! ```text
 //!   three lengths, u32 each: before, content, after | the bytes before the content | the bytes after it
 //! ```
 //!
-//! Nothing in it is trusted or synced. A block is put together again, and counts only if it matches its CID.
+//! Nothing in it is trusted or synced. A block is put together again, and counts only if it matches
+//! its CID.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read as _, Write as _};

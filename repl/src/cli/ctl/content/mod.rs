@@ -159,7 +159,8 @@ async fn source(
     }
 }
 
-/// Converts the failure of a call to one that is printed on standard error, with the same exit code.
+/// Converts the failure of a call to one that is printed on standard error, with the same exit
+/// code.
 fn local_failure(doing: &str, error: &client::Error, advice: &str) -> Failure {
     let code = if error.code == 0 { 1 } else { 2 };
     Failure::Line(exit::Failure::new(doing, format!("{error}{advice}")).with_code(code))

@@ -1,8 +1,8 @@
 //! Saves the entries of a tree, which arrive depth-first, in the staging directory.
 //!
-//! Each entry is created exclusively, so no write passes through a symbolic link or replaces another entry. A resumed
-//! download first *replays* the entries that an earlier run has saved. It keeps those that the journal verifies, and removes
-//! everything else.
+//! Each entry is created exclusively, so no write passes through a symbolic link or replaces
+//! another entry. A resumed download first *replays* the entries that an earlier run has saved. It
+//! keeps those that the journal verifies, and removes everything else.
 
 use std::collections::HashSet;
 use std::ffi::{OsStr, OsString};
@@ -15,7 +15,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ipld::read::unixfs::{Entry, EntryKind};
 
-/// Number of bytes of a file after which the system is asked to start writing them, so that the last sync is short.
+/// Number of bytes of a file after which the system is asked to start writing them, so that the
+/// last sync is short.
 #[cfg(target_os = "linux")]
 const WRITE_BACK_BYTES: u64 = 8 << 20;
 
@@ -122,7 +123,8 @@ impl Saver {
             .try_for_each(Directory::remove_others)
     }
 
-    /// Creates the current entry. The umask applies, bits such as setuid are dropped, and the owner keeps full access.
+    /// Creates the current entry. The umask applies, bits such as setuid are dropped, and the owner
+    /// keeps full access.
     pub(super) fn create(&mut self, entry: &Entry) -> io::Result<()> {
         let is_kept = self.is_replaying && self.keep_leftover(&entry.kind)?;
         let path = self.path.clone();
@@ -179,7 +181,8 @@ impl Saver {
         })
     }
 
-    /// Returns whether an earlier run has left a file or directory for the current entry. Anything else is removed.
+    /// Returns whether an earlier run has left a file or directory for the current entry. Anything
+    /// else is removed.
     fn keep_leftover(&mut self, kind: &EntryKind) -> io::Result<bool> {
         let name = self.path.file_name().unwrap_or_default().to_owned();
         if self
@@ -220,7 +223,8 @@ impl Saver {
             if start / WRITE_BACK_BYTES < open.n_bytes / WRITE_BACK_BYTES {
                 let from = start - start % WRITE_BACK_BYTES;
                 let n_bytes = std::num::NonZeroU64::new(WRITE_BACK_BYTES);
-                // This advice starts to write dirty pages, and leaves them in the cache. The sync reports any failure.
+                // This advice starts to write dirty pages, and leaves them in the cache. The sync
+                // reports any failure.
                 let _ =
                     rustix::fs::fadvise(&open.file, from, n_bytes, rustix::fs::Advice::DontNeed);
             }

@@ -1,12 +1,13 @@
-//! The hidden directory in which a download is assembled, so that its target is either complete or absent.
+//! The hidden directory in which a download is assembled, so that its target is either complete or
+//! absent.
 //!
 //! ```text
 //! .ipfs-get-CID/content   the file or the tree so far; renamed to the target at the end
 //!              /journal   what a later run needs to verify it
 //! ```
 //!
-//! Content never changes under its CID, so a later run can continue with what it finds here. It follows no link,
-//! because the directory could have come from a download or an archive.
+//! Content never changes under its CID, so a later run can continue with what it finds here. It
+//! follows no link, because the directory could have come from a download or an archive.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -41,7 +42,8 @@ impl Staging {
             created => created.map(|()| false)?,
         };
         let refusal = |why: &str| Err(io::Error::other(format!("{} {why}", directory.display())));
-        // In a shared directory, another user could have prepared it with links or with false content.
+        // In a shared directory, another user could have prepared it with links or with false
+        // content.
         let metadata = fs::symlink_metadata(&directory)?;
         if is_resumed
             && !(metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw())
@@ -68,7 +70,8 @@ impl Staging {
         append(&self.directory.join("journal"), 0o600).map(Journal::new)
     }
 
-    /// Makes the content durable. Otherwise a power cut could leave wrong bytes under the final name.
+    /// Makes the content durable. Otherwise a power cut could leave wrong bytes under the final
+    /// name.
     pub(super) async fn sync(&self) -> io::Result<()> {
         let directory = self.directory.clone();
         let content = self.content();

@@ -11,7 +11,8 @@ use tokio::time::{sleep, timeout};
 /// How often a request is repeated without progress. The pause doubles each time.
 const MAX_RETRIES: u32 = 4;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
-/// How long a response may pause before its connection counts as broken. A peer gives up on a block sooner.
+/// How long a response may pause before its connection counts as broken. A peer gives up on a block
+/// sooner.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Counts the failures of a request since it last made progress.
@@ -85,7 +86,8 @@ impl<'a> Transfer<'a> {
     }
 }
 
-/// Returns the next bytes of a response. Every failure, and a long silence, counts as a broken connection.
+/// Returns the next bytes of a response. Every failure, and a long silence, counts as a broken
+/// connection.
 pub(super) async fn next_piece(response: &mut Items<Bytes>) -> client::Result<Option<Bytes>> {
     let broken = |cause: String| client::Error {
         code: 0,

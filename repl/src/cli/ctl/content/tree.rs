@@ -6,7 +6,8 @@ use futures::{Stream, TryStreamExt as _, stream};
 
 use super::transfer::Retries;
 
-/// Maximum number of directories that wait to be listed. A small DAG can describe an endless number.
+/// Maximum number of directories that wait to be listed. A small DAG can describe an endless
+/// number.
 const MAX_WAITING: usize = 1_000_000;
 
 /// An entry somewhere below a directory.
@@ -16,7 +17,8 @@ pub(super) struct Node {
     pub(super) entry: ContentEntry,
 }
 
-/// Yields every entry below `root`, a directory before its entries. The order depends only on the content.
+/// Yields every entry below `root`, a directory before its entries. The order depends only on the
+/// content.
 pub(super) fn walk(
     client: RestClient,
     root: ContentPath,

@@ -16,7 +16,8 @@ use crate::cli::ctl::pin::POLL_INTERVAL;
 /// Number of CIDs in one status request, whose URL must stay below 4 KiB.
 const BATCH: usize = 30;
 
-/// How long a pin is waited for while no peer works on it or reports a failure. It may still be on its way to them.
+/// How long a pin is waited for while no peer works on it or reports a failure. It may still be on
+/// its way to them.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A pin whose content has not arrived yet.
@@ -107,8 +108,8 @@ pub(super) async fn has_arrived(client: &RestClient, entry: &Entry, pin: &Pin) -
     matches!(verdict, Some(Verdict::Arrived | Verdict::Unchecked))
 }
 
-/// Polls the pins until none is left or `timeout` has passed, and records the results in `report`. A timeout of zero
-/// means no limit.
+/// Polls the pins until none is left or `timeout` has passed, and records the results in `report`.
+/// A timeout of zero means no limit.
 pub(super) async fn wait(
     client: &RestClient,
     mut pending: Vec<Pending<'_>>,
@@ -137,7 +138,8 @@ pub(super) async fn wait(
                     Verdict::Unchecked => {
                         n_arrived += 1;
                         progress.note(&format!(
-                            "Warning: the existing pin {} is sharded, and counts as arrived; \"audit\" checks its shards",
+                            "Warning: the existing pin {} is sharded, and counts as arrived; \
+                             \"audit\" checks its shards",
                             pin.entry.cid
                         ));
                     }

@@ -1,4 +1,5 @@
-//! Reads CAR files as a source. Their roots are the pins, and each pin takes its blocks from whichever file has them.
+//! Reads CAR files as a source. Their roots are the pins, and each pin takes its blocks from
+//! whichever file has them.
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
@@ -57,8 +58,8 @@ fn has_header(path: &Path) -> bool {
     read.is_ok() && (follows_map(b"eroots") || follows_map(b"gversion"))
 }
 
-/// Lists the files at or below `path`. Hidden ones, such as `.DS_Store`, count only if they are CAR files. Performs
-/// blocking I/O.
+/// Lists the files at or below `path`. Hidden ones, such as `.DS_Store`, count only if they are CAR
+/// files. Performs blocking I/O.
 fn list(
     path: &Path,
     depth: usize,
@@ -87,7 +88,8 @@ fn list(
     })
 }
 
-/// Verifies and indexes the files, and returns their roots. What cannot be imported is rejected in `listing`.
+/// Verifies and indexes the files, and returns their roots. What cannot be imported is rejected in
+/// `listing`.
 pub(super) async fn read(
     sources: &[OsString],
     listing: &mut Listing,
@@ -125,7 +127,8 @@ pub(super) async fn read(
 }
 
 impl Index {
-    /// Adds the intact blocks of a file, and collects its roots and the multihashes that its blocks link to.
+    /// Adds the intact blocks of a file, and collects its roots and the multihashes that its blocks
+    /// link to.
     async fn add(
         &mut self,
         file: usize,
@@ -182,7 +185,8 @@ impl Index {
         first_fault
     }
 
-    /// Streams the DAG of `root`. The stream ends with an error at the first block that no file has.
+    /// Streams the DAG of `root`. The stream ends with an error at the first block that no file
+    /// has.
     pub(super) fn dag(self: Arc<Self>, root: Cid) -> SectionStream {
         let sections = stream::try_unfold(
             (self, vec![root], HashSet::new()),

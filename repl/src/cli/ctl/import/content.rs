@@ -1,6 +1,8 @@
-//! Content that ctl passes on to the peer, from an HTTP gateway or from CAR files. The cluster needs no IPFS network for it.
+//! Content that ctl passes on to the peer, from an HTTP gateway or from CAR files. The cluster
+//! needs no IPFS network for it.
 //!
-//! The stream of a pin ends with an error unless it had the whole DAG. That aborts the upload, so nothing is pinned.
+//! The stream of a pin ends with an error unless it had the whole DAG. That aborts the upload, so
+//! nothing is pinned.
 
 use std::sync::{Arc, OnceLock};
 
@@ -29,7 +31,8 @@ pub(super) enum Content {
 }
 
 impl Content {
-    /// Sends the blocks of an entry to the peers that `options` select, and returns those. `pins` also pins the entry.
+    /// Sends the blocks of an entry to the peers that `options` select, and returns those. `pins`
+    /// also pins the entry.
     pub(super) async fn upload(
         &self,
         client: &RestClient,
@@ -101,7 +104,8 @@ fn contains_its_dag(cid: &Cid) -> bool {
     visited.is_ok() && has_all
 }
 
-/// Requests the blocks of an entry from a trustless gateway. See <https://specs.ipfs.tech/http-gateways/trustless-gateway/>.
+/// Requests the blocks of an entry from a trustless gateway. See
+/// <https://specs.ipfs.tech/http-gateways/trustless-gateway/>.
 async fn download(gateway: &Remote, entry: &Entry) -> Result<SectionStream, String> {
     let root = entry.cid;
     let is_whole = entry.mode == PinMode::Recursive;
@@ -151,7 +155,8 @@ struct Download {
 
 impl Download {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
-        // A gateway that lacks a block can only end its response early, because the status has been sent.
+        // A gateway that lacks a block can only end its response early, because the status has been
+        // sent.
         let Some(section) = self
             .sections
             .next()

@@ -1,7 +1,8 @@
 //! Reads a file of CIDs in any text format, and accounts for each of them.
 //!
-//! Only [`scan`] decides which CIDs a file has. The parsers in [`json`] and [`lines`] add names and modes, and the
-//! reasons why a CID needs no pin. Each CID becomes an entry, or is skipped or rejected with a reason.
+//! Only [`scan`] decides which CIDs a file has. The parsers in [`json`] and [`lines`] add names and
+//! modes, and the reasons why a CID needs no pin. Each CID becomes an entry, or is skipped or
+//! rejected with a reason.
 
 use std::collections::{BTreeSet, HashSet};
 use std::ffi::OsStr;
@@ -19,7 +20,8 @@ use crate::render::view::excerpt;
 /// Maximum size of a file, which is held in memory.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 
-/// The codecs of a CAR file and of a Filecoin piece, and the hash functions of pieces. No IPFS node has such blocks.
+/// The codecs of a CAR file and of a Filecoin piece, and the hash functions of pieces. No IPFS node
+/// has such blocks.
 const CONTAINER_CODECS: [u64; 2] = [0x0202, 0xf101];
 const PIECE_HASHES: [u64; 2] = [0x1011, 0x1012];
 

@@ -15,7 +15,8 @@ struct Record<'a> {
     name: &'a str,
     kind: &'a str,
     has_subject: bool,
-    /// Whether the value is in the `peer_map` of a cluster's status, in which `ipfs` is the ID of a daemon.
+    /// Whether the value is in the `peer_map` of a cluster's status, in which `ipfs` is the ID of a
+    /// daemon.
     is_in_peer_map: bool,
 }
 
@@ -28,7 +29,8 @@ pub(super) fn is_json(text: &str) -> bool {
     )
 }
 
-/// Labels the CIDs of a text. Records whose CID is invalid, and signs that the list is partial, are rejected in `listing`.
+/// Labels the CIDs of a text. Records whose CID is invalid, and signs that the list is partial, are
+/// rejected in `listing`.
 pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
     // The parser limits the depth, and so the recursion of `visit`.
     for document in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
@@ -47,11 +49,13 @@ pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
     let n_paged = labels.n_paged;
     if n_paged < n_counted {
         let reason = format!(
-            "the list counts {n_counted} records, but has {n_paged}; put all of its pages into one file"
+            "the list counts {n_counted} records, but has {n_paged}; put all of its pages into \
+             one file"
         );
         listing.reject("the other pages", reason);
     } else if labels.has_next_page {
-        let reason = "the list ends with a next_page_token; append the further pages, up to one without a token";
+        let reason = "the list ends with a next_page_token; append the further pages, up to one \
+            without a token";
         listing.reject("the other pages", reason.to_owned());
     }
 }
@@ -135,7 +139,8 @@ fn visit<'a>(
                     labels.subject(cid, record.name, record.kind)
                 }
             }
-            // Other headings, such as `hash`, are also used for other things. The scan reports damaged CIDs.
+            // Other headings, such as `hash`, are also used for other things. The scan reports
+            // damaged CIDs.
             let needs_cid =
                 key.ends_with("cid") && CID_HEADINGS.contains(&key) || key == "ipfspinhash";
             if needs_cid && record.kind != "failed" && scan::tokens(text).next().is_none() {

@@ -68,7 +68,8 @@ pub(super) fn url(address: &str) -> Result<String, String> {
     })
 }
 
-/// Adds the daemon's pins and, if `wants_mfs`, its MFS to `listing`, with the daemon as their origin.
+/// Adds the daemon's pins and, if `wants_mfs`, its MFS to `listing`, with the daemon as their
+/// origin.
 pub(super) async fn read(
     remote: &Remote,
     wants_mfs: bool,
@@ -148,8 +149,8 @@ pub(super) async fn read(
     Ok(())
 }
 
-/// Chooses the origins among a daemon's addresses. The host at which the user reaches the daemon comes first, and the
-/// other hosts take turns.
+/// Chooses the origins among a daemon's addresses. The host at which the user reaches the daemon
+/// comes first, and the other hosts take turns.
 pub(super) fn origins_at(host: &str, mut addresses: Vec<String>) -> Vec<Multiaddr> {
     let host_of = |address: &str| address.split('/').nth(2).unwrap_or_default().to_owned();
     // Plain TCP has the fewest parts, and every node can dial it.

@@ -1,4 +1,5 @@
-//! What the format of a file says about its CIDs. It cannot hide a CID, because the scan finds them all.
+//! What the format of a file says about its CIDs. It cannot hide a CID, because the scan finds them
+//! all.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,7 +9,8 @@ use super::listing::FAILED;
 use super::scan;
 use crate::render::view::excerpt;
 
-/// Headings of the CID and of the name in a table or a JSON object, in order of preference, as [`heading`] returns them.
+/// Headings of the CID and of the name in a table or a JSON object, in order of preference, as
+/// [`heading`] returns them.
 pub(super) const CID_HEADINGS: [&str; 12] = [
     "cid",
     "cids",
@@ -48,7 +50,8 @@ pub(super) struct Labels {
     pub(super) excuses: HashMap<Cid, &'static str>,
     /// What is wrong with lines, by their numbers.
     pub(super) bad_lines: BTreeMap<usize, String>,
-    /// The highest total that a page of a service's list states, and the number of records on all pages.
+    /// The highest total that a page of a service's list states, and the number of records on all
+    /// pages.
     pub(super) n_counted: u64,
     pub(super) n_paged: u64,
     /// Whether the last page names a next one, which may be empty.
@@ -88,7 +91,8 @@ impl Labels {
         }
     }
 
-    /// Withdraws the excuse of indirect pins if the file has no recursive pin that they could be a part of.
+    /// Withdraws the excuse of indirect pins if the file has no recursive pin that they could be a
+    /// part of.
     pub(super) fn check_indirect_pins(&mut self) {
         if self
             .subjects

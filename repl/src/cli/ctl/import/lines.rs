@@ -1,6 +1,8 @@
-//! Finds the names of the CIDs in plain lines, in the output of Kubo's commands, and in CSV as spreadsheets save it.
+//! Finds the names of the CIDs in plain lines, in the output of Kubo's commands, and in CSV as
+//! spreadsheets save it.
 //!
-//! A line without a CID is an error, unless it is empty, a comment, a header or a title above the header.
+//! A line without a CID is an error, unless it is empty, a comment, a header or a title above the
+//! header.
 
 use cluster_compat::types::Cid;
 
@@ -12,7 +14,8 @@ use crate::render::view::excerpt;
 
 const DELIMITERS: [char; 4] = ['\t', ';', ',', '|'];
 
-/// Labels the CIDs of a text, and records its bad lines. Each guess about the text is passed to `note`.
+/// Labels the CIDs of a text, and records its bad lines. Each guess about the text is passed to
+/// `note`.
 pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) {
     let lines = || {
         text.lines()
@@ -72,7 +75,8 @@ pub(super) fn is_ignored(line: &str) -> bool {
         || line.trim_start_matches([' ', '"']).starts_with("sep=")
 }
 
-/// Returns whether a line is a comment, and not a row whose first column begins with `#`, such as `#1 CID` or `#,cid`.
+/// Returns whether a line is a comment, and not a row whose first column begins with `#`, such as
+/// `#1 CID` or `#,cid`.
 pub(super) fn is_comment(line: &str) -> bool {
     let line = line.trim_start_matches(|c: char| c.is_whitespace() || c == '"');
     let Some(text) = line
@@ -129,7 +133,8 @@ fn is_header(line: &str) -> bool {
     (is_plain || line.split(DELIMITERS).any(names_cid)) && !words(line).any(resembles_cid)
 }
 
-/// Returns the delimiter that follows the first CID of a line or, at the end of the line, precedes it.
+/// Returns the delimiter that follows the first CID of a line or, at the end of the line, precedes
+/// it.
 fn delimiter_beside_cid(line: &str) -> Option<char> {
     let (before, after) = line.split_once(words(line).find(|word| cid(word).is_some())?)?;
     let is_padding = |c: &char| is_separator(*c) && !DELIMITERS.contains(c);
@@ -148,7 +153,8 @@ fn unquote(text: &str) -> String {
     inner.map_or_else(|| text.to_owned(), |inner| inner.replace("\"\"", "\""))
 }
 
-/// Splits a line into its first CID and its name, which is the text after the CIDs or else the text before them.
+/// Splits a line into its first CID and its name, which is the text after the CIDs or else the text
+/// before them.
 fn split_plain(line: &str) -> Option<(Cid, &str)> {
     let is_gap = |c: char| is_separator(c) && c != '"';
     let (word, found) = line

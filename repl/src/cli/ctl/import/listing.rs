@@ -71,7 +71,8 @@ pub(super) struct Listing {
     entries: Vec<Entry>,
     positions: HashMap<Cid, usize>,
     rejected: Vec<Missing>,
-    /// The CIDs that are left out unless the source also lists them as pins, each with whether that is harmless.
+    /// The CIDs that are left out unless the source also lists them as pins, each with whether that
+    /// is harmless.
     left_out: Vec<(Cid, Missing, bool)>,
     left_out_at: HashMap<Cid, usize>,
 }
@@ -86,7 +87,8 @@ pub(super) struct Account {
 }
 
 impl Listing {
-    /// Adds a pin. If the CID is listed again, the first name and the first value of each metadata key are kept.
+    /// Adds a pin. If the CID is listed again, the first name and the first value of each metadata
+    /// key are kept.
     pub(super) fn add(&mut self, entry: Entry) -> Result<(), String> {
         if let Some(first) = self
             .positions
@@ -182,8 +184,8 @@ impl Listing {
     }
 }
 
-/// Chooses the origins of a pin among addresses. An origin needs a peer ID. The nodes take turns, so that one with many
-/// addresses does not displace the others.
+/// Chooses the origins of a pin among addresses. An origin needs a peer ID. The nodes take turns,
+/// so that one with many addresses does not displace the others.
 pub(super) fn origins<'a>(addresses: impl Iterator<Item = &'a str>) -> Vec<Multiaddr> {
     let mut n_of_peer = HashMap::new();
     let mut ranked: Vec<(usize, Multiaddr)> = Vec::new();

@@ -1,12 +1,14 @@
-//! The `pin import` command: pins everything that a pinning service, a Kubo daemon, a file or CAR files list.
+//! The `pin import` command: pins everything that a pinning service, a Kubo daemon, a file or CAR
+//! files list.
 //!
 //! ```text
 //! file | service | kubo | cars ──► Listing ──► submit (pinset, content) ──► arrival (replicas) ──► Report
 //! ```
 //!
-//! - The source is only read. An existing pin keeps its name, metadata, replication and expiry, so a run can be repeated.
-//! - The exit code is 0 only if the whole source was read and every pin has arrived. A CID that needs no pin is
-//!   listed as skipped.
+//! - The source is only read. An existing pin keeps its name, metadata, replication and expiry, so
+//!   a run can be repeated.
+//! - The exit code is 0 only if the whole source was read and every pin has arrived. A CID that
+//!   needs no pin is listed as skipped.
 
 mod arrival;
 mod cars;
@@ -138,7 +140,8 @@ impl Text for Report {
             .map_or("not checked".to_owned(), |n| n.to_string());
         put_line!(
             out,
-            "Listed: {listed} | Added: {added} | Already in the pinset: {existing} | Arrived: {arrived}"
+            "Listed: {listed} | Added: {added} | Already in the pinset: {existing} | Arrived: \
+             {arrived}"
         );
         if !self.skipped.is_empty() {
             put_line!(out, "Skipped: {}", self.skipped.len());
@@ -174,7 +177,8 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
     if request.args.len() != 1 && !has_cars {
         return Err(Failure::new(
             "reading the arguments",
-            "pin import takes one source: a file, a URL or a multiaddress; only CAR files may be several",
+            "pin import takes one source: a file, a URL or a multiaddress; only CAR files may be \
+             several",
         ));
     }
     let mut content = match flags.string("gateway") {
@@ -275,8 +279,8 @@ fn new_pin_options(request: &Request<'_>) -> Result<PinOptions, Failure> {
     Ok(options)
 }
 
-/// Reads the source into `listing`. After an error, `listing` has what was read until then. CAR files
-/// become the `content`.
+/// Reads the source into `listing`. After an error, `listing` has what was read until then. CAR
+/// files become the `content`.
 async fn read(
     request: &Request<'_>,
     has_cars: bool,
@@ -292,7 +296,9 @@ async fn read(
         _ if source.contains("://") => (source, flags.bool("kubo")),
         _ if flags.bool("kubo") || flags.bool("no-mfs") || !token_file.is_empty() => {
             return Err(
-                "--kubo, --no-mfs and --source-token-file need a URL or a multiaddress as the source".into(),
+                "--kubo, --no-mfs and --source-token-file need a URL or a multiaddress as the \
+                 source"
+                    .into(),
             );
         }
         _ if has_cars => {

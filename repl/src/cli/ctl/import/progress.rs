@@ -1,4 +1,5 @@
-//! The progress of an import on standard error: a bar on a terminal, and otherwise a line now and then.
+//! The progress of an import on standard error: a bar on a terminal, and otherwise a line now and
+//! then.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! HTTP requests to the source of an import, with retries and rate limits. No error contains the credentials.
+//! HTTP requests to the source of an import, with retries and rate limits. No error contains the
+//! credentials.
 
 use std::time::{Duration, SystemTime};
 
@@ -70,7 +71,8 @@ struct Attempts {
 }
 
 impl Attempts {
-    /// Returns the pause before the next attempt and the reason for it, or the error if there is no next attempt.
+    /// Returns the pause before the next attempt and the reason for it, or the error if there is no
+    /// next attempt.
     fn pause(&mut self, (error, asked_pause): Setback) -> Result<(Duration, String), RequestError> {
         let (n_attempts, max) = match error.status {
             429 => (&mut self.n_limits, MAX_RATE_LIMITS),
@@ -184,7 +186,8 @@ impl Remote {
                 }
                 // Only a pinning service is read with GET.
                 Err((error, _)) if matches!(error.status, 404 | 405) && method == Method::GET => {
-                    let advice = "give the endpoint of a Pinning Service API, or add --kubo for Kubo's RPC API";
+                    let advice = "give the endpoint of a Pinning Service API, or add --kubo for \
+                        Kubo's RPC API";
                     return Err(RequestError {
                         message: format!("{}; {advice}", error.message),
                         ..error
@@ -257,7 +260,8 @@ impl Remote {
             .trim_matches(['[', ']'])
     }
 
-    /// Shortens text from the source for a message, and hides the credentials, which a source may echo.
+    /// Shortens text from the source for a message, and hides the credentials, which a source may
+    /// echo.
     fn quotable(&self, text: &str) -> String {
         let secret = match &self.basic {
             Some((name, password)) if password.is_empty() => name,

@@ -1,11 +1,13 @@
-//! Finds every CID in a text, whatever its format. It knows only that a CID is a run of letters and digits.
+//! Finds every CID in a text, whatever its format. It knows only that a CID is a run of letters and
+//! digits.
 
 use cluster_compat::types::{Cid, parse_cid};
 
 /// Length of a CIDv0.
 const V0_LEN: usize = 46;
 
-/// A shorter run is a CID only if it begins with `ba`, because some numbers are valid CIDs in base 8, 10 or 16.
+/// A shorter run is a CID only if it begins with `ba`, because some numbers are valid CIDs in base
+/// 8, 10 or 16.
 const MIN_LEN: usize = 32;
 
 /// A longer run is not parsed, because base 58 takes quadratic time.
@@ -37,7 +39,8 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
             if precedes_peer_id(before) {
                 continue;
             }
-            // A run begins with the end of an escape sequence such as `%2F`, `%252F`, `\n` or `\u002f`.
+            // A run begins with the end of an escape sequence such as `%2F`, `%252F`, `\n` or
+            // `\u002f`.
             let skips: &[usize] = match before.as_bytes().last() {
                 Some(b'%') => &[0, 2, 4],
                 Some(b'\\') => &[0, 1, 3, 5],
@@ -74,7 +77,8 @@ pub(super) fn cids(text: &str) -> impl Iterator<Item = Cid> {
     tokens(text).filter_map(|token| token.cid)
 }
 
-/// Returns the names in the IPNS links of a text: `/ipns/NAME`, `ipns://NAME` and `https://NAME.ipns.HOST`.
+/// Returns the names in the IPNS links of a text: `/ipns/NAME`, `ipns://NAME` and
+/// `https://NAME.ipns.HOST`.
 pub(super) fn ipns_names(text: &str) -> impl Iterator<Item = &str> {
     let is_label = |c: char| c.is_ascii_alphanumeric() || c == '-';
     text.match_indices("ipns").filter_map(move |(at, word)| {
@@ -108,7 +112,8 @@ fn strip_slash(text: &str) -> Option<&str> {
         .find_map(|slash| text.strip_prefix(slash))
 }
 
-/// Returns whether a text ends where a multiaddress has its peer ID. Older programs write `/ipfs/` for `/p2p/`.
+/// Returns whether a text ends where a multiaddress has its peer ID. Older programs write `/ipfs/`
+/// for `/p2p/`.
 fn precedes_peer_id(before: &str) -> bool {
     let protocol = before
         .strip_suffix("/ipfs/")
@@ -116,7 +121,8 @@ fn precedes_peer_id(before: &str) -> bool {
     before.ends_with("/p2p/") || matches!(protocol, Some("tcp" | "udp" | "dnsaddr"))
 }
 
-/// Returns whether a run stands where a link has its CID. Ordinary URLs have short words after `/ipfs/`.
+/// Returns whether a run stands where a link has its CID. Ordinary URLs have short words after
+/// `/ipfs/`.
 fn is_linked(before: &str, run: &str) -> bool {
     let is_cid_sized = run.len() >= MIN_LEN && !run.starts_with("12D3Koo");
     before.ends_with("ipfs://") && run != "ipfs" || before.ends_with("/ipfs/") && is_cid_sized
@@ -128,7 +134,8 @@ fn parse(run: &str) -> Option<Cid> {
     may_be_cid.then(|| parse_cid(run).ok()).flatten()
 }
 
-/// Returns the start of `text` if that may be a CID in base 64, whose alphabets have two more characters.
+/// Returns the start of `text` if that may be a CID in base 64, whose alphabets have two more
+/// characters.
 fn base64_run(text: &str) -> Option<&str> {
     let more: &[u8] = match text.get(..2)? {
         "uA" => b"-_",
@@ -139,7 +146,8 @@ fn base64_run(text: &str) -> Option<&str> {
     text.get(..text.bytes().take(MAX_LEN).take_while(is_digit).count())
 }
 
-/// Returns whether a run that is no CID begins like one, or has one inside, as if a separator was lost.
+/// Returns whether a run that is no CID begins like one, or has one inside, as if a separator was
+/// lost.
 fn is_damaged(run: &str) -> bool {
     // Spreadsheets and databases change the case of letters.
     let begins = |start: &str| {

@@ -1,9 +1,10 @@
 //! Reads all pins of a Pinning Service API.
 //!
-//! The API pages by creation time: the next page has the pins created `before` the oldest one of this page. That skips
-//! pins with the same time as the oldest, so each page's `count` is compared with what should be left, and after a
-//! mismatch that one time is listed separately. A Go cluster returns its pins in random order, but accepts any `limit`, so
-//! the last resort is one request for everything. Pins that are still unlisted then are an error.
+//! The API pages by creation time: the next page has the pins created `before` the oldest one of
+//! this page. That skips pins with the same time as the oldest, so each page's `count` is compared
+//! with what should be left, and after a mismatch that one time is listed separately. A Go cluster
+//! returns its pins in random order, but accepts any `limit`, so the last resort is one request for
+//! everything. Pins that are still unlisted then are an error.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -95,7 +96,8 @@ pub(super) async fn read(
     if n_listed < total {
         // The count is read again, because pins may have been removed meanwhile.
         let (count, is_complete) = pager.list_at_once(&[]).await?;
-        // Pins that were added or removed meanwhile must not make up for those that paging could not reach.
+        // Pins that were added or removed meanwhile must not make up for those that paging could
+        // not reach.
         if is_complete || !has_gap {
             n_listed = pager.seen.len();
             total = total.min(count);
@@ -103,8 +105,8 @@ pub(super) async fn read(
     }
     match n_listed {
         n if n < total => Err(format!(
-            "the service counts {total} pins, but its pages have only {n}; export the list from the service, and \
-             import that file"
+            "the service counts {total} pins, but its pages have only {n}; export the list from \
+             the service, and import that file"
         )),
         _ => Ok(()),
     }
@@ -152,8 +154,8 @@ impl Pager<'_, '_, '_> {
         Ok(has_gap)
     }
 
-    /// Lists as many of the pins within `times` as the service returns without paging. Returns their count, and
-    /// whether it has returned all of them.
+    /// Lists as many of the pins within `times` as the service returns without paging. Returns
+    /// their count, and whether it has returned all of them.
     async fn list_at_once(&mut self, times: &[(&str, Time)]) -> Result<(usize, bool), String> {
         let page = self.fetch(ALL_STATUSES, self.limit, times).await?;
         if page.n_results >= page.count {
@@ -266,8 +268,9 @@ impl Pager<'_, '_, '_> {
         };
         if cid.codec() == DAG_CBOR && name.ends_with("-shard-0") {
             self.progress.note(&format!(
-                "Warning: {name:?} is a shard, and a Go cluster does not list the file that it belongs to. Also import \
-                 the output of \"pin ls --filter meta-pin\" from the source cluster"
+                "Warning: {name:?} is a shard, and a Go cluster does not list the file that it \
+                 belongs to. Also import the output of \"pin ls --filter meta-pin\" from the \
+                 source cluster"
             ));
         }
         // The specification allows only strings, but some services have numbers.

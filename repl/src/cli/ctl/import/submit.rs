@@ -17,7 +17,8 @@ use crate::cli::ctl::output::Failure;
 /// Number of pins that are submitted at a time.
 const MAX_CONCURRENT: usize = 8;
 
-/// Origins are left out of a longer query, because by default a peer accepts only 4 KiB of request headers.
+/// Origins are left out of a longer query, because by default a peer accepts only 4 KiB of request
+/// headers.
 const MAX_QUERY_BYTES: usize = 3000;
 
 /// The status of a request whose headers are too long.
@@ -30,8 +31,8 @@ const BACKOFF: [Duration; 3] = [
     Duration::from_secs(4),
 ];
 
-/// Submits every entry, counts it in `report`, and returns the pins that are in the pinset. Fails if the peer cannot be
-/// used at all.
+/// Submits every entry, counts it in `report`, and returns the pins that are in the pinset. Fails
+/// if the peer cannot be used at all.
 pub(super) async fn all<'a>(
     client: &RestClient,
     entries: &'a [Entry],
@@ -69,7 +70,8 @@ pub(super) async fn all<'a>(
                 }) += 1;
                 if !pin.options.expire_at.is_zero() {
                     progress.note(&format!(
-                        "Warning: the existing pin {} expires at {}; \"pin edit --expire-in never\" keeps it",
+                        "Warning: the existing pin {} expires at {}; \"pin edit --expire-in \
+                         never\" keeps it",
                         pin.cid, pin.options.expire_at
                     ));
                 }
@@ -173,7 +175,8 @@ async fn create(
     }
 }
 
-/// Sends the metadata that did not fit into the request for a pin, one key at a time. Returns what is still lacking.
+/// Sends the metadata that did not fit into the request for a pin, one key at a time. Returns what
+/// is still lacking.
 async fn add_long_metadata(client: &RestClient, wanted: &PinOptions, pin: &Pin) -> Vec<String> {
     let mut lacking = Vec::new();
     let Some(metadata) = wanted.metadata.as_ref().filter(|_| is_long(wanted)) else {
@@ -233,7 +236,8 @@ fn shorten(mut options: PinOptions) -> PinOptions {
     options
 }
 
-/// Returns the options with which an existing pin must be pinned again, or `None` if it serves the import as it is.
+/// Returns the options with which an existing pin must be pinned again, or `None` if it serves the
+/// import as it is.
 fn repin(entry: &Entry, defaults: &PinOptions, existing: &Pin) -> Option<PinOptions> {
     let is_shallow = existing.pin_type == PinType::Data && existing.options.mode == PinMode::Direct;
     let mode = if is_shallow {
@@ -267,8 +271,8 @@ fn repin(entry: &Entry, defaults: &PinOptions, existing: &Pin) -> Option<PinOpti
         };
         return (has_expired || is_shallow && mode == PinMode::Recursive).then_some(renewed);
     }
-    // Only others need the pin, such as a token or an MFS. It would end with their claims, so the import adds its own,
-    // whose name and metadata the pin may show from then on.
+    // Only others need the pin, such as a token or an MFS. It would end with their claims, so the
+    // import adds its own, whose name and metadata the pin may show from then on.
     let mut entry = Entry {
         mode,
         ..entry.clone()

@@ -26,7 +26,8 @@ fn cid(n: usize) -> Cid {
     )
 }
 
-/// Serves HTTP. `respond` gets the query and the headers of a request, and returns the status line and the body.
+/// Serves HTTP. `respond` gets the query and the headers of a request, and returns the status line
+/// and the body.
 async fn source(
     mut respond: impl FnMut(&Query, &str) -> (&'static str, String) + Send + 'static,
 ) -> String {
@@ -149,7 +150,8 @@ async fn pins_that_paging_cannot_reach_are_an_error() {
 
 #[tokio::test]
 async fn changes_at_the_source_do_not_hide_unreachable_pins() {
-    // Pins 0 to 10 have the same time and do not fit into one page. The five newest change after the first request.
+    // Pins 0 to 10 have the same time and do not fit into one page. The five newest change after
+    // the first request.
     for later in [0..11_usize, 0..21] {
         let mut pins = 0..16_usize;
         let url = source(move |query, _| {

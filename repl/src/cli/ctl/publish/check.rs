@@ -48,7 +48,8 @@ pub(super) fn upload(files: &Files, is_wrapped: bool) -> Option<String> {
     }
 }
 
-/// Returns the size of stored content, and what is wrong with it. Fails if the peer does not show the content.
+/// Returns the size of stored content, and what is wrong with it. Fails if the peer does not show
+/// the content.
 pub(super) async fn stored(client: &RestClient, cid: Cid) -> Result<(u64, Option<String>), String> {
     let read = tokio::time::timeout(READ_TIMEOUT, read_stored(client, &cid.into())).await;
     let read =
@@ -97,7 +98,8 @@ async fn stat(client: &RestClient, path: &ContentPath) -> client::Result<Option<
     }
 }
 
-/// Returns whether a directory may have a file with content at any depth. [`READ_TIMEOUT`] bounds the search.
+/// Returns whether a directory may have a file with content at any depth. [`READ_TIMEOUT`] bounds
+/// the search.
 async fn has_content(client: &RestClient, root: &ContentPath) -> client::Result<bool> {
     let mut pending = vec![root.clone()];
     while let Some(directory) = pending.pop() {

@@ -1,5 +1,6 @@
-//! When an HTTP provider may be asked again. Each failing block has its own exponential backoff. The whole provider is
-//! paused only if it says that it is overloaded, or if several different blocks fail in a row.
+//! When an HTTP provider may be asked again. Each failing block has its own exponential backoff.
+//! The whole provider is paused only if it says that it is overloaded, or if several different
+//! blocks fail in a row.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -45,7 +46,8 @@ impl Delay {
         }
     }
 
-    /// Starts the next delay. Requests that were already in flight when a delay started do not double it.
+    /// Starts the next delay. Requests that were already in flight when a delay started do not
+    /// double it.
     fn extend(&mut self, now: Instant, at_least: Duration) {
         if now >= self.until {
             self.until = now + self.next;
@@ -93,7 +95,8 @@ impl Backoff {
         self.provider.extend(now, at_least);
     }
 
-    /// Delays one block. Only its first failure counts towards a pause, so blocks that always fail do not slow the others.
+    /// Delays one block. Only its first failure counts towards a pause, so blocks that always fail
+    /// do not slow the others.
     pub(super) fn fail(&mut self, cid: &Cid, now: Instant, at_least: Duration) {
         let key = self.hasher.hash_one(cid);
         if !self.blocks.contains_key(&key) {
@@ -114,7 +117,8 @@ impl Backoff {
     }
 }
 
-/// Parses `Retry-After`, which is a number of seconds or a date. Returns `None` for any other text and for a past date.
+/// Parses `Retry-After`, which is a number of seconds or a date. Returns `None` for any other text
+/// and for a past date.
 pub(super) fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
     let until_date = || {
         httpdate::parse_http_date(text)

@@ -1,4 +1,5 @@
-//! Reads the directories of an MFS root, copies them into the local MFS, and builds a root without unavailable entries.
+//! Reads the directories of an MFS root, copies them into the local MFS, and builds a root without
+//! unavailable entries.
 
 use std::collections::{HashMap, HashSet};
 
@@ -65,7 +66,8 @@ async fn list(
         .collect())
 }
 
-/// Copies the entries of a root into the local MFS. Copies nothing if one of them exists with other content.
+/// Copies the entries of a root into the local MFS. Copies nothing if one of them exists with other
+/// content.
 pub(super) async fn copy(ipfs: &kubo::Client, root: Cid) -> Result<()> {
     let mut entries = list(ipfs, root, false).await.map_err(daemon_error)?;
     let local: Directory = ipfs
@@ -81,7 +83,8 @@ pub(super) async fn copy(ipfs: &kubo::Client, root: Cid) -> Result<()> {
     entries.retain(|entry| local.get(&entry.name) != Some(&entry.hash));
     if let Some(Entry { name, .. }) = entries.iter().find(|entry| local.contains_key(&entry.name)) {
         return Err(Error::bad_request(format!(
-            "/{name} exists in MFS with other content, so nothing was restored; rename or remove it first"
+            "/{name} exists in MFS with other content, so nothing was restored; rename or remove \
+             it first"
         )));
     }
     for Entry { name, hash, .. } in entries {
@@ -105,8 +108,9 @@ pub(super) struct Pruner<'a> {
 }
 
 impl Pruner<'_> {
-    /// Returns the DAG that takes the place of `cid`, or `None` if nothing of it is available. `before` was at the same
-    /// path in a root that is replicated, so only what differs from it is read.
+    /// Returns the DAG that takes the place of `cid`, or `None` if nothing of it is available.
+    /// `before` was at the same path in a root that is replicated, so only what differs from it is
+    /// read.
     pub(super) fn prune(
         &mut self,
         cid: Cid,
@@ -172,7 +176,8 @@ impl Pruner<'_> {
         pruned.boxed()
     }
 
-    /// Lists a directory. Returns `None` if it is not one, or if the local daemon cannot list it without fetching.
+    /// Lists a directory. Returns `None` if it is not one, or if the local daemon cannot list it
+    /// without fetching.
     async fn entries(&self, cid: Option<Cid>) -> Result<Option<Vec<Entry>>> {
         let Some(cid) = cid else { return Ok(None) };
         let listed = async {

@@ -1,5 +1,5 @@
-//! What a peer remembers about the roots of its daemon's MFS. It releases only the roots that it has pinned itself, and
-//! only for a root that it knows to be newer.
+//! What a peer remembers about the roots of its daemon's MFS. It releases only the roots that it
+//! has pinned itself, and only for a root that it knows to be newer.
 
 use cluster_compat::types::{Cid, parse_cid};
 use serde::{Deserialize, Serialize};
@@ -38,8 +38,9 @@ impl History {
         self.seen.last().copied().unwrap_or(0) == fingerprint(root)
     }
 
-    /// Returns whether a root that no reported write explains may be older than the pinned ones. That is the case if
-    /// MFS has become empty, has returned to an earlier root, or has changed while it `was_unwatched`.
+    /// Returns whether a root that no reported write explains may be older than the pinned ones.
+    /// That is the case if MFS has become empty, has returned to an earlier root, or has changed
+    /// while it `was_unwatched`.
     pub(super) fn may_be_rollback(&self, root: Option<Cid>, was_unwatched: bool) -> bool {
         !self.is_current(root)
             && !self.pinned.is_empty()

@@ -1,7 +1,9 @@
-//! Replicates the MFS of this peer's daemon by pinning its root in the cluster, and restores it on another peer.
+//! Replicates the MFS of this peer's daemon by pinning its root in the cluster, and restores it on
+//! another peer.
 //!
-//! The previous root stays pinned until the new one is replicated, and for good if the new one may be older
-//! (`history`). While some entries are unavailable, a second root without them is pinned too (`directories`).
+//! The previous root stays pinned until the new one is replicated, and for good if the new one may
+//! be older (`history`). While some entries are unavailable, a second root without them is pinned
+//! too (`directories`).
 
 mod directories;
 mod history;
@@ -33,15 +35,18 @@ use crate::cluster::internal_error;
 use crate::cluster::writes::{Change, Options, PinWriter, Request, Source};
 use crate::placement::{Placement, read_mfs_root};
 
-/// The root is pinned once there has been no write for this long, but at the latest after [`MAX_DEBOUNCE`].
+/// The root is pinned once there has been no write for this long, but at the latest after
+/// [`MAX_DEBOUNCE`].
 const DEBOUNCE: Duration = Duration::from_secs(1);
 const MAX_DEBOUNCE: Duration = Duration::from_secs(10);
 
-/// Interval between checks for writes that bypassed the proxy, and the longest backoff while a root is not replicated.
+/// Interval between checks for writes that bypassed the proxy, and the longest backoff while a root
+/// is not replicated.
 const CHECK_EVERY: Duration = Duration::from_secs(60);
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 
-/// How long a garbage collection waits for all replicas of the current root, and how long for its first replica.
+/// How long a garbage collection waits for all replicas of the current root, and how long for its
+/// first replica.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 const FIRST_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -116,8 +121,9 @@ impl MfsReplicator {
         })
     }
 
-    /// Returns whether a pin has enough replicas. They are not read, because a root shares all but its newest blocks with
-    /// the one before, and each write would have the daemons read all of MFS.
+    /// Returns whether a pin has enough replicas. They are not read, because a root shares all but
+    /// its newest blocks with the one before, and each write would have the daemons read all of
+    /// MFS.
     async fn has_replicas(&self, pin: &Pin, threshold: Threshold) -> bool {
         self.writer
             .replicas
@@ -125,12 +131,14 @@ impl MfsReplicator {
             .await
     }
 
-    /// Names the paths that are not replicated because no daemon has all of their blocks. Empty if there are none.
+    /// Names the paths that are not replicated because no daemon has all of their blocks. Empty if
+    /// there are none.
     pub(crate) fn gaps(&self) -> String {
         self.progress.lock().gaps.clone()
     }
 
-    /// Starts the replication once `ready` has resolved. A follower cannot pin, so its MFS is not replicated.
+    /// Starts the replication once `ready` has resolved. A follower cannot pin, so its MFS is not
+    /// replicated.
     pub(crate) fn start(self: &Arc<Self>, ready: impl Future<Output = ()> + Send + 'static) {
         if self.config.follower_mode || self.is_started.swap(true, Ordering::Relaxed) {
             return;
@@ -187,7 +195,8 @@ impl MfsReplicator {
         }
     }
 
-    /// Checks for a loss of data, which a write would hide, and records the write in case this peer crashes.
+    /// Checks for a loss of data, which a write would hide, and records the write in case this peer
+    /// crashes.
     async fn prepare_write(&self) -> Result<()> {
         let root = read_mfs_root(&self.ipfs).await?;
         let mut history = self.history()?;
@@ -212,7 +221,8 @@ impl MfsReplicator {
         }
     }
 
-    /// Keeps the pin of content that a client has linked into MFS, until a root that includes the link is replicated.
+    /// Keeps the pin of content that a client has linked into MFS, until a root that includes the
+    /// link is replicated.
     pub(crate) async fn on_link(&self, cid: Cid) {
         if self.is_started.load(Ordering::Relaxed)
             && matches!(self.writer.reader.get_submitted(&cid).await, Ok(Some(pin)) if !pin.is_internal())
@@ -222,7 +232,8 @@ impl MfsReplicator {
                     .await
             };
             if let Err(cause) = claimed.await {
-                warn!(target: "cluster", "{cid} is in MFS, but is not protected until the MFS root is replicated: {cause}");
+                warn!(target: "cluster", "{cid} is in MFS, but is not protected until the MFS root \
+                    is replicated: {cause}");
             }
         }
     }
@@ -234,7 +245,8 @@ impl MfsReplicator {
         }
     }
 
-    /// Gives recent writes a moment to be replicated before a pin is removed, because MFS may link to its content.
+    /// Gives recent writes a moment to be replicated before a pin is removed, because MFS may link
+    /// to its content.
     pub(crate) async fn before_unpin(&self) {
         let until = Instant::now() + REPLICATION_TIMEOUT;
         if self.has_writes.load(Ordering::Relaxed) {
@@ -244,8 +256,9 @@ impl MfsReplicator {
         }
     }
 
-    /// Waits until the current root is replicated. A daemon protects only those blocks of its MFS that it has itself, so
-    /// a garbage collection on the other daemons could otherwise remove the rest.
+    /// Waits until the current root is replicated. A daemon protects only those blocks of its MFS
+    /// that it has itself, so a garbage collection on the other daemons could otherwise remove the
+    /// rest.
     pub(crate) async fn flush(&self) -> Result<()> {
         let started_at = Instant::now();
         while self.is_started.load(Ordering::Relaxed) {
@@ -265,12 +278,14 @@ impl MfsReplicator {
                 }
                 Ok(Some(pin)) => {
                     return Err(Error::internal(format!(
-                        "no daemon has all of the MFS root {} yet, so a garbage collection could remove files from \
-                         MFS; try again later, or remove unavailable files from MFS",
+                        "no daemon has all of the MFS root {} yet, so a garbage collection could \
+                         remove files from MFS; try again later, or remove unavailable files \
+                         from MFS",
                         pin.cid
                     )));
                 }
-                // Pinning also fails if the disks are full, and then a garbage collection is the remedy.
+                // Pinning also fails if the disks are full, and then a garbage collection is the
+                // remedy.
                 Err(cause) => {
                     warn!(target: "cluster", "collecting garbage although the MFS root is not replicated: {cause}");
                     break;
@@ -280,11 +295,13 @@ impl MfsReplicator {
         Ok(())
     }
 
-    /// Pins the current root and releases older ones. Returns the pin that is still waiting for replicas, if any. If
-    /// some entries are unavailable, that is the root without them, even once it is replicated.
+    /// Pins the current root and releases older ones. Returns the pin that is still waiting for
+    /// replicas, if any. If some entries are unavailable, that is the root without them, even once
+    /// it is replicated.
     async fn sync(&self) -> Result<Option<Pin>> {
         let _turn = self.turn.acquire().await;
-        // If the daemon is down, it may return without its data, so earlier writes no longer explain a change.
+        // If the daemon is down, it may return without its data, so earlier writes no longer
+        // explain a change.
         let has_writes = self.has_writes.swap(false, Ordering::Relaxed);
         let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
         let (party, link_party) = self.parties().await?;
@@ -355,15 +372,16 @@ impl MfsReplicator {
         {
             warn!(
                 target: "cluster",
-                "the daemon's MFS has become empty or may be older than its replicated root {other}, which stays pinned; \
-                 get the files back with `ipfs-cluster-ctl ipfs restore-mfs {other}`, and then remove that pin"
+                "the daemon's MFS has become empty or may be older than its replicated root \
+                 {other}, which stays pinned; get the files back with `ipfs-cluster-ctl ipfs \
+                 restore-mfs {other}`, and then remove that pin"
             );
         }
         Ok(history)
     }
 
-    /// Pins the root, and releases the older ones that are no longer needed. Returns what [`Self::sync`] does, and
-    /// whether no entries are unavailable.
+    /// Pins the root, and releases the older ones that are no longer needed. Returns what
+    /// [`Self::sync`] does, and whether no entries are unavailable.
     async fn replicate(
         &self,
         party: &Party,
@@ -406,7 +424,8 @@ impl MfsReplicator {
         let mut kept = Vec::new();
         let mut is_complete = true;
         if let Some(pin) = &pending {
-            // The newest root with a replica may be only on this peer, so the newest replicated one is kept too.
+            // The newest root with a replica may be only on this peer, so the newest replicated one
+            // is kept too.
             kept.extend(fallback.or(older.last()).map(|pin| pin.cid));
             for pin in &older {
                 if self.has_replicas(pin, Threshold::Minimum).await {
@@ -445,7 +464,8 @@ impl MfsReplicator {
         let pruned = pending.as_ref().filter(|_| !is_complete).map(|pin| pin.cid);
         self.placement.set_pruned_mfs_root(root.zip(pruned));
         if let Some(root) = root.filter(|_| !is_complete) {
-            // MFS protects the root block itself. A temporary pin for it would count as a retained replica forever.
+            // MFS protects the root block itself. A temporary pin for it would count as a retained
+            // replica forever.
             self.ipfs.on_replicated(&root);
         }
         for pin in older.iter().filter(|pin| !kept.contains(&pin.cid)) {
@@ -458,8 +478,8 @@ impl MfsReplicator {
         Ok((pending, is_complete))
     }
 
-    /// If a root has had no replica for a while because entries are unavailable, returns a root without them, and their
-    /// paths.
+    /// If a root has had no replica for a while because entries are unavailable, returns a root
+    /// without them, and their paths.
     async fn prune(&self, root: &Pin, replicated: Option<&Pin>) -> Result<Option<(Cid, String)>> {
         if self.has_replicas(root, Threshold::One).await {
             let progress = &mut *self.progress.lock();
@@ -553,8 +573,8 @@ impl MfsReplicator {
             .await
     }
 
-    /// Returns whether a client's write is reported now or within a moment. The report follows the daemon's response,
-    /// so the effect of a write can be seen before it.
+    /// Returns whether a client's write is reported now or within a moment. The report follows the
+    /// daemon's response, so the effect of a write can be seen before it.
     async fn is_written_soon(&self) -> bool {
         if !self.has_writes.load(Ordering::Relaxed) {
             sleep(DEBOUNCE).await;
@@ -620,8 +640,8 @@ impl MfsReplicator {
         None
     }
 
-    /// Copies the entries of a replicated root into the local MFS, and returns the pin of that root. `peer` is the CID
-    /// of the root, or names a peer or a daemon whose newest root is meant.
+    /// Copies the entries of a replicated root into the local MFS, and returns the pin of that
+    /// root. `peer` is the CID of the root, or names a peer or a daemon whose newest root is meant.
     pub(crate) async fn restore(&self, peer: &str) -> Result<Pin> {
         let (own, _) = self.parties().await?;
         let current = self.history()?.unwrap_or_default().pinned();
@@ -650,8 +670,8 @@ impl MfsReplicator {
                     pin.cid
                 )),
                 None => Error::bad_request(format!(
-                    "the pinset has no MFS root of another daemon for the peer {peer:?}; MFS roots are the pins whose \
-                     names start with mfs/"
+                    "the pinset has no MFS root of another daemon for the peer {peer:?}; MFS \
+                     roots are the pins whose names start with mfs/"
                 )),
             });
         };

@@ -1,4 +1,5 @@
-//! Restores a pin from an archive: stores its content like an upload, and adds the claims that the pinset lacks.
+//! Restores a pin from an archive: stores its content like an upload, and adds the claims that the
+//! pinset lacks.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use futures::{TryStreamExt as _, future};
 use super::{Client, Uploads};
 
 impl Uploads {
-    /// Restores an archived pin, with a CAR file of its content if there is one. Returns the pin of the pinset.
+    /// Restores an archived pin, with a CAR file of its content if there is one. Returns the pin of
+    /// the pinset.
     pub(crate) async fn restore(
         self: &Arc<Self>,
         mut pin: Pin,
@@ -68,8 +70,9 @@ fn check(pin: &Pin, has_content: bool) -> Result<()> {
     Err(Error::bad_request(fault))
 }
 
-/// Returns the options with which the peers for a pin are chosen. It stays with those of its peers that are members.
-/// A cluster with fewer peers than its minimum takes it too, and repair adds replicas when more have joined.
+/// Returns the options with which the peers for a pin are chosen. It stays with those of its peers
+/// that are members. A cluster with fewer peers than its minimum takes it too, and repair adds
+/// replicas when more have joined.
 fn placement_of(pin: &Pin) -> PinOptions {
     let mut options = PinOptions {
         user_allocations: pin.allocations.clone(),
@@ -80,7 +83,8 @@ fn placement_of(pin: &Pin) -> PinOptions {
     options
 }
 
-/// Changes the claims that would remove the pin right after its restore, or would end claims that it has by then.
+/// Changes the claims that would remove the pin right after its restore, or would end claims that
+/// it has by then.
 fn revive(pin: &mut Pin, now: Time) {
     let mut claims = pin.claims();
     let is_transient =

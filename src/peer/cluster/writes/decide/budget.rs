@@ -1,5 +1,6 @@
-//! How much of a pin's size each kind of party may use. The budgets are separate, so that no party's metadata can make
-//! another's request fail, and together they stay below the size that peers can replicate.
+//! How much of a pin's size each kind of party may use. The budgets are separate, so that no
+//! party's metadata can make another's request fail, and together they stay below the size that
+//! peers can replicate.
 
 use cluster_compat::api::{Error, Result};
 use cluster_compat::types::{Claim, Party, PartyKind, Pin};
@@ -8,7 +9,8 @@ use wire::pin_pb::MAX_NEW_PIN_BYTES;
 /// Each token or secret may have a claim of this size, however large the claims of the others are.
 const SMALL_CLAIM_BYTES: usize = 4 << 10;
 
-/// The part of a pin that is set aside for such claims. It holds 192 of the full size, and thousands of usual ones.
+/// The part of a pin that is set aside for such claims. It holds 192 of the full size, and
+/// thousands of usual ones.
 const SMALL_CLAIMS_BYTES: usize = 768 << 10;
 
 /// The claims that share one limit.
@@ -20,7 +22,8 @@ enum Budget {
 }
 
 impl Budget {
-    /// Returns `None` for the users and the cluster's own parties. Their options are limited in each request.
+    /// Returns `None` for the users and the cluster's own parties. Their options are limited in
+    /// each request.
     fn of(claim: &Claim) -> Option<Self> {
         match claim.party.kind() {
             PartyKind::Name => Some(Self::Names),
@@ -39,7 +42,8 @@ impl Budget {
     }
 }
 
-/// Refuses a change that takes the claim of `party` beyond its budget. A claim that exceeds it already may stay as large.
+/// Refuses a change that takes the claim of `party` beyond its budget. A claim that exceeds it
+/// already may stay as large.
 pub(super) fn check(party: &Party, before: &[Claim], pin: &Pin) -> Result<()> {
     if !party.is_restricted() && party.kind() != PartyKind::Name {
         return Ok(());
@@ -65,8 +69,8 @@ pub(super) fn check(party: &Party, before: &[Claim], pin: &Pin) -> Result<()> {
             "tokens and secrets"
         };
         return Err(Error::bad_request(format!(
-            "the pin is too large: the names, metadata and origins of {parties} take {n_bytes} bytes, and the limit is \
-             {limit} bytes; send less metadata"
+            "the pin is too large: the names, metadata and origins of {parties} take {n_bytes} \
+             bytes, and the limit is {limit} bytes; send less metadata"
         )));
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Decides what a claim does to a pin, in three steps: the options of the claim, the shape of the pin, and its
-//! allocation. Go: `cluster.go`, `pin`.
+//! Decides what a claim does to a pin, in three steps: the options of the claim, the shape of the
+//! pin, and its allocation. Go: `cluster.go`, `pin`.
 
 use cluster_compat::api::{Error, Result};
 use cluster_compat::go::time::Time;
@@ -78,7 +78,8 @@ pub(super) fn claim(
         .iter_mut()
         .for_each(|claim| claim.supersedes.retain(|superseded| superseded != party));
     let mut new = new_claim(party, pin.options.clone(), facts);
-    // A token that shares a pin keeps its own time, because the pin's time belongs to another party or will soon.
+    // A token that shares a pin keeps its own time, because the pin's time belongs to another party
+    // or will soon.
     if let Some(existing) = existing.filter(|_| !claiming.is_alone()) {
         for claim in claims
             .iter_mut()
@@ -190,8 +191,8 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
     Ok(pin)
 }
 
-/// Decides whether the pin is direct, recursive or sharded. A recursive pin serves every claim on its CID, and so does a
-/// sharded pin whose shards can be relied on.
+/// Decides whether the pin is direct, recursive or sharded. A recursive pin serves every claim on
+/// its CID, and so does a sharded pin whose shards can be relied on.
 pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
     let Claiming {
         party,
@@ -218,7 +219,8 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
         ShardState::Incomplete => true,
     };
     if is_served && needs_own_content && pin.reference != existing.reference {
-        // The shards are kept until the new pin is stored, but only the users may change how content is stored.
+        // The shards are kept until the new pin is stored, but only the users may change how
+        // content is stored.
         if party.is_restricted() {
             return Err(Error::internal(format!(
                 "{} is pinned in shards that are not stored at present; try again when they are",
@@ -243,8 +245,8 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
     Ok(pin)
 }
 
-/// Decides how a pin that is written anew gets its peers. `factors` are those of the party's claim, and `is_placed` says
-/// that the request names factors or peers.
+/// Decides how a pin that is written anew gets its peers. `factors` are those of the party's claim,
+/// and `is_placed` says that the request names factors or peers.
 pub(super) fn allocation(
     claiming: Claiming<'_>,
     pin: &mut Pin,
@@ -275,7 +277,8 @@ pub(super) fn allocation(
     }
 }
 
-/// Copies the pin `from` for another CID. Only the name and the expiry are taken from `wanted`. Go: `PinUpdate`.
+/// Copies the pin `from` for another CID. Only the name and the expiry are taken from `wanted`. Go:
+/// `PinUpdate`.
 fn copy_of(from: &Pin, wanted: &Pin, party: &Party, now: Time) -> Result<Pin> {
     if from.pin_type != PinType::Data {
         return Err(Error::internal("this pin type cannot be updated"));
