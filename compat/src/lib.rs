@@ -26,7 +26,17 @@
 //! # }
 //! ```
 //!
+//! # Features
+//!
+//! The default feature `servers` enables [`rest`], [`proxy`], [`pinsvc`], the web UI and
+//! [`RestClient::over`](client::RestClient::over). A program that needs only the client can leave
+//! them out with `default-features = false`.
+//!
 //! # Modules
+//!
+//! The proxy, the pinning service and the web UI are implemented here. The other modules re-export
+//! the public items of the crates beside this one, such as `cluster_types` and `cluster_client`.
+//! Only the paths in this crate are stable.
 //!
 //! This crate contains no libp2p networking and no consensus. Each HTTP server needs only a
 //! listener, an [`api::ClusterApi`], a configuration and a cancellation token, so the servers also
@@ -48,33 +58,37 @@
 //! | [`file`](mod@file) | atomic replacement of files |
 //! | `testing` | a fake cluster, a fake IPFS daemon and replay of recorded requests (feature `testing`) |
 
-#[cfg(not(unix))]
-compile_error!(
-    "ipfs-cluster-rs needs a Unix system. On Windows, build and run it in WSL 2 or a Linux \
-     container."
-);
-
 pub mod access;
 pub mod api;
-pub mod backoff;
-pub mod backup;
-pub mod byte_text;
-pub mod client;
 pub mod config;
-pub mod file;
 pub mod go;
 pub mod http;
-mod pem;
+#[cfg(feature = "servers")]
 pub mod pinsvc;
+#[cfg(feature = "servers")]
 pub mod proxy;
 mod released;
+#[cfg(feature = "servers")]
 pub mod rest;
 pub mod rpc;
+#[cfg(feature = "servers")]
+mod server;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod text;
-pub mod types;
-pub mod values;
-mod version;
+#[cfg(feature = "servers")]
+mod ui;
 
-pub use self::version::{build, set_build_commit};
+#[doc(inline)]
+pub use cluster_client as client;
+#[doc(inline)]
+pub use cluster_types::backup;
+#[doc(inline)]
+pub use cluster_types::byte_text;
+#[doc(inline)]
+pub use cluster_types::file;
+#[doc(inline)]
+pub use cluster_types::model as types;
+#[doc(inline)]
+pub use cluster_types::values;
+pub use cluster_types::{build, set_build_commit};

@@ -98,8 +98,7 @@ fn check_references(document: &Value, value: &Value) {
 /// Returns the string literals that follow each occurrence of `text` in the non-test code of a
 /// source file.
 fn literals_after(file: &str, text: &str) -> BTreeSet<String> {
-    let source =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(file)).unwrap();
+    let source = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap();
     let source = source.split("#[cfg(test)]").next().unwrap();
     let names = source
         .split(text)
@@ -164,8 +163,8 @@ fn references_resolve_and_operations_are_complete() {
 #[test]
 fn parsed_parameters_are_documented() {
     let document = rest();
-    let mut options: BTreeSet<String> = literals_after("types/options.rs", "query.get(\"");
-    options.extend(literals_after("types/options.rs", "factor(\""));
+    let mut options: BTreeSet<String> = literals_after("types/model/options.rs", "query.get(\"");
+    options.extend(literals_after("types/model/options.rs", "factor(\""));
     options.insert("meta".into());
     for (method, path) in [("post", "/pins/{hash}"), ("post", "/pins/{keyType}/{path}")] {
         assert_eq!(
@@ -184,8 +183,8 @@ fn parsed_parameters_are_documented() {
     assert!(written.is_subset(&options), "{written:?}");
 
     let mut uploads = options.clone();
-    uploads.extend(literals_after("types/add.rs", "query.get(\""));
-    uploads.extend(literals_after("types/add.rs", "parse_bool(query, \""));
+    uploads.extend(literals_after("types/model/add.rs", "query.get(\""));
+    uploads.extend(literals_after("types/model/add.rs", "parse_bool(query, \""));
     uploads.extend(["chunker", "hash", "existing"].map(str::to_owned));
     uploads.extend(cluster_compat::rpc::add::REST_OPTIONS.map(str::to_owned));
     assert_eq!(parameters(&document, "post", "/add", "query"), uploads);
@@ -227,8 +226,8 @@ fn parsed_parameters_are_documented() {
     }
 
     let document = pinsvc();
-    let mut read = literals_after("pinsvc/types.rs", "query.get(\"");
-    read.extend(literals_after("pinsvc/types.rs", "time(\""));
+    let mut read = literals_after("src/pinsvc/types.rs", "query.get(\"");
+    read.extend(literals_after("src/pinsvc/types.rs", "time(\""));
     assert_eq!(parameters(&document, "get", "/pins", "query"), read);
 }
 

@@ -1,10 +1,11 @@
 //! Conversions between the cluster's pins and statuses and those of the Pinning Service API.
 
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{self as types, Cid, PinOptions, ReplicaCount, Threshold, TrackerStatus};
+
 use super::delegates;
 use super::lookup::Found;
 use super::types::{Filters, Pin, PinStatus, Status};
-use crate::go::time::{Duration, Time};
-use crate::types::{self, Cid, PinOptions, ReplicaCount, Threshold, TrackerStatus};
 
 /// Returns the status of a pin. Clients delete failed pins, so any doubt counts as an unfinished
 /// pin.
@@ -147,8 +148,9 @@ fn hash(cid: &Cid) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use cluster_types::parse_cid;
+
     use super::*;
-    use crate::types::parse_cid;
 
     const CIDS: [&str; 2] = [
         "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq",

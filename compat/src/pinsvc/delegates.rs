@@ -8,6 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use cluster_api::ClusterApi;
+use cluster_types::{Multiaddr, PeerId, Pin, parse_multiaddr, parse_peer_id};
 use multiaddr::Protocol;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -15,8 +17,6 @@ use tracing::error;
 
 use super::Shared;
 use super::types::PinStatus;
-use crate::api::ClusterApi;
-use crate::types::{Multiaddr, PeerId, Pin, parse_multiaddr, parse_peer_id};
 
 /// Maximum number of delegates that the specification allows.
 const MAX_DELEGATES: usize = 20;

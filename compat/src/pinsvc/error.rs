@@ -1,13 +1,12 @@
 //! Error responses of the Pinning Service API.
 
 use bytes::Bytes;
+use cluster_api as api;
+use cluster_http::respond::{self, Response};
+use cluster_types::go::json;
 use http::StatusCode;
 use serde::Serialize;
 use tracing::error;
-
-use crate::api;
-use crate::go::json;
-use crate::http::respond::{self, Response};
 
 /// The HTTP status and reason of a rejected or failed request.
 #[derive(Debug)]

@@ -15,6 +15,12 @@ use std::cmp::Reverse;
 use std::time::Instant;
 
 use bytes::Bytes;
+use cluster_api::Items;
+use cluster_http::respond::{self, Body, BodyError, Coalesce, Response};
+use cluster_types::go::json;
+use cluster_types::go::time::Time;
+use cluster_types::internal::FirstPage;
+use cluster_types::{Cid, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
 use futures::{StreamExt, TryStreamExt, future, stream};
 use http::StatusCode;
 use http_body::Frame;
@@ -25,11 +31,6 @@ use super::lookup::{Found, Lookup};
 use super::page_cache::{CachedListing, MAX_CACHED_KEYS, SortKey, TopK};
 use super::types::{Filters, ListOptions, PinList, PinStatus};
 use super::{Answer, Call, Shared, delegates};
-use crate::api::Items;
-use crate::go::json;
-use crate::go::time::Time;
-use crate::http::respond::{self, Body, BodyError, Coalesce, Response};
-use crate::types::{Cid, FirstPage, MAX_PAGE_PINS, Multiaddr, PinQuery, TrackerStatus};
 
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;

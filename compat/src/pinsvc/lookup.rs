@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use cluster_api::{ClusterApi, ErrorKind, Result};
+use cluster_types::{Cid, GlobalPinInfo, Party, Pin};
+
 use super::convert;
 use super::types::Status;
-use crate::api::{ClusterApi, ErrorKind, Result};
-use crate::types::{Cid, GlobalPinInfo, Party, Pin};
 
 /// A pin with the options that one client sees, its statuses on the peers, and its status in this
 /// API.

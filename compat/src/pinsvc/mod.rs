@@ -25,6 +25,20 @@ mod types;
 use std::path::Path;
 use std::sync::Arc;
 
+use cluster_api::ClusterApi;
+use cluster_api::access::{Caller, Permission};
+use cluster_api::auth;
+pub use cluster_api::server::Error;
+use cluster_api::server::{self, Server, Site};
+use cluster_config::HttpApi;
+use cluster_http::conn::Request;
+use cluster_http::log::Facility;
+use cluster_http::mux::Params;
+use cluster_http::respond::{self, Response};
+use cluster_rest::openapi;
+use cluster_types::go::query::Query;
+pub use cluster_types::headers::PREFERS_SHARDED;
+use cluster_types::{Party, Scope};
 use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
@@ -32,22 +46,7 @@ use self::delegates::LocalDaemon;
 use self::error::Failure;
 use self::lookup::Lookup;
 use self::page_cache::PageCache;
-use crate::access::{Caller, Permission};
-use crate::api::ClusterApi;
-use crate::config::HttpApi;
-use crate::go::query::Query;
-use crate::http::conn::Request;
-use crate::http::log::Facility;
-use crate::http::mux::Params;
-use crate::http::respond::{self, Response};
-pub use crate::http::server::Error;
-use crate::http::server::{self, Server, Site};
-use crate::http::{auth, openapi};
-use crate::types::{Party, Scope};
-
-/// The preference (RFC 7240) that an older Rust peer needs to list the roots of sharded pins in
-/// `GET /pins`.
-pub const PREFERS_SHARDED: &str = "sharded-pins";
+use crate::server::server_methods;
 
 /// The result of a request handler.
 type Answer = Result<Response, Failure>;
@@ -185,4 +184,11 @@ impl PinSvc {
     }
 }
 
-server::api!(PinSvc, ROUTES);
+server_methods!(PinSvc, permissions);
+
+/// Returns the method, path pattern and required permission of every route.
+fn permissions() -> impl Iterator<Item = (&'static str, &'static str, Permission)> {
+    ROUTES
+        .iter()
+        .map(|(method, pattern, endpoint)| (*method, *pattern, endpoint.permission()))
+}

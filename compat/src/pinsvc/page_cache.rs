@@ -9,12 +9,12 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use cluster_types::Cid;
+use cluster_types::go::time::Time;
 use parking_lot::Mutex;
 
 use super::convert::MILLISECOND;
 use super::types::Filters;
-use crate::go::time::Time;
-use crate::types::Cid;
 
 /// Maximum number of sort keys cached per listing. Each takes about 100 bytes.
 pub(super) const MAX_CACHED_KEYS: usize = 16_384;
@@ -151,10 +151,11 @@ impl PageCache {
 
 #[cfg(test)]
 mod tests {
+    use cluster_types::go::query::Query;
+    use cluster_types::parse_cid;
+
     use super::*;
-    use crate::go::query::Query;
     use crate::pinsvc::types::ListOptions;
-    use crate::types::parse_cid;
 
     fn filters(query: &str) -> Filters {
         ListOptions::from_query(&Query::parse(query))

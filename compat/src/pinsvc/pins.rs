@@ -1,5 +1,10 @@
 //! Handlers for a single pin: add, get, replace and remove.
 
+use cluster_api::{self as api, ErrorKind, Requester};
+use cluster_http::conn::{Request, body_error};
+use cluster_http::respond::{self, Response};
+use cluster_types::go::query::lossy;
+use cluster_types::{self as types, Cid, PinType, larger_factors, later_expiry, parse_cid};
 use http::header::CONNECTION;
 use http::{HeaderValue, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
@@ -9,11 +14,6 @@ use super::error::Failure;
 use super::lookup::{Lookup, visible};
 use super::types::{Pin, PinStatus};
 use super::{Answer, Call, Shared, convert, delegates};
-use crate::api::{self, ErrorKind, Requester};
-use crate::go::query::lossy;
-use crate::http::conn::{Request, body_error};
-use crate::http::respond::{self, Response};
-use crate::types::{self, Cid, PinType, larger_factors, later_expiry, parse_cid};
 
 /// Maximum size of a pin request body, which holds only metadata and a few addresses.
 const MAX_BODY_BYTES: usize = 1 << 20;

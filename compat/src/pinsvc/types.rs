@@ -6,16 +6,14 @@
 
 use std::collections::BTreeMap;
 
+use cluster_types::go::query::Query;
+use cluster_types::go::quote::quote;
+use cluster_types::go::syntax::{Json, Kind, parse, parse_first};
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::internal::{AddrsJson, CidJson, folded};
+use cluster_types::{Cid, Multiaddr, NameMatch, PinQuery, parse_cid, parse_multiaddr};
 use serde::Serialize;
 use serde::ser::{SerializeMap, SerializeStruct, Serializer};
-
-use crate::config::json::{Json, Kind, parse, parse_first};
-use crate::go::query::Query;
-use crate::go::quote::quote;
-use crate::go::time::{Duration, Time};
-use crate::types::{
-    AddrsJson, Cid, CidJson, Multiaddr, NameMatch, PinQuery, folded, parse_cid, parse_multiaddr,
-};
 
 /// Maximum length in bytes of a pin name in a query, or of the raw JSON string (without quotes) in
 /// a body.
@@ -123,7 +121,7 @@ pub(super) struct Filters {
     /// Exclusive lower bound on the creation time. The zero time means no bound.
     pub(super) after: Time,
     /// The party whose view of the pins is listed.
-    pub(super) party: Option<crate::types::Party>,
+    pub(super) party: Option<cluster_types::Party>,
 }
 
 /// The query parameters of `GET /pins`.
@@ -147,7 +145,10 @@ impl ListOptions {
                 .split(',')
                 .map(|cid| {
                     parse_cid(cid).map_err(|error| {
-                        format!("error decoding cid {}: {error}", crate::types::excerpt(cid))
+                        format!(
+                            "error decoding cid {}: {error}",
+                            cluster_types::excerpt(cid)
+                        )
                     })
                 })
                 .collect::<Result<_, _>>()?,

@@ -11,6 +11,17 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use cluster_api::ClusterApi;
+use cluster_api::access::{self, Caller, Guard, Permission, Refusal, Reject, Secret};
+use cluster_api::admission;
+use cluster_api::auth::{self, Credentials};
+use cluster_config as config;
+use cluster_http::admission::Admission;
+use cluster_http::conn::{Handler, PeerAddr, Request};
+use cluster_http::cors::{Cors, CorsOptions};
+use cluster_http::respond::Response;
+use cluster_types::Scope;
+use cluster_types::go::quote::quote;
 use http::header::{
     AUTHORIZATION, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT, WWW_AUTHENTICATE,
 };
@@ -20,16 +31,6 @@ use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 use tracing::warn;
 
 use super::Daemon;
-use crate::access::{self, Caller, Guard, Permission, Refusal, Reject, Secret};
-use crate::api::ClusterApi;
-use crate::config;
-use crate::go::quote::quote;
-use crate::http::admission::{self, Admission};
-use crate::http::auth::{self, Credentials};
-use crate::http::conn::{Handler, PeerAddr, Request};
-use crate::http::cors::{Cors, CorsOptions};
-use crate::http::respond::Response;
-use crate::types::Scope;
 
 /// The response headers that Kubo lets scripts read.
 const EXPOSED_HEADERS: [&str; 4] = [

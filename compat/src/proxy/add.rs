@@ -6,6 +6,19 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use cluster_api::access::Caller;
+use cluster_api::rpc::add::{AddRequest, ImportDefaults, Output};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::commands::ADD;
+use cluster_api::rpc::reply::{self, Reply};
+use cluster_api::rpc::signature::{Kind, Signature};
+use cluster_api::{self as api, Error, Items, LocalBlocks};
+use cluster_http::conn::Request;
+use cluster_http::multipart::Multipart;
+use cluster_http::respond::{self, Body, BodyError, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR};
+use cluster_types::go::query::Query;
+use cluster_types::rpc::Failure;
+use cluster_types::{AddParams, Cid, ImportEvent, PinOptions};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use http::header::{CACHE_CONTROL, CONNECTION, HeaderMap, HeaderName, HeaderValue, TRAILER};
@@ -17,18 +30,6 @@ use tokio::time::{Instant, timeout_at};
 use super::dispatch::Context;
 use super::provide::Provide;
 use super::{error, options, to_files};
-use crate::access::Caller;
-use crate::api::{self, Error, Items, LocalBlocks};
-use crate::go::query::Query;
-use crate::http::conn::Request;
-use crate::http::multipart::Multipart;
-use crate::http::respond::{self, Body, BodyError, MAX_COLLECTED_BYTES, Response, X_STREAM_ERROR};
-use crate::rpc::add::{AddRequest, ImportDefaults, Output};
-use crate::rpc::call::Call;
-use crate::rpc::commands::ADD;
-use crate::rpc::reply::{self, Failure, Reply};
-use crate::rpc::signature::{Kind, Signature};
-use crate::types::{AddParams, Cid, ImportEvent, PinOptions};
 
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
 
@@ -73,7 +74,7 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
     }
     let cluster = &*context.api;
     if let Err(cause) =
-        crate::values::resolve_allocations(cluster, &context.query, &mut params.options).await
+        cluster_api::resolve_allocations(cluster, &context.query, &mut params.options).await
     {
         return error::from_api(&cause);
     }

@@ -1,12 +1,13 @@
 //! Arguments of `pin/add` and `pin/rm`. They come from the query and then from the lines of an
 //! uploaded file, which is how Kubo's CLI sends its standard input.
 
+use cluster_api::{EntryKind, Upload};
+use cluster_http::conn::Request;
+use cluster_http::multipart::{Multipart, NOT_MULTIPART};
+use cluster_http::respond::Response;
+use cluster_types::go::query::Query;
+
 use super::{error, path};
-use crate::api::{EntryKind, Upload};
-use crate::go::query::Query;
-use crate::http::conn::Request;
-use crate::http::multipart::{Multipart, NOT_MULTIPART};
-use crate::http::respond::Response;
 
 /// Maximum size of an uploaded argument file, enough for about 250,000 CIDs.
 const MAX_FILE_BYTES: usize = 16 << 20;

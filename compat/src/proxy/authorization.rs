@@ -16,6 +16,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_api::access::Caller;
+use cluster_http::conn::Request;
+use cluster_http::respond::{Body, Response};
 use http::header::{
     ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderName,
     HeaderValue, ORIGIN, REFERER, USER_AGENT,
@@ -28,9 +31,6 @@ use super::error;
 use super::forward::remove_hop_by_hop;
 use super::headers::DaemonHeaders;
 use super::probe::Prober;
-use crate::access::Caller;
-use crate::http::conn::Request;
-use crate::http::respond::{Body, Response};
 
 /// A command without side effects that every daemon supports.
 const VERSION_PATH: &str = "/api/v0/version";

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use cluster_api::access::Caller;
+use cluster_api::{ClusterApi, ErrorKind, PinRequest, Requester, Result};
+use cluster_http::conn::Request;
+use cluster_types::{Cid, Party, Pin, PinMode, PinOptions, PinType, parse_cid};
+
 use super::authorization::AccessRequest;
 use super::dispatch::Context;
 use super::{Shared, upper};
-use crate::access::Caller;
-use crate::api::{ClusterApi, ErrorKind, PinRequest, Requester, Result};
-use crate::http::conn::Request;
-use crate::types::{Cid, Party, Pin, PinMode, PinOptions, PinType, parse_cid};
 
 /// A client whose credentials do not allow this command cannot remove pins, so it is a party of its
 /// own.

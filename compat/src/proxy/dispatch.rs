@@ -3,6 +3,20 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use cluster_api::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
+use cluster_api::rpc::commands;
+use cluster_api::rpc::signature::Signature;
+use cluster_api::{ClusterApi, MfsWrite, Requester};
+use cluster_http::admission;
+use cluster_http::conn::{PeerAddr, Request, boxed};
+use cluster_http::mux::{self, Found, Mux, Route};
+use cluster_http::respond::Response;
+use cluster_types::go::path::ContentPath;
+use cluster_types::go::query::Query;
+use cluster_types::headers::MERGES_PINS;
+use cluster_types::parse_cid;
+use cluster_types::rpc::Failure;
+use cluster_types::rpc::encoder::Encoder;
 use futures::future::BoxFuture;
 use http::header::ORIGIN;
 use http::{HeaderValue, Method, StatusCode};
@@ -11,24 +25,11 @@ use tracing::{error, warn};
 
 use super::authorization::AccessRequest;
 use super::put::{self, Put};
-use super::upper::{MERGES_PINS, identity, requester};
+use super::upper::{identity, requester};
 use super::{
     Shared, add, claims, error as reply, headers, kubo_mode, options, pin, pin_ls_status, reads,
     repo, update, uri_args, with_headers,
 };
-use crate::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
-use crate::api::{ClusterApi, MfsWrite, Requester};
-use crate::go::path::ContentPath;
-use crate::go::query::Query;
-use crate::http::admission;
-use crate::http::conn::{PeerAddr, Request, boxed};
-use crate::http::mux::{self, Found, Mux, Route};
-use crate::http::respond::Response;
-use crate::rpc::commands;
-use crate::rpc::encoder::Encoder;
-use crate::rpc::reply::Failure;
-use crate::rpc::signature::Signature;
-use crate::types::parse_cid;
 
 /// What the proxy does with a command that it does not simply forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +96,7 @@ pub(super) struct Context {
     pub(super) query: Query,
     pub(super) requester: Requester,
     /// The ID of the upper peer that has sent the request, if it identifies itself.
-    pub(super) upper_peer: Option<crate::types::PeerId>,
+    pub(super) upper_peer: Option<cluster_types::PeerId>,
     /// The format of CIDs in the responses of the default mode.
     pub(super) encoder: Encoder,
     pub(super) is_daemon_up: bool,

@@ -1,13 +1,12 @@
 //! Error responses of intercepted commands, in Kubo's JSON format.
 
+use cluster_api as api;
+use cluster_http::respond::{self, Response};
+use cluster_types::go::json;
+use cluster_types::kubo::KuboError;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use tracing::error;
-
-use crate::api;
-use crate::go::json;
-use crate::http::respond::{self, Response};
-use crate::types::kubo::KuboError;
 
 /// Logs an error and returns it as a response with the given status.
 pub(super) fn with_status(status: StatusCode, message: &str) -> Response {

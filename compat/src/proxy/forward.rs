@@ -3,6 +3,9 @@
 use std::io::Write as _;
 
 use bytes::Bytes;
+use cluster_http::client::{Client, ClientBody, Reply, no_body};
+use cluster_http::conn::{PeerAddr, Request, RequestBody};
+use cluster_http::respond::{self, Body, BodyError, Response, UnannouncedTrailers};
 use flate2::write::GzDecoder;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -19,9 +22,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::error::{daemon_is_down, with_status};
-use crate::http::client::{Client, ClientBody, Reply, no_body};
-use crate::http::conn::{PeerAddr, Request, RequestBody};
-use crate::http::respond::{self, Body, BodyError, Response, UnannouncedTrailers};
 
 /// Hop-by-hop headers, which a proxy must not forward.
 const HOP_BY_HOP: [HeaderName; 9] = [

@@ -150,11 +150,12 @@ pub(super) fn match_go_for_path_argument(headers: &mut HeaderMap, argument: &str
 
 #[cfg(test)]
 mod tests {
+    use cluster_http::client::Client;
+    use cluster_http::listen;
+    use cluster_http::testing::kubo::{FakeKubo, Part, Rule};
+    use cluster_types::parse_multiaddr;
+
     use super::*;
-    use crate::http::client::Client;
-    use crate::http::listen;
-    use crate::testing::kubo::{FakeKubo, Part, Rule};
-    use crate::types::parse_multiaddr;
 
     const TTL: Duration = Duration::from_secs(300);
 

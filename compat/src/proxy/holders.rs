@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_api::rpc::lines::documents;
+use cluster_api::{ClusterApi, DaemonResponse, Error, Items, Result};
+use cluster_types::byte_text::query_escape;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, PeerId, Pin, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::api::{ClusterApi, DaemonResponse, Error, Items, Result};
-use crate::byte_text::query_escape;
-use crate::go::time::Time;
-use crate::rpc::lines::documents;
-use crate::types::{Cid, PeerId, Pin, parse_cid};
 
 /// How long a daemon may take to say whether it has a block or a pin.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use cluster_api::ClusterApi;
+use cluster_api::rpc::add::ImportDefaults;
 use http::StatusCode;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -9,8 +11,6 @@ use tracing::{debug, warn};
 
 use super::holders::Daemons;
 use super::probe::{CallError, OwnCalls};
-use crate::api::ClusterApi;
-use crate::rpc::add::ImportDefaults;
 
 const COMMAND: &str = "config?arg=Import";
 /// The request for the former name of [`THRESHOLD`], which Kubo still follows.

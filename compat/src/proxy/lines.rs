@@ -1,12 +1,11 @@
 //! Proxy responses that are streamed line by line.
 
 use bytes::Bytes;
+use cluster_http::respond::{Body, BodyError, Coalesce, Response};
 use futures::StreamExt;
 use http::StatusCode;
 use http::header::{HeaderValue, TRAILER};
 use http_body::Frame;
-
-use crate::http::respond::{Body, BodyError, Coalesce, Response};
 
 /// Returns a 200 response that streams `frames`, coalescing small writes, and announces the error
 /// trailer.

@@ -46,6 +46,15 @@ mod uri_args;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cluster_api::ClusterApi;
+use cluster_config as config;
+use cluster_http::client::Client;
+use cluster_http::conn::{self, ConnOptions, Handler, Layer};
+use cluster_http::listen::{self, Listener};
+use cluster_http::log::{AccessLog, Facility};
+use cluster_http::respond::Response;
+use cluster_http::tls;
+pub use cluster_types::headers::{FROM_CLUSTER, MERGES_PINS, ROOTS_BOUNDARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -59,15 +68,6 @@ use self::headers::DaemonHeaders;
 use self::import_settings::ImportSettings;
 use self::probe::{OwnCalls, Prober};
 use self::upper::AnonymousUpper;
-pub use self::upper::{FROM_CLUSTER, MERGES_PINS, ROOTS_BOUNDARY};
-use crate::api::ClusterApi;
-use crate::config;
-use crate::http::client::Client;
-use crate::http::conn::{self, ConnOptions, Handler, Layer};
-use crate::http::listen::{self, Listener};
-use crate::http::log::{AccessLog, Facility};
-use crate::http::respond::Response;
-use crate::http::tls;
 
 /// The `Server` header of intercepted responses. Some tools check the version in it.
 const SERVER: &str = "ipfs-cluster/ipfsproxy/1.1.6";
@@ -77,11 +77,11 @@ const SERVER: &str = "ipfs-cluster/ipfsproxy/1.1.6";
 pub enum Error {
     /// The daemon's address is neither TCP nor a Unix socket.
     #[error("cannot reach the daemon at {0}: neither a TCP nor a unix address")]
-    Node(crate::types::Multiaddr),
+    Node(cluster_types::Multiaddr),
     /// The proxy's certificate cannot be loaded, or `node_https` is set and the system has no
     /// certificates to trust.
     #[error("ipfsproxy: HTTPS: {0}")]
-    Https(crate::http::tls::Error),
+    Https(cluster_http::tls::Error),
     /// An entry of `extract_headers_extra` is not a valid header name.
     #[error("ipfsproxy.extract_headers_extra: {0:?} is no header name")]
     HeaderName(String),
@@ -169,7 +169,7 @@ impl Proxy {
         let node = config.node_multiaddress.clone();
         let mut endpoint = listen::endpoint(&node).map_err(|_| Error::Node(node.clone()))?;
         if config.node_https {
-            endpoint = endpoint.over(crate::http::tls::Client::checking().map_err(Error::Https)?);
+            endpoint = endpoint.over(cluster_http::tls::Client::checking().map_err(Error::Https)?);
         }
         let daemon = Client::new(endpoint);
         let log_path = config.log_path(base_dir);
@@ -321,5 +321,5 @@ fn with_headers(mut headers: HeaderMap, mut response: Response) -> Response {
 
 /// Returns a 200 response with the given JSON body.
 fn ok(document: Vec<u8>) -> Response {
-    crate::http::respond::document(StatusCode::OK, document)
+    cluster_http::respond::document(StatusCode::OK, document)
 }

@@ -2,12 +2,11 @@
 //! and a boolean without a value is true. The Go implementation accepts only lower case, so it
 //! unpins despite `unpin=False`.
 
+use cluster_types::go::query::{Query, parse_switch};
+use cluster_types::go::quote::quote;
+use cluster_types::go::time::Duration;
+use cluster_types::rpc::Failure;
 use tokio::time::Instant;
-
-use crate::go::query::{Query, parse_switch};
-use crate::go::quote::quote;
-use crate::go::time::Duration;
-use crate::rpc::reply::Failure;
 
 /// Returns the first non-empty value among an option's names, or `""`.
 pub(super) fn text<'a>(query: &'a Query, names: &[&str]) -> &'a str {

@@ -1,8 +1,8 @@
 //! Parsing of arguments that are CIDs or content paths. Go: `pathOrCidPath` in
 //! `api/ipfsproxy/ipfsproxy.go`.
 
-use crate::go::path::{from_uri, parse_below_ipfs};
-use crate::types::parse_cid;
+use cluster_types::go::path::{from_uri, parse_below_ipfs};
+use cluster_types::parse_cid;
 
 /// Parses `text` as a content path or URI, or else with `/ipfs/` prepended. If both fail, returns
 /// the first error.

@@ -4,6 +4,14 @@
 //! `recursive=false` for a direct pin. The Go implementation reads only the first `arg`.
 
 use bytes::Bytes;
+use cluster_api::{ClusterApi, Error, ErrorKind, Items, PinRequest, Requester};
+use cluster_http::conn::Request;
+use cluster_http::respond::{self, BodyError, Lines, Response, X_STREAM_ERROR};
+use cluster_types::go::json;
+use cluster_types::go::query::Query;
+use cluster_types::rpc::NOT_PINNED;
+use cluster_types::rpc::encoder::Encoder;
+use cluster_types::{Cid, NOT_UTF8, Pin, PinMode, PinOptions, PinType, PinTypes, parse_cid};
 use futures::{StreamExt, stream};
 use http::StatusCode;
 use http::header::HeaderMap;
@@ -15,14 +23,6 @@ use super::holders::{daemon_message, resolve};
 use super::lines::streamed;
 use super::provide::Provide;
 use super::{args, claims, error, ok, options, path, pin_ls_status};
-use crate::api::{ClusterApi, Error, ErrorKind, Items, PinRequest, Requester};
-use crate::go::json;
-use crate::go::query::Query;
-use crate::http::conn::Request;
-use crate::http::respond::{self, BodyError, Lines, Response, X_STREAM_ERROR};
-use crate::rpc::NOT_PINNED;
-use crate::rpc::encoder::Encoder;
-use crate::types::{Cid, NOT_UTF8, Pin, PinMode, PinOptions, PinType, PinTypes, parse_cid};
 
 #[derive(Serialize)]
 struct Pins {
@@ -76,7 +76,7 @@ pub(super) async fn add(context: &Context, query: &Query, request: Request) -> R
             let pin = Pin::with_options(resolve(api, path).await?, options);
             api.merge_pin(PinRequest::new(pin, context.requester)).await
         };
-        match crate::api::space::explained(&*context.api, pinned.await).await {
+        match cluster_api::space::explained(&*context.api, pinned.await).await {
             Ok(pin) => cids.push(pin.cid),
             Err(e) => return failure(e, &cids),
         }

@@ -6,6 +6,11 @@
 
 use std::sync::Arc;
 
+use cluster_api::{self as api, ClusterApi, ErrorKind};
+use cluster_http::respond::{self, Lines, Response, X_STREAM_ERROR};
+use cluster_types::go::json;
+use cluster_types::go::query::Query;
+use cluster_types::{Cid, GlobalPinInfo, Purpose, ReplicaCount, Threshold, TrackerStatus};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::header::HeaderMap;
 use http_body::Frame;
@@ -13,11 +18,6 @@ use serde::Serialize;
 
 use super::lines::streamed;
 use super::options;
-use crate::api::{self, ClusterApi, ErrorKind};
-use crate::go::json;
-use crate::go::query::Query;
-use crate::http::respond::{self, Lines, Response, X_STREAM_ERROR};
-use crate::types::{Cid, GlobalPinInfo, Purpose, ReplicaCount, Threshold, TrackerStatus};
 
 /// The query option with which a client asks `pin/ls` to include each pin's cluster status.
 const OPTION: &str = "cluster-status";

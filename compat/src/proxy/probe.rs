@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_http::client::{Client, no_body};
 use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT,
 };
@@ -10,8 +11,6 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use serde_json::Value;
 use tracing::error;
-
-use crate::http::client::{Client, no_body};
 
 /// Timeout of a request that the proxy itself sends to the IPFS daemon.
 const TIMEOUT: Duration = Duration::from_secs(5);

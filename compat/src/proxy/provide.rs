@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
+use cluster_types::Cid;
+use cluster_types::go::query::Query;
 use tracing::warn;
 
 use super::dispatch::Context;
 use super::options::is_on;
-use crate::go::query::Query;
-use crate::types::Cid;
 
 /// Maximum time for announcing one root.
 const TIMEOUT: Duration = Duration::from_secs(600);

@@ -7,6 +7,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_api::rpc::lines::{lines, parse_line};
+use cluster_api::{self as api, ClusterApi, Items, PinRequest, Requester};
+use cluster_http::conn::{PeerAddr, Request};
+use cluster_http::respond::{Body, BodyError, Coalesce, Response, X_STREAM_ERROR, header_safe};
+use cluster_types::go::query::Query;
+use cluster_types::headers::FROM_CLUSTER;
+use cluster_types::rpc::encoder::Encoder;
+use cluster_types::{Cid, Pin, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use http::header::{ACCEPT_ENCODING, HOST, HeaderMap, HeaderValue, USER_AGENT};
 use http::{StatusCode, Uri};
@@ -16,15 +24,8 @@ use serde::Deserialize;
 
 use super::forward::{Frames, add_accept_encoding, client_body};
 use super::lines::streamed;
-use super::upper::{FROM_CLUSTER, requester};
+use super::upper::requester;
 use super::{Shared, claims, error, forward, kubo_mode, options};
-use crate::api::{self, ClusterApi, Items, PinRequest, Requester};
-use crate::go::query::Query;
-use crate::http::conn::{PeerAddr, Request};
-use crate::http::respond::{Body, BodyError, Coalesce, Response, X_STREAM_ERROR, header_safe};
-use crate::rpc::encoder::Encoder;
-use crate::rpc::lines::{lines, parse_line};
-use crate::types::{Cid, Pin, parse_cid};
 
 /// Maximum size of an error body that is buffered and sent with `Content-Length`. Larger ones are
 /// streamed.
@@ -198,10 +199,8 @@ impl Pinner {
 
     async fn pin(self: Arc<Self>, mut line: Bytes) -> api::Result<Bytes> {
         if let Some(cid) = self.put.pinned_in(&line, self.is_text)? {
-            let request = PinRequest {
-                is_stored: true,
-                ..PinRequest::new(Pin::new(cid), self.requester)
-            };
+            let mut request = PinRequest::new(Pin::new(cid), self.requester);
+            request.is_stored = true;
             self.api.merge_pin(request).await?;
             if self.is_kubo_mode {
                 kubo_mode::commit_batch(&*self.api, cid).await;

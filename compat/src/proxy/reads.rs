@@ -4,6 +4,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_api::DaemonResponse;
+use cluster_api::rpc::reply::{self, Reply};
+use cluster_http::conn::{PeerAddr, Request};
+use cluster_http::respond::Response;
+use cluster_types::PeerId;
+use cluster_types::go::query::Query;
+use cluster_types::rpc::{Failure, KUBO_VERSION};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
 use http::{HeaderMap, StatusCode};
 use serde_json::json;
@@ -11,13 +18,6 @@ use serde_json::json;
 use super::authorization::{AccessRequest, Permit};
 use super::holders::Daemons;
 use super::{Shared, error, ok, options, with_headers};
-use crate::api::DaemonResponse;
-use crate::go::query::Query;
-use crate::http::conn::{PeerAddr, Request};
-use crate::http::respond::Response;
-use crate::rpc::KUBO_VERSION;
-use crate::rpc::reply::{self, Failure, Reply};
-use crate::types::PeerId;
 
 /// The paths of the commands whose first argument names the content that they read.
 pub(super) const PATHS: [&str; 10] = [

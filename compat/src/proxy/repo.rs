@@ -3,6 +3,14 @@
 
 use std::time::Duration;
 
+use cluster_api::ClusterApi;
+use cluster_http::client::no_body;
+use cluster_http::conn::Request;
+use cluster_http::respond::{Lines, Response, X_STREAM_ERROR, header_safe};
+use cluster_types::Cid;
+use cluster_types::go::json;
+use cluster_types::go::query::Query;
+use cluster_types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
 use futures::stream;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT};
 use http_body::Frame;
@@ -11,14 +19,6 @@ use tracing::error;
 
 use super::lines::streamed;
 use super::{Shared, error as reply, ok, options};
-use crate::api::ClusterApi;
-use crate::go::json;
-use crate::go::query::Query;
-use crate::http::client::no_body;
-use crate::http::conn::Request;
-use crate::http::respond::{Lines, Response, X_STREAM_ERROR, header_safe};
-use crate::types::Cid;
-use crate::types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
 
 /// Maximum size of the daemon's `repo/stat` response.
 const MAX_STAT_BYTES: usize = 1 << 20;
@@ -51,7 +51,7 @@ pub(super) async fn sum(
     wants_sizes_only: bool,
     raw_query: Option<&str>,
     headers: &HeaderMap,
-) -> crate::api::Result<RepoStat> {
+) -> cluster_api::Result<RepoStat> {
     let secret = headers.get(AUTHORIZATION);
     // With `size-only`, Kubo omits the object count and the path, so the daemon is not asked for
     // them.

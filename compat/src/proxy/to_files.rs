@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use cluster_api::MfsWrite;
+use cluster_types::Cid;
+use cluster_types::byte_text::query_escape;
+use cluster_types::go::quote::quote;
 use serde_json::Value;
 
 use super::dispatch::Context;
 use super::probe::OwnCalls;
-use crate::api::MfsWrite;
-use crate::byte_text::query_escape;
-use crate::go::quote::quote;
-use crate::types::Cid;
 
 /// Timeout of one MFS command. The daemon may have to fetch directories from other peers.
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -3,6 +3,9 @@
 
 use std::time::Duration;
 
+use cluster_api::{ClusterApi, PinRequest};
+use cluster_types::go::query::Query;
+use cluster_types::{Cid, Pin, PinOptions, Purpose, Threshold, TrackerStatus};
 use http::StatusCode;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
@@ -11,9 +14,6 @@ use super::dispatch::Context;
 use super::holders::resolve;
 use super::provide::Provide;
 use super::{claims, error as reply, options, path, pin};
-use crate::api::{ClusterApi, PinRequest};
-use crate::go::query::Query;
-use crate::types::{Cid, Pin, PinOptions, Purpose, Threshold, TrackerStatus};
 
 /// How long the response waits for the new pin. If pinning takes longer, the old pin is removed in
 /// the background.
@@ -63,7 +63,7 @@ async fn perform(
     from: &str,
     to: &str,
     keeps: bool,
-) -> crate::api::Result<(Cid, Cid)> {
+) -> cluster_api::Result<(Cid, Cid)> {
     let Context { api, requester, .. } = context;
     let from = resolve(&**api, from).await?;
     let to = resolve(&**api, to).await?;
@@ -83,7 +83,7 @@ async fn perform(
             Err(cause)
                 if matches!(
                     cause.kind,
-                    crate::api::ErrorKind::Unauthorized | crate::api::ErrorKind::BadRequest
+                    cluster_api::ErrorKind::Unauthorized | cluster_api::ErrorKind::BadRequest
                 ) =>
             {
                 api.release_pin_after(from, to, *requester).await
@@ -98,7 +98,7 @@ async fn perform(
     };
     released
         .map(|()| (from, to))
-        .map_err(crate::api::Error::after_other_writes)
+        .map_err(cluster_api::Error::after_other_writes)
 }
 
 /// Waits until a pin may take the place of another. Returns `Some(true)` once it has its minimum of

@@ -3,17 +3,13 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use cluster_api::Requester;
+use cluster_types::headers::{FROM_CLUSTER, ROOTS_BOUNDARY};
+use cluster_types::{PeerId, parse_peer_id};
 use http::HeaderMap;
-use http::header::{CONTENT_TYPE, HeaderName};
+use http::header::CONTENT_TYPE;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::api::Requester;
-use crate::types::{PeerId, parse_peer_id};
-
-/// The request header with which the peer of an upper cluster identifies itself. Its value is the
-/// peer's ID. Earlier releases send `true`.
-pub const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-cluster");
 
 /// An upper peer that does not identify itself counts as running for this long after a request.
 /// With the default configuration, it asks for the repository's size every 15 seconds.
@@ -24,14 +20,6 @@ const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(20);
 
 /// Maximum number of upper peers whose requests are tracked.
 const MAX_UPPER_PEERS: usize = 1024;
-
-/// The response header of `pin/ls?cluster-status=true`. It tells an upper cluster that `pin/add`
-/// records it as an owner of the pin and does not reset the options of an existing pin.
-pub const MERGES_PINS: HeaderName = HeaderName::from_static("x-cluster-merges-pins");
-
-/// The end of the multipart boundary with which a peer of ipfs-cluster-rs imports and pins the
-/// roots of an upload.
-pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";
 
 /// Returns who has sent a request. The Go implementation does not identify itself, but unlike
 /// ordinary clients it sends an empty `Content-Type` header with requests that have no body.

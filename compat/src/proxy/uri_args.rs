@@ -4,13 +4,12 @@
 
 use std::borrow::Cow;
 
+use cluster_http::conn::Request;
+use cluster_http::mux;
+use cluster_types::byte_text;
+use cluster_types::go::path::from_uri;
+use cluster_types::go::query::Query;
 use http::Uri;
-
-use crate::byte_text;
-use crate::go::path::from_uri;
-use crate::go::query::Query;
-use crate::http::conn::Request;
-use crate::http::mux;
 
 /// The commands whose arguments are all content paths.
 const ALL_ARGS: [&str; 20] = [

@@ -10,19 +10,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_api::ClusterApi;
+use cluster_api::testing::cluster::FakeCluster;
+use cluster_client::{Options, RestClient};
+use cluster_config::{self as config, HttpApi};
+use cluster_http::listen::Listener;
+use cluster_types::parse_multiaddr;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::cluster::FakeCluster;
 use super::golden::{self, Answer, Step};
-use crate::api::ClusterApi;
-use crate::client::{Options, RestClient};
-use crate::config::{self, HttpApi};
-use crate::http::listen::Listener;
 use crate::pinsvc::PinSvc;
 use crate::proxy::Proxy;
 use crate::rest::Rest;
-use crate::types::parse_multiaddr;
 
 /// Timeout of one HTTP exchange in a test.
 pub const LIMIT: Duration = Duration::from_secs(20);

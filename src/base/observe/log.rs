@@ -278,7 +278,8 @@ fn parse_level(text: &str) -> Option<LevelFilter> {
 /// Maps a `tracing` target to its log facility.
 fn facility(target: &str) -> &str {
     match target.split("::").next().unwrap_or(target) {
-        "ipfs_cluster" | "cluster_compat" => "cluster",
+        "ipfs_cluster" | "cluster_compat" | "cluster_types" | "cluster_config" | "cluster_http"
+        | "cluster_api" | "cluster_rest" | "cluster_client" => "cluster",
         "libp2p_swarm" => "swarm2",
         "libp2p_gossipsub" => "pubsub",
         "libp2p_kad" => "dht",

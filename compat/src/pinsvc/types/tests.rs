@@ -1,7 +1,8 @@
 //! Tests that request bodies and queries are parsed as in the Go implementation.
 
+use cluster_types::go::json;
+
 use super::*;
-use crate::go::json;
 
 const CID: &str = "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq";
 

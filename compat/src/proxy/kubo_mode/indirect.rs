@@ -5,6 +5,9 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
+use cluster_api::rpc::lines::documents;
+use cluster_api::{ClusterApi, Error, Items, Result};
+use cluster_types::{Cid, PeerId, Pin, PinQuery, PinType, PinTypes, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use multibase::Base;
 use serde::Deserialize;
@@ -12,9 +15,6 @@ use tokio::time::timeout;
 
 use super::super::holders::{Daemons, LOOKUP_TIMEOUT};
 use super::{is_recursive, is_visible};
-use crate::api::{ClusterApi, Error, Items, Result};
-use crate::rpc::lines::documents;
-use crate::types::{Cid, PeerId, Pin, PinQuery, PinType, PinTypes, parse_cid};
 
 /// Maximum number of indirect pins in one listing. About 20 bytes of each are kept to avoid
 /// duplicates.

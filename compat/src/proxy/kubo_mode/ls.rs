@@ -4,6 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_api::ClusterApi;
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::{Reply, enclosed};
+use cluster_types::go::json;
+use cluster_types::rpc::Failure;
+use cluster_types::{Cid, Pin, PinTypes};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use serde::Serialize;
@@ -11,11 +17,6 @@ use serde::Serialize;
 use super::super::dispatch::Context;
 use super::indirect::{indirect_pins, pinned_through};
 use super::{Format, found, is_recursive, is_visible, pin_name, resolve};
-use crate::api::ClusterApi;
-use crate::go::json;
-use crate::rpc::call::Call;
-use crate::rpc::reply::{Failure, Reply, enclosed};
-use crate::types::{Cid, Pin, PinTypes};
 
 /// Maximum number of pins that are sorted by CID if the client does not ask for a stream. Further
 /// ones follow unsorted.

@@ -7,6 +7,14 @@ mod repo;
 mod verify;
 
 use bytes::Bytes;
+use cluster_api::ClusterApi;
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::{self, Reply};
+use cluster_http::conn::Request;
+use cluster_http::respond::Response;
+use cluster_types::rpc::encoder::Encoder;
+use cluster_types::rpc::{Failure, MAX_PIN_NAME_BYTES};
+use cluster_types::{Cid, Pin, PinType};
 use http::StatusCode;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
@@ -14,14 +22,6 @@ use tokio::time::{Instant, timeout_at};
 use super::dispatch::{Command, Context};
 use super::holders::resolve_like_kubo;
 use super::path;
-use crate::api::ClusterApi;
-use crate::http::conn::Request;
-use crate::http::respond::Response;
-use crate::rpc::MAX_PIN_NAME_BYTES;
-use crate::rpc::call::Call;
-use crate::rpc::encoder::Encoder;
-use crate::rpc::reply::{self, Failure, Reply};
-use crate::types::{Cid, Pin, PinType};
 
 /// How the output of a command is written.
 #[derive(Clone, Copy)]
@@ -138,10 +138,10 @@ pub(super) async fn commit_batch(api: &dyn ClusterApi, cid: Cid) {
 }
 
 /// Converts the result of a lookup to the pin that Kubo's clients see, if there is one.
-fn found(lookup: crate::api::Result<Pin>) -> Result<Option<Pin>, Failure> {
+fn found(lookup: cluster_api::Result<Pin>) -> Result<Option<Pin>, Failure> {
     match lookup {
         Ok(pin) => Ok(Some(pin).filter(is_visible)),
-        Err(cause) if cause.kind == crate::api::ErrorKind::NotFound => Ok(None),
+        Err(cause) if cause.kind == cluster_api::ErrorKind::NotFound => Ok(None),
         Err(cause) => Err(cause.into()),
     }
 }

@@ -4,6 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_api::{DaemonResponse, ErrorKind, FetchLimits, FetchProgress, PinRequest, Requester};
+use cluster_types::rpc::{Failure, NOT_PINNED};
+use cluster_types::{Cid, PeerId, Pin, PinMode, PinOptions};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -14,11 +19,6 @@ use super::super::dispatch::Context;
 use super::super::provide::Provide;
 use super::super::update::wait;
 use super::{Format, is_recursive, pin_name, resolve, visible_pin, within};
-use crate::api::{DaemonResponse, ErrorKind, FetchLimits, FetchProgress, PinRequest, Requester};
-use crate::rpc::NOT_PINNED;
-use crate::rpc::call::Call;
-use crate::rpc::reply::{Failure, Reply};
-use crate::types::{Cid, PeerId, Pin, PinMode, PinOptions};
 
 /// Interval between the progress lines of `pin/add`, as in Kubo.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
@@ -104,7 +104,7 @@ impl Fetch {
         let reports = context
             .api
             .fetch_and_pin(PinRequest::new(pin, context.requester), limits);
-        let mut reports = crate::api::space::explained_items(Arc::clone(&context.api), reports);
+        let mut reports = cluster_api::space::explained_items(Arc::clone(&context.api), reports);
         while let Some(report) = reports.try_next().await? {
             *self.progress.lock() = FetchProgress {
                 n_blocks: before.n_blocks.saturating_add(report.n_blocks),

@@ -2,16 +2,17 @@
 
 use std::collections::HashSet;
 
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::RepoGcKey;
+use cluster_types::go::size;
+use cluster_types::kubo::{Link, RemovedBlock, RepoStat};
+use cluster_types::rpc::Failure;
 use futures::{StreamExt as _, stream};
 
 use super::super::dispatch::Context;
 use super::super::repo::sum;
 use super::Format;
-use crate::go::size;
-use crate::rpc::call::Call;
-use crate::rpc::reply::{Failure, Reply};
-use crate::types::RepoGcKey;
-use crate::types::kubo::{Link, RemovedBlock, RepoStat};
 
 /// Handles `repo/stat`.
 pub(super) async fn stat(context: &Context, call: &Call, format: Format) -> Result<Reply, Failure> {

@@ -3,6 +3,11 @@
 
 use std::sync::Arc;
 
+use cluster_api::ClusterApi;
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::rpc::Failure;
+use cluster_types::{PeerId, Pin, PinType, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 use serde::Serialize;
 
@@ -10,10 +15,6 @@ use super::super::dispatch::Context;
 use super::super::holders::Daemons;
 use super::Format;
 use super::indirect::{is_walkable, paged_pins, refs};
-use crate::api::ClusterApi;
-use crate::rpc::call::Call;
-use crate::rpc::reply::{Failure, Reply};
-use crate::types::{PeerId, Pin, PinType, parse_cid};
 
 /// The result for one pin.
 #[derive(Serialize)]

@@ -2,13 +2,13 @@
 
 use std::io;
 
+use cluster_types::go::time::Time;
 use serde_json::Value;
 
 pub use super::ports::Ports;
 use super::ports::{expand_ports, mask_ports};
 use super::replay::{Apis, exchange};
 use super::{Api, Recording, Step};
-use crate::go::time::Time;
 
 /// Sends each step of `requests` and stores its response. Steps are numbered, timestamps are
 /// masked, and port numbers become placeholders. `command` is the command line that is noted as the

@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cluster_http::testing::kubo::{FakeKubo, Part, Rule, Seen};
 use tokio::time::Instant;
 
 use super::compare::{Difference, difference};
 use super::ports::{Ports, expand_ports, mask_ports};
 use super::wire::{parse, request, send, send_raw};
 use super::{Answer, Api, Data, Recording, Step};
-use crate::testing::kubo::{FakeKubo, Part, Rule, Seen};
 
 /// Timeout of one HTTP exchange. It also limits how long a step is retried until its response
 /// matches.

@@ -1,0 +1,163 @@
+//! `allowed_hosts`: the defence against DNS rebinding.
+//!
+//! A web page can point its own domain at this machine, and is then same-origin with the API. Its
+//! requests still carry that domain in the `Host` header. An IP address or `localhost` cannot be
+//! rebound, so these are always allowed.
+
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
+
+use super::{Refusal, Reject};
+use cluster_http::conn::{Handler, PeerAddr, Request};
+use cluster_types::go::quote::quote;
+use http::header::HOST;
+use http::uri::Authority;
+
+/// Wraps `handler` to refuse TCP requests whose host is not in `allowed`. An empty list allows
+/// every host.
+pub fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
+    if allowed.is_empty() {
+        return handler;
+    }
+    let allowed: Vec<String> = allowed
+        .iter()
+        .map(|host| host.to_ascii_lowercase())
+        .collect();
+    Arc::new(move |request, peer| {
+        let host = requested_host(&request);
+        if !matches!(peer, PeerAddr::Ip(_)) || is_host_allowed(&host, &allowed) {
+            return handler(request, peer);
+        }
+        let response = reject(Refusal::Forbidden(format!(
+            "the host {} is not in allowed_hosts",
+            quote(&host)
+        )));
+        Box::pin(async move { response })
+    })
+}
+
+/// Returns the host that a request names in its target or its `Host` header, in lower case.
+pub fn requested_host(request: &Request) -> String {
+    let in_target = request
+        .uri()
+        .authority()
+        .map(|authority| authority.as_str().as_bytes());
+    let host = in_target.or(request.headers().get(HOST).map(|host| host.as_bytes()));
+    String::from_utf8_lossy(host.unwrap_or_default()).to_ascii_lowercase()
+}
+
+/// Returns whether a host is a name or an IP address, with or without a port. Servers disagree
+/// about what any other text means, so a reverse proxy could take it for another host than this
+/// peer does.
+pub fn is_host_well_formed(host: &str) -> bool {
+    let (name, port) = host
+        .rsplit_once(':')
+        .filter(|_| !host.ends_with(']'))
+        .unwrap_or((host, ""));
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    };
+    let is_valid = match name
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+    {
+        Some(address) => {
+            let (address, zone) = address.split_once('%').unwrap_or((address, "0"));
+            address.parse::<Ipv6Addr>().is_ok() && zone.split('.').all(is_label)
+        }
+        None => name
+            .strip_suffix('.')
+            .unwrap_or(name)
+            .split('.')
+            .all(is_label),
+    };
+    is_valid && port.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Checks a request's host against `allowed`. Both must be in lower case. An entry without a port
+/// matches every port. An empty host is allowed, because browsers always send one.
+pub fn is_host_allowed(host: &str, allowed: &[String]) -> bool {
+    let Some(authority) = host
+        .parse::<Authority>()
+        .ok()
+        .filter(|_| is_host_well_formed(host))
+    else {
+        return host.is_empty();
+    };
+    let name = authority.host().trim_end_matches('.');
+    let matches = |entry: &String| {
+        [name, host].iter().any(|one| {
+            entry
+                .strip_prefix('*')
+                .map_or(one == entry, |suffix| one.ends_with(suffix))
+        })
+    };
+    name == "localhost"
+        || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        || allowed.iter().any(matches)
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_config::hosts::check_allowed_hosts;
+
+    use super::*;
+
+    #[test]
+    fn listed_names_and_addresses_are_allowed() {
+        let allowed = ["a.example", "*.b.example", "c.example:8443"].map(String::from);
+        assert_eq!(check_allowed_hosts("restapi", &allowed), Ok(()));
+        for host in [
+            "a.example:9094",
+            "a.example.",
+            "x.b.example",
+            "c.example:8443",
+            "localhost:1",
+            "[::1]:9",
+            "10.0.0.1",
+        ] {
+            assert!(is_host_allowed(host, &allowed), "{host}");
+        }
+        for host in [
+            "xa.example",
+            "a.example.evil.test",
+            "xb.example",
+            "c.example",
+            "localhost.evil.test",
+            "a b",
+        ] {
+            assert!(!is_host_allowed(host, &allowed), "{host}");
+        }
+    }
+
+    #[test]
+    fn only_names_and_addresses_are_well_formed() {
+        for host in [
+            "a",
+            "A_b.example.:80",
+            "10.0.0.1:1",
+            "[::1]",
+            "[::1]:9",
+            "[fe80::1%25eth0]:9",
+        ] {
+            assert!(is_host_well_formed(host), "{host}");
+        }
+        for host in [
+            "", "a]", "[a", "[a]", "[a]:1", "a:1]", "a:b", "a:1:2", "[::1]a", ".a", "a..", "a,b",
+            "a@b", "\u{e9}",
+        ] {
+            assert!(!is_host_well_formed(host), "{host}");
+        }
+    }
+
+    #[test]
+    fn invalid_allowed_hosts_are_named_in_the_error() {
+        for host in ["https://a.example", "*", "", "a.*.example", "a.example/"] {
+            let refusal = check_allowed_hosts("restapi", &[host.to_owned()]).unwrap_err();
+            assert!(refusal.contains(&quote(host)), "{refusal}");
+        }
+    }
+}

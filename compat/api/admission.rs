@@ -1,0 +1,54 @@
+//! The middleware that names the principal of a request for [`Admission`].
+
+use std::sync::Arc;
+
+use cluster_http::admission::Admission;
+use cluster_http::conn::{Handler, PeerAddr};
+use cluster_http::respond::Response;
+use futures::FutureExt as _;
+use http::header::RETRY_AFTER;
+use http::{HeaderValue, StatusCode};
+
+use crate::access::Caller;
+
+/// Wraps `handler`, which must come after authentication. `error` builds an error response in the
+/// format of the API.
+pub fn layer(
+    handler: Handler,
+    admission: Option<Arc<Admission>>,
+    error: impl Fn(StatusCode, &str) -> Response + Send + Sync + 'static,
+) -> Handler {
+    let Some(admission) = admission else {
+        return handler;
+    };
+
+    Arc::new(move |request, peer| {
+        let caller = Caller::of(&request);
+        let token = match caller {
+            Some(Caller::Token(session)) => Some(session.token.name.as_str()),
+            _ => None,
+        };
+
+        match admission.admit(principal(caller, &peer), token) {
+            Ok(admitted) => admitted.during(handler(request, peer)),
+            Err(message) => {
+                let mut response = error(StatusCode::TOO_MANY_REQUESTS, &message);
+                // The lowest rate is one request a second, so the next one is allowed within a
+                // second.
+                let one_second = HeaderValue::from_static("1");
+                response.headers_mut().insert(RETRY_AFTER, one_second);
+                async { response }.boxed()
+            }
+        }
+    })
+}
+
+/// Names the party to which the capacity of a request is charged.
+fn principal(caller: Option<&Caller>, peer: &PeerAddr) -> String {
+    match caller {
+        Some(Caller::Token(session)) => format!("token {:?}", session.token.name),
+        Some(Caller::User(user)) => format!("user {:?}", user.name()),
+        Some(Caller::Secret(secret)) => format!("secret {:?}", secret.name()),
+        Some(Caller::Anonymous) | None => format!("the anonymous client at {peer}"),
+    }
+}

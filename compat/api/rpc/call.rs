@@ -1,0 +1,334 @@
+//! Parses the arguments, options and body of an RPC request. Error messages match `go-ipfs-cmds`.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use cluster_http::conn::{Request, RequestBody};
+use cluster_http::multipart::Multipart;
+use cluster_types::byte_text;
+use cluster_types::go::query::{Query, parse_switch};
+use cluster_types::go::quote::quote;
+use cluster_types::go::time::Duration as GoDuration;
+use cluster_types::rpc::Failure;
+use cluster_types::rpc::encoder::Encoder;
+use http::header::{CONTENT_TYPE, HeaderMap};
+use tokio::time::Instant;
+
+use super::signature::{ArgKind, GLOBAL, Kind, Opt, Signature, Treatment};
+use crate::{self as api, EntryKind, Upload as _};
+
+/// Maximum total size of the arguments read from a request body.
+const MAX_BODY_ARG: usize = 1 << 20;
+
+/// The only option whose value is a path, and therefore has the form of [`byte_text`].
+const PATH_OPTION: &str = "to-files";
+
+/// A parsed RPC request.
+pub struct Call {
+    /// The positional arguments, in the form of [`byte_text`], because they can be paths.
+    pub args: Vec<String>,
+    options: Vec<(&'static str, String)>,
+    /// The request headers.
+    pub headers: HeaderMap,
+    /// The request body, which has not been read yet.
+    pub body: RequestBody,
+    /// Deadline of the call, derived from its `timeout` option.
+    pub deadline: Option<Instant>,
+}
+
+/// The files in the multipart body of a request.
+pub type Files = Multipart<RequestBody>;
+
+impl Call {
+    /// Parses a request for a command. The error is the message for a 400 response.
+    pub fn parse(
+        signature: &Signature,
+        arg: Option<&str>,
+        request: Request,
+    ) -> Result<Self, String> {
+        let raw_query = request.uri().query().unwrap_or_default();
+        let mut query = Query::parse(raw_query);
+        let paths = Query::parse_paths(raw_query);
+        query.remove(PATH_OPTION);
+        paths
+            .get_all(PATH_OPTION)
+            .for_each(|path| query.add(PATH_OPTION, path));
+        let (head, body) = request.into_parts();
+        let mut args: Vec<String> = arg.map(str::to_owned).into_iter().collect();
+        args.extend(paths.get_all("arg").map(str::to_owned));
+        let options = options(signature, &query)?;
+        let is_form = head
+            .headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/form-data"));
+        let n_texts = signature
+            .args
+            .iter()
+            .filter(|arg| arg.kind != ArgKind::File && arg.required)
+            .count();
+        for (at, wanted) in signature.args.iter().filter(|arg| arg.required).enumerate() {
+            match wanted.kind {
+                ArgKind::File if !is_form => {
+                    return Err(format!("file argument '{}' is required", wanted.name));
+                }
+                ArgKind::File => {}
+                ArgKind::TextOrBody if is_form && at < n_texts => {}
+                ArgKind::Text | ArgKind::TextOrBody => {
+                    if args.len() <= at {
+                        return Err(format!("argument {} is required", quote(wanted.name)));
+                    }
+                }
+            }
+        }
+        Ok(Self {
+            args,
+            options,
+            headers: head.headers,
+            body,
+            deadline: None,
+        })
+    }
+
+    /// Returns the value of an option, its default, or an empty string if it has neither.
+    pub fn text(&self, name: &str) -> &str {
+        self.options
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map_or("", |(_, value)| value.as_str())
+    }
+
+    /// Returns whether an option was given or has a default.
+    pub fn has(&self, name: &str) -> bool {
+        self.options.iter().any(|(known, _)| *known == name)
+    }
+
+    /// Returns a boolean option, or `None` if it was not given and has no default.
+    pub fn optional_flag(&self, name: &str) -> Option<bool> {
+        self.options
+            .iter()
+            .find(|(known, _)| *known == name)
+            .and_then(|(_, value)| parse_switch(value))
+    }
+
+    /// Returns a boolean option, or false if it was not given and has no default.
+    pub fn flag(&self, name: &str) -> bool {
+        self.optional_flag(name).unwrap_or(false)
+    }
+
+    /// Returns the value of the request option `name` as an integer.
+    pub fn number(&self, name: &str) -> Option<i64> {
+        self.options
+            .iter()
+            .find(|(known, _)| *known == name)
+            .and_then(|(_, value)| parse_int(value))
+    }
+
+    /// Returns whether the client waits for `100 Continue` before it sends the body.
+    pub fn expects_continue(&self) -> bool {
+        self.headers.contains_key(http::header::EXPECT)
+    }
+
+    /// Returns whether the call must use only local data.
+    pub fn is_offline(&self) -> bool {
+        self.flag("offline") || self.flag("local")
+    }
+
+    /// Refuses a call whose `encoding` option asks for anything but JSON.
+    pub fn require_json(&self) -> Result<(), Failure> {
+        match self.text("encoding") {
+            "" | "json" => Ok(()),
+            name @ ("text" | "textnl" | "xml") => Err(Failure::request(format!(
+                "option \"encoding\" is not supported with the value \"{name}\" for this \
+                 command; use json"
+            ))),
+            name => Err(Failure::request(format!("invalid encoding: {name}"))),
+        }
+    }
+
+    /// Returns the `timeout` option, or an error if it is not a valid duration.
+    pub fn timeout(&self) -> Result<Option<Duration>, Failure> {
+        if !self.has("timeout") {
+            return Ok(None);
+        }
+        let limit = GoDuration::parse(self.text("timeout"))
+            .map_err(|cause| Failure::request(cause.to_string()))?;
+        Ok(Some(limit.to_std()))
+    }
+
+    /// Returns the CID encoder that the `cid-base` and `upgrade-cidv0-in-output` options select.
+    pub fn encoder(&self) -> Result<Encoder, Failure> {
+        Encoder::new(
+            self.text("cid-base"),
+            self.optional_flag("upgrade-cidv0-in-output"),
+        )
+    }
+
+    /// Opens the multipart body of the request.
+    pub fn files(self) -> Result<Files, Failure> {
+        let (files, _) = Multipart::new(&self.headers, self.body).map_err(Failure::request)?;
+        Ok(files)
+    }
+
+    /// Reads the first file of the body, or no bytes if it has none. `what` names the file in the
+    /// error for exceeding `limit`.
+    pub async fn file(self, what: &str, limit: usize) -> Result<Bytes, Failure> {
+        let mut files = self.files()?;
+        while let Some(entry) = files.next_entry().await.map_err(failed)? {
+            if entry.kind == EntryKind::File {
+                return content(&mut files, limit, || {
+                    format!("{what} has at most {limit} bytes")
+                })
+                .await;
+            }
+        }
+        Ok(Bytes::new())
+    }
+
+    /// Takes the positional arguments. If the URL has none, they are read from the body, one per
+    /// line.
+    pub async fn take_args(&mut self) -> Result<Vec<String>, Failure> {
+        let mut args = std::mem::take(&mut self.args);
+        let is_form = self.headers.get(CONTENT_TYPE).is_some();
+        if !args.is_empty() || !is_form {
+            return Ok(args);
+        }
+        let body = std::mem::replace(&mut self.body, RequestBody::from(Bytes::new()));
+        let Ok((mut files, _)) = Multipart::new(&self.headers, body) else {
+            return Ok(args);
+        };
+        if files.next_entry().await.map_err(failed)?.is_none() {
+            return Ok(args);
+        }
+        let error_message = || format!("more than {MAX_BODY_ARG} bytes of arguments in the body");
+        let text = content(&mut files, MAX_BODY_ARG, error_message).await?;
+        let text = byte_text::from_bytes(&text);
+        args.extend(
+            text.lines()
+                .map(str::trim)
+                .filter(|line| !line.is_empty())
+                .map(str::to_owned),
+        );
+        Ok(args)
+    }
+}
+
+/// Reads the current part of a multipart body. If it exceeds `limit` bytes, the callback supplies
+/// the error message.
+pub async fn content(
+    files: &mut Files,
+    limit: usize,
+    error_message: impl FnOnce() -> String,
+) -> Result<Bytes, Failure> {
+    let mut data = BytesMut::new();
+    while let Some(piece) = files.read().await.map_err(failed)? {
+        if data.len() + piece.len() > limit {
+            return Err(Failure::new(error_message()));
+        }
+        data.extend_from_slice(&piece);
+    }
+    Ok(data.freeze())
+}
+
+/// Converts an error from reading a multipart body to an RPC failure.
+pub fn failed(cause: api::Error) -> Failure {
+    Failure::new(cause.message)
+}
+
+/// Parses an integer whose prefix selects the base, as in Go: `0x`, `0b`, and `0o` or `0` for
+/// octal.
+pub(super) fn parse_int(text: &str) -> Option<i64> {
+    let (sign, digits) = text
+        .strip_prefix('-')
+        .map_or((1, text), |digits| (-1, digits));
+    let digits = digits.to_ascii_lowercase();
+    let prefixed = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)]
+        .into_iter()
+        .find_map(|(prefix, radix)| {
+            Some((
+                digits
+                    .strip_prefix(prefix)
+                    .filter(|rest| !rest.is_empty())?,
+                radix,
+            ))
+        });
+    let (digits, radix) = prefixed.unwrap_or((&digits, 10));
+    i64::try_from(sign * i128::from(u64::from_str_radix(digits, radix).ok()?)).ok()
+}
+
+/// Validates the options in a query, keys them by canonical name, and adds the defaults of absent
+/// options.
+pub(super) fn options(
+    signature: &Signature,
+    query: &Query,
+) -> Result<Vec<(&'static str, String)>, String> {
+    let mut found: Vec<(&'static str, String)> = Vec::new();
+    for (key, _) in query.iter() {
+        let all = signature.options.iter().chain(GLOBAL);
+        let Some(option) = all.into_iter().find(|option| option.names.contains(&key)) else {
+            continue;
+        };
+        let name = option.names[0];
+        if found.iter().any(|(known, _)| *known == name) {
+            continue;
+        }
+        let values: Vec<&str> = query.get_all(key).collect();
+        if values.len() > 1 && option.kind != Kind::Texts {
+            return Err(format!(
+                "expected key {name} to have only a single value, received [{}]",
+                values.join(" ")
+            ));
+        }
+        let value = values.first().copied().unwrap_or_default();
+        check(option, key, value)?;
+        if option.treatment == Treatment::Unsupported && !is_default(option, value) {
+            let name = quote(name);
+            let value = quote(value);
+            return Err(format!(
+                "option {name} is not supported with the value {value}; leave it out"
+            ));
+        }
+        found.push((name, values.join(",")));
+    }
+    for option in signature.options {
+        if !option.default.is_empty() && !found.iter().any(|(known, _)| *known == option.names[0]) {
+            found.push((option.names[0], option.default.to_owned()));
+        }
+    }
+    Ok(found)
+}
+
+fn is_default(option: &Opt, value: &str) -> bool {
+    match option.kind {
+        Kind::Bool => parse_switch(value) == Some(option.default == "true"),
+        _ => value == option.default,
+    }
+}
+
+fn check(option: &Opt, key: &str, value: &str) -> Result<(), String> {
+    let (kind, is_valid) = match option.kind {
+        Kind::Bool => ("bool", parse_switch(value).is_some()),
+        Kind::Int => (
+            "int",
+            parse_int(value).is_some_and(|number| i32::try_from(number).is_ok()),
+        ),
+        Kind::Int64 => ("int64", parse_int(value).is_some()),
+        Kind::Uint => (
+            "uint",
+            parse_int(value).is_some_and(|number| u32::try_from(number).is_ok()),
+        ),
+        Kind::Text | Kind::Texts => ("string", true),
+    };
+    if is_valid {
+        return Ok(());
+    }
+    let value = if value.is_empty() {
+        "empty value".to_owned()
+    } else {
+        format!("value {}", quote(value))
+    };
+    Err(format!(
+        "could not convert {value} to type {} (for option {})",
+        quote(kind),
+        quote(&format!("-{key}"))
+    ))
+}

@@ -1,0 +1,42 @@
+//! Replaces the error of a write that has failed for lack of space with advice.
+
+use std::sync::Arc;
+
+use cluster_types::api::space::{NOT_ENOUGH_PEERS, lacks_only_space};
+use futures::StreamExt as _;
+
+use crate::{ClusterApi, Error, Items, is_no_space, no_space_message};
+
+/// Replaces the message of a failed write with [`no_space_message`] if space is the reason.
+pub async fn explain(api: &dyn ClusterApi, message: &mut String) {
+    let is_certain = is_no_space(message);
+    if !is_certain && !message.contains(NOT_ENOUGH_PEERS) {
+        return;
+    }
+    let health = api.health_summary().await.ok();
+    if is_certain
+        || health
+            .as_ref()
+            .is_some_and(|health| lacks_only_space(message, &health.peers))
+    {
+        tracing::warn!(target: "cluster", "a write has failed for lack of space: {message}");
+        *message = no_space_message(health.as_ref());
+    }
+}
+
+/// Applies [`explain`] to an error.
+pub async fn explained<T>(api: &dyn ClusterApi, mut result: Result<T, Error>) -> Result<T, Error> {
+    if let Err(error) = &mut result {
+        explain(api, &mut error.message).await;
+    }
+    result
+}
+
+/// Applies [`explain`] to the errors of a stream.
+pub fn explained_items<T: Send + 'static>(api: Arc<dyn ClusterApi>, items: Items<T>) -> Items<T> {
+    let explain = move |item| {
+        let api = Arc::clone(&api);
+        async move { explained(&*api, item).await }
+    };
+    items.then(explain).boxed()
+}

@@ -1,0 +1,549 @@
+//! One typed [`RestClient`] method for each route of the REST API.
+
+use cluster_types::go::query::{Query, escape, path_escape};
+use cluster_types::{
+    About, Activity, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event,
+    EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, HealthReport, HealthSummary, Id,
+    ListedToken, Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin,
+    PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Revocation, Summary, Token,
+    TokenRequest, Version, Why,
+};
+use http::Method;
+use serde_json::json;
+
+use super::request::Payload;
+use super::{Items, RestClient, Result};
+
+impl RestClient {
+    /// Returns the peer's identity, addresses and IPFS daemon (`GET /id`).
+    pub async fn id(&self) -> Result<Id> {
+        self.document(Method::GET, "/id").await
+    }
+
+    /// Returns the peer's version (`GET /version`).
+    pub async fn version(&self) -> Result<Version> {
+        self.document(Method::GET, "/version").await
+    }
+
+    /// Lists the cluster members (`GET /peers`).
+    pub fn peers(&self) -> Items<Id> {
+        self.stream(Method::GET, "/peers".into(), Payload::None)
+    }
+
+    /// Adds a peer to the cluster (`POST /peers`).
+    pub async fn peer_add(&self, peer: PeerId) -> Result<Id> {
+        let document = json!({ "peer_id": peer.to_string() }).to_string();
+        let id = self
+            .optional(
+                Method::POST,
+                "/peers",
+                Payload::Document(document.into_bytes()),
+            )
+            .await?;
+        Ok(id.unwrap_or_default())
+    }
+
+    /// Removes a peer from the cluster (`DELETE /peers/{id}`).
+    pub async fn peer_rm(&self, peer: PeerId) -> Result<()> {
+        let target = format!("/peers/{peer}");
+        self.optional::<serde_json::Value>(Method::DELETE, &target, Payload::None)
+            .await
+            .map(|_| ())
+    }
+
+    /// Adds a CID to the pinset (`POST /pins/{cid}`). Use [`RestClient::wait`] to wait until the
+    /// content is pinned.
+    pub async fn pin(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
+        self.document(
+            Method::POST,
+            &format!("/pins/{cid}?{}", options.to_query().encode()),
+        )
+        .await
+    }
+
+    /// Changes selected options of a pin (`PATCH /pins/{cid}`).
+    pub async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
+        self.document(
+            Method::PATCH,
+            &format!("/pins/{cid}?{}", edit.to_query().encode()),
+        )
+        .await
+    }
+
+    /// Removes a CID from the pinset (`DELETE /pins/{cid}`).
+    pub async fn unpin(&self, cid: Cid) -> Result<Pin> {
+        self.document(Method::DELETE, &format!("/pins/{cid}")).await
+    }
+
+    /// Pins the CID that an IPFS path resolves to (`POST /pins/ipfs/…`). Build `path` with
+    /// [`parse_path`](super::parse_path).
+    pub async fn pin_path(&self, path: &str, options: &PinOptions) -> Result<Pin> {
+        let target = format!("/pins{}?{}", escape_path(path), options.to_query().encode());
+        self.document(Method::POST, &target).await
+    }
+
+    /// Unpins the CID that an IPFS path resolves to (`DELETE /pins/ipfs/…`).
+    pub async fn unpin_path(&self, path: &str) -> Result<Pin> {
+        self.document(Method::DELETE, &format!("/pins{}", escape_path(path)))
+            .await
+    }
+
+    /// Lists the pinset (`GET /allocations`). `filter` is a comma-separated list of pin types.
+    pub fn allocations(&self, filter: &str) -> Items<Pin> {
+        self.stream(
+            Method::GET,
+            format!("/allocations?filter={}", escape(filter)),
+            Payload::None,
+        )
+    }
+
+    /// Returns one page of the pins that match `query`, or all of them if it has no limit
+    /// (`GET /allocations`).
+    pub async fn find_pins(&self, query: &PinQuery) -> Result<Page<Pin>> {
+        let target = query_target("/allocations", query, &query.types.to_string());
+        self.page(&target, |pin| query.matches(pin)).await
+    }
+
+    /// Streams the pins that match `query`, which should have no limit (`GET /allocations`).
+    pub fn every_pin(&self, query: &PinQuery) -> Items<Pin> {
+        let target = query_target("/allocations", query, &query.types.to_string());
+        let query = query.clone();
+        self.stream_matching(Method::GET, target, Payload::None, move |pin| {
+            query.matches(pin)
+        })
+    }
+
+    /// Returns one page of statuses of the pins that match `query`, or all of them if it has no
+    /// limit (`GET /pins`).
+    pub async fn find_statuses(
+        &self,
+        query: &PinQuery,
+        filter: &str,
+        local: bool,
+    ) -> Result<Page<GlobalPinInfo>> {
+        let target = format!("{}&local={local}", query_target("/pins", query, filter));
+        self.page(&target, |info| query.matches_info(info)).await
+    }
+
+    /// Streams the statuses of the pins that match `query`, which should have no limit
+    /// (`GET /pins`).
+    pub fn every_status(
+        &self,
+        query: &PinQuery,
+        filter: &str,
+        local: bool,
+    ) -> Items<GlobalPinInfo> {
+        let target = format!("{}&local={local}", query_target("/pins", query, filter));
+        let query = query.clone();
+        self.stream_matching(Method::GET, target, Payload::None, move |info| {
+            query.matches_info(info)
+        })
+    }
+
+    /// Returns the pinset entry of a CID (`GET /allocations/{cid}`).
+    pub async fn allocation(&self, cid: Cid) -> Result<Pin> {
+        self.document(Method::GET, &format!("/allocations/{cid}"))
+            .await
+    }
+
+    /// Returns the status of a CID on all peers, or with `local` on the contacted peer only
+    /// (`GET /pins/{cid}`).
+    pub async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
+        self.document(Method::GET, &format!("/pins/{cid}?local={local}"))
+            .await
+    }
+
+    /// Lists pin statuses (`GET /pins`). `filter` is a comma-separated list of statuses; an empty
+    /// filter matches all.
+    pub fn status_all(&self, filter: &str, local: bool) -> Items<GlobalPinInfo> {
+        let target = format!("/pins?local={local}&filter={}&cids=", escape(filter));
+        self.stream(Method::GET, target, Payload::None)
+    }
+
+    /// Lists the pins whose status differs between `peer` and the contacted peer
+    /// (`GET /pins?differ=…`).
+    pub fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
+        self.stream(
+            Method::GET,
+            format!("/pins?differ={peer}&local=false&filter=&cids="),
+            Payload::None,
+        )
+    }
+
+    /// Lists the statuses of the given CIDs (`GET /pins?cids=…`).
+    pub fn status_cids(&self, cids: &[Cid], local: bool) -> Items<GlobalPinInfo> {
+        let cids: Vec<String> = cids.iter().map(Cid::to_string).collect();
+        let target = format!("/pins?local={local}&filter=&cids={}", cids.join(","));
+        self.stream(Method::GET, target, Payload::None)
+    }
+
+    /// Explains the state of a CID (`GET /pins/{cid}/why`).
+    pub async fn why(&self, cid: Cid) -> Result<Why> {
+        self.document(Method::GET, &format!("/pins/{cid}/why"))
+            .await
+    }
+
+    /// Returns the download progress of the peers that are fetching a CID
+    /// (`GET /pins/{cid}/fetching`).
+    pub async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
+        self.document(Method::GET, &format!("/pins/{cid}/fetching"))
+            .await
+    }
+
+    /// Lists the members that have stopped sending pings (`GET /peers/missing`).
+    pub async fn missing_peers(&self) -> Result<Vec<MissingPeer>> {
+        self.document(Method::GET, "/peers/missing").await
+    }
+
+    /// Returns key figures about the peer and its cluster (`GET /health/summary`).
+    pub async fn summary(&self) -> Result<Summary> {
+        self.document(Method::GET, "/health/summary").await
+    }
+
+    /// Returns the overall state of the cluster and its problems (`GET /health/summary`). Fails
+    /// with code 404 if the peer does not compute them.
+    pub async fn health_summary(&self) -> Result<HealthSummary> {
+        Ok(self.health_report().await?.health)
+    }
+
+    /// Like [`Self::health_summary`], with the time of the last good archive run.
+    pub async fn health_report(&self) -> Result<HealthReport> {
+        let unsupported = || super::Error {
+            code: 404,
+            message: cluster_api::Error::no_health_summary().message,
+        };
+        match self
+            .document::<HealthReport>(Method::GET, "/health/summary")
+            .await
+        {
+            // An older Rust peer has the route, but responds with its key figures only.
+            Ok(HealthReport { health, .. })
+                if health
+                    == (HealthSummary {
+                        pins: health.pins,
+                        ..HealthSummary::default()
+                    }) =>
+            {
+                Err(unsupported())
+            }
+            Err(error) if matches!(error.code, 404 | 405) => Err(unsupported()),
+            result => result,
+        }
+    }
+
+    /// Retries the failed pin or unpin operation of a CID (`POST /pins/{cid}/recover`).
+    pub async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
+        self.document(Method::POST, &format!("/pins/{cid}/recover?local={local}"))
+            .await
+    }
+
+    /// Retries all failed pin and unpin operations (`POST /pins/recover`).
+    pub fn recover_all(&self, local: bool) -> Items<GlobalPinInfo> {
+        self.stream(
+            Method::POST,
+            format!("/pins/recover?local={local}"),
+            Payload::None,
+        )
+    }
+
+    /// Runs garbage collection on the IPFS daemons (`POST /ipfs/gc`).
+    pub async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
+        self.document(Method::POST, &format!("/ipfs/gc?local={local}"))
+            .await
+    }
+
+    /// Returns the connections among cluster peers and among their IPFS daemons
+    /// (`GET /health/graph`).
+    pub async fn connect_graph(&self) -> Result<ConnectGraph> {
+        self.document(Method::GET, "/health/graph").await
+    }
+
+    /// Returns the peer's alerts, or `None` if the response is JSON `null` (`GET /health/alerts`).
+    pub async fn alerts(&self) -> Result<Option<Vec<Alert>>> {
+        self.document(Method::GET, "/health/alerts").await
+    }
+
+    /// Returns traffic per libp2p protocol, or `None` if the response is JSON `null`
+    /// (`GET /health/bandwidth`).
+    pub async fn bandwidth(&self) -> Result<Option<Bandwidths>> {
+        self.document(Method::GET, "/health/bandwidth").await
+    }
+
+    /// Succeeds if the peer is ready for requests (`GET /health/ready`). Otherwise the error has
+    /// the code 503.
+    pub async fn check_ready(&self) -> Result<()> {
+        self.optional::<serde::de::IgnoredAny>(Method::GET, "/health/ready", Payload::None)
+            .await
+            .map(drop)
+    }
+
+    /// Makes a peer that has never received the pinset treat its own as complete
+    /// (`POST /health/assume-synced`).
+    pub async fn assume_synced(&self) -> Result<()> {
+        self.optional::<serde::de::IgnoredAny>(Method::POST, "/health/assume-synced", Payload::None)
+            .await
+            .map(drop)
+    }
+
+    /// Returns the state of the Raft log (`GET /health/raft`).
+    pub async fn raft_health(&self) -> Result<RaftHealth> {
+        self.document(Method::GET, "/health/raft").await
+    }
+
+    /// Compares the actual replicas of each pin with the required ones (`GET /health/audit`). Fully
+    /// replicated pins are listed only if `include_healthy` is set.
+    pub fn audit(&self, include_healthy: bool) -> Items<AuditRow> {
+        self.stream(
+            Method::GET,
+            format!("/health/audit?all={include_healthy}"),
+            Payload::None,
+        )
+    }
+
+    /// Lists the running and queued operations of `peer`, or of all members if it is empty
+    /// (`GET /health/activity`).
+    pub fn activity(&self, peer: &str) -> Items<Activity> {
+        self.stream(
+            Method::GET,
+            format!("/health/activity?peer={}", escape(peer)),
+            Payload::None,
+        )
+    }
+
+    /// Lists pins on IPFS daemons that the pinset does not allocate to the daemon's peer
+    /// (`GET /ipfs/orphans`).
+    pub fn orphans(&self, local: bool) -> Items<Orphan> {
+        self.stream(
+            Method::GET,
+            format!("/ipfs/orphans?local={local}"),
+            Payload::None,
+        )
+    }
+
+    /// Unpins orphans (IPFS daemon pins that are not allocated to the daemon's peer) that the
+    /// cluster created: all of them, or only `cid` (`DELETE /ipfs/orphans[/{cid}]`).
+    pub fn remove_orphans(&self, cid: Option<Cid>, local: bool) -> Items<Orphan> {
+        let one = cid.map(|cid| format!("/{cid}")).unwrap_or_default();
+        self.stream(
+            Method::DELETE,
+            format!("/ipfs/orphans{one}?local={local}"),
+            Payload::None,
+        )
+    }
+
+    /// Moves all pins off a peer (`POST /peers/{peer}/drain`). Peers are given by name or ID.
+    pub async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
+        let to = to
+            .map(|to| format!("?to={}", escape(to)))
+            .unwrap_or_default();
+        self.document(
+            Method::POST,
+            &format!("/peers/{}/drain{to}", path_escape(peer)),
+        )
+        .await
+    }
+
+    /// Stops moving pins off a peer and lets it receive new pins again
+    /// (`DELETE /peers/{peer}/drain`).
+    pub async fn undrain(&self, peer: &str) -> Result<()> {
+        let target = format!("/peers/{}/drain", path_escape(peer));
+        self.optional::<serde_json::Value>(Method::DELETE, &target, Payload::None)
+            .await
+            .map(|_| ())
+    }
+
+    /// Lists the drained peers, which get no new pins and whose pins move to other peers
+    /// (`GET /peers/drained`).
+    pub async fn drains(&self) -> Result<Vec<Drain>> {
+        self.document(Method::GET, "/peers/drained").await
+    }
+
+    /// Moves one replica of a pin to another peer (`POST /pins/{cid}/move`). Peers are given by
+    /// name or ID.
+    pub async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
+        let from = from
+            .map(|from| format!("&from={}", escape(from)))
+            .unwrap_or_default();
+        self.document(
+            Method::POST,
+            &format!("/pins/{cid}/move?to={}{from}", escape(to)),
+        )
+        .await
+    }
+
+    /// Moves replicas from fuller peers to emptier ones (`POST /peers/rebalance`).
+    pub fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
+        let limit = max_bytes
+            .map(|limit| format!("&max-bytes={limit}"))
+            .unwrap_or_default();
+        self.stream(
+            Method::POST,
+            format!("/peers/rebalance?dry-run={is_dry_run}{limit}"),
+            Payload::None,
+        )
+    }
+
+    /// Returns the progress of replica moves on each member (`GET /moves`).
+    pub async fn moves(&self) -> Result<Vec<MoveProgress>> {
+        self.document(Method::GET, "/moves").await
+    }
+
+    /// Cancels all replica moves, or only the move of `cid` (`DELETE /moves[/{cid}]`).
+    pub async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
+        let one = cid.map(|cid| format!("/{cid}")).unwrap_or_default();
+        self.document(Method::DELETE, &format!("/moves{one}")).await
+    }
+
+    /// Turns a peer's maintenance mode on or off (`POST` or `DELETE /peers/{peer}/maintenance`).
+    pub async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
+        let method = if is_on { Method::POST } else { Method::DELETE };
+        self.document(method, &format!("/peers/{}/maintenance", path_escape(peer)))
+            .await
+    }
+
+    /// Copies the replicated MFS of a peer into the contacted peer's daemon
+    /// (`POST /ipfs/mfs/restore`). `peer` is the peer's name, the ID of its daemon, or the CID of a
+    /// replicated MFS root.
+    pub async fn restore_mfs(&self, peer: &str) -> Result<Pin> {
+        self.document(
+            Method::POST,
+            &format!("/ipfs/mfs/restore?peer={}", escape(peer)),
+        )
+        .await
+    }
+
+    /// Creates a scoped token (`POST /tokens`).
+    pub async fn create_token(&self, request: &TokenRequest) -> Result<CreatedToken> {
+        let TokenRequest {
+            name,
+            scope,
+            expire_in,
+        } = request;
+        let expiry = expire_in
+            .map(|span| format!("&expire-in={}", escape(&span.to_string())))
+            .unwrap_or_default();
+        self.document(
+            Method::POST,
+            &format!("/tokens?name={}&scope={scope}{expiry}", escape(name)),
+        )
+        .await
+    }
+
+    /// Lists the scoped tokens (`GET /tokens`).
+    pub async fn tokens(&self) -> Result<Vec<Token>> {
+        self.document(Method::GET, "/tokens").await
+    }
+
+    /// Lists the scoped tokens with their creators (`GET /tokens`).
+    pub async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
+        self.document(Method::GET, "/tokens").await
+    }
+
+    /// Revokes the tokens with the given name or ID (`DELETE /tokens/{token}`).
+    pub async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {
+        self.document(
+            Method::DELETE,
+            &format!("/tokens/{}", path_escape(name_or_id)),
+        )
+        .await
+    }
+
+    /// Lists the peers that are in maintenance mode (`GET /peers/maintenance`).
+    pub async fn maintenance(&self) -> Result<Vec<Maintenance>> {
+        self.document(Method::GET, "/peers/maintenance").await
+    }
+
+    /// Lists the pins that would fall below their minimum replication if `peer` stopped (`GET
+    /// /peers/{peer}/safe-to-stop`).
+    pub fn safe_to_stop(&self, peer: &str) -> Items<PinAtRisk> {
+        self.stream(
+            Method::GET,
+            format!("/peers/{}/safe-to-stop", path_escape(peer)),
+            Payload::None,
+        )
+    }
+
+    /// Streams a backup of the pinset (`GET /backup`). Check it with a
+    /// [`Verifier`](cluster_types::backup::Verifier).
+    pub fn backup(&self) -> Items<cluster_types::backup::Line> {
+        self.stream(Method::GET, "/backup".to_owned(), Payload::None)
+    }
+
+    /// Streams the events after the ID `after`, or only new events (`GET /events`). The first item
+    /// carries the ID after which the stream starts.
+    pub fn events(&self, after: Option<u64>, filter: &EventFilter) -> Items<Event> {
+        let mut query = Query::default();
+        query.set(
+            "after",
+            after.map(|after| after.to_string()).unwrap_or_default(),
+        );
+        query.set(
+            "type",
+            filter
+                .kinds
+                .iter()
+                .map(|kind| kind.name())
+                .collect::<Vec<_>>()
+                .join(","),
+        );
+        query.set(
+            "cid",
+            filter
+                .cids
+                .iter()
+                .map(Cid::to_string)
+                .collect::<Vec<_>>()
+                .join(","),
+        );
+        query.set(
+            "peer",
+            filter
+                .peers
+                .iter()
+                .map(PeerId::to_string)
+                .collect::<Vec<_>>()
+                .join(","),
+        );
+        self.stream(
+            Method::GET,
+            format!("/events?{}", query.encode()),
+            Payload::None,
+        )
+    }
+
+    /// Returns facts about the peer that a user interface needs to decide which actions to offer
+    /// (`GET /about`).
+    pub async fn about(&self) -> Result<About> {
+        self.document(Method::GET, "/about").await
+    }
+
+    /// Returns each peer's latest metric with the given name (`GET /monitor/metrics/{name}`).
+    pub async fn metrics(&self, name: &str) -> Result<Option<Vec<Metric>>> {
+        self.document(
+            Method::GET,
+            &format!("/monitor/metrics/{}", path_escape(name)),
+        )
+        .await
+    }
+
+    /// Returns the names of the known metrics (`GET /monitor/metrics`).
+    pub async fn metric_names(&self) -> Result<Option<Vec<String>>> {
+        self.document(Method::GET, "/monitor/metrics").await
+    }
+}
+
+fn query_target(path: &str, query: &PinQuery, filter: &str) -> String {
+    format!(
+        "{path}?{}&filter={}",
+        query.to_query().encode(),
+        escape(filter)
+    )
+}
+
+/// Percent-encodes each segment of a path for use in a URL.
+fn escape_path(path: &str) -> String {
+    path.split('/')
+        .map(path_escape)
+        .collect::<Vec<_>>()
+        .join("/")
+}

@@ -1,0 +1,99 @@
+//! The [`RestClient`] methods that list and download stored content.
+
+use bytes::Bytes;
+use cluster_types::go::query::escape_raw;
+use cluster_types::{Cid, ContentEntry, ContentFormat, ContentPath};
+use futures::{StreamExt as _, stream};
+use http::Method;
+
+use super::request::Payload;
+use super::{Error, Items, RestClient, Result};
+
+/// The error message for a peer that lacks the route `/content`.
+const UNSUPPORTED: &str = "this peer does not serve content; contact a peer that runs a recent \
+    release of ipfs-cluster-rs";
+
+impl RestClient {
+    /// Describes the file or directory at `path` (`GET /content/{path}?format=stat`).
+    pub async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
+        self.document(Method::GET, &format!("/content/{path}?format=stat"))
+            .await
+            .map_err(explain_unknown_route)
+    }
+
+    /// Lists a directory in the order of its DAG (`GET /content/{path}?format=ls`).
+    pub async fn content_list(&self, path: &ContentPath) -> Result<Items<ContentEntry>> {
+        let mut entries = self.stream(
+            Method::GET,
+            format!("/content/{path}?format=ls"),
+            Payload::None,
+        );
+        match entries.next().await {
+            None => Ok(stream::empty().boxed()),
+            Some(first) => Ok(stream::iter([Ok(first.map_err(explain_unknown_route)?)])
+                .chain(entries)
+                .boxed()),
+        }
+    }
+
+    /// Downloads content (`GET /content/{path}`). A transfer that breaks ends with an error.
+    pub async fn content_read(
+        &self,
+        path: &ContentPath,
+        format: ContentFormat,
+    ) -> Result<Items<Bytes>> {
+        let (query, payload) = match format {
+            ContentFormat::File {
+                length: Some(0), ..
+            } => return Ok(stream::empty().boxed()),
+            ContentFormat::File {
+                offset: 0,
+                length: None,
+            } => (String::new(), Payload::None),
+            ContentFormat::File { offset, length } => {
+                let last = length.map(|length| offset.saturating_add(length - 1).to_string());
+                (
+                    String::new(),
+                    Payload::Range(format!("bytes={offset}-{}", last.unwrap_or_default())),
+                )
+            }
+            ContentFormat::Tar { name } => (
+                format!("?format=tar&filename={}", escape_raw(&name)),
+                Payload::None,
+            ),
+            ContentFormat::Car => ("?format=car".to_owned(), Payload::None),
+            ContentFormat::Blocks(cids) => {
+                let cids: Vec<String> = cids.iter().map(Cid::to_string).collect();
+                (
+                    format!("?format=car&blocks={}", cids.join(",")),
+                    Payload::None,
+                )
+            }
+            ContentFormat::Raw => ("?format=raw".to_owned(), Payload::None),
+        };
+        self.download(&format!("/content/{path}{query}"), payload)
+            .await
+            .map_err(explain_unknown_route)
+    }
+
+    /// Downloads the blocks of a UnixFS tree as a CAR file, depth-first and with repetitions
+    /// (`GET /content/{path}?format=tree`). It starts at the block that the link numbers `from`
+    /// lead to. A peer of an earlier release responds with 400.
+    pub async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<Bytes>> {
+        let from: Vec<String> = from.iter().map(u32::to_string).collect();
+        let target = format!("/content/{path}?format=tree&from={}", from.join("."));
+        self.download(&target, Payload::None)
+            .await
+            .map_err(explain_unknown_route)
+    }
+}
+
+fn explain_unknown_route(error: Error) -> Error {
+    match (error.code, error.message.as_str()) {
+        (404, "not found") => Error {
+            code: 404,
+            message: UNSUPPORTED.into(),
+        },
+        _ => error,
+    }
+}

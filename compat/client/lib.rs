@@ -1,0 +1,202 @@
+//! The REST API client, which `ipfs-cluster-ctl` and the shell use too. Start with [`RestClient`].
+//!
+//! ```text
+//! methods (ClusterApi) ──► calls (paths, queries, types) ──► request (one exchange, failover) ──► transport
+//!                                         upload ──► multipart body
+//! ```
+//!
+//! - Each request uses a new connection, which is closed when the response is dropped. There is no
+//!   pooling.
+//! - Endpoints are tried in order, once each. The client fails over only if it got no HTTP
+//!   response; any response, even a 5xx, is final.
+//! - A failure without a response has [`Error::code`] 0 and a message in Go's format,
+//!   `Get "<url>": <cause>`.
+//! - Long responses are streamed. An error that occurs mid-stream arrives in the `X-Stream-Error`
+//!   trailer.
+
+mod add;
+mod calls;
+mod content;
+mod dry_run;
+mod file_info;
+#[cfg(feature = "in-process")]
+mod local;
+mod methods;
+mod names;
+mod path;
+mod removed;
+mod replicas;
+mod request;
+mod restore;
+#[cfg(test)]
+mod tests;
+mod transport;
+mod upload;
+mod url;
+mod wait;
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use cluster_api::{self as api, ErrorKind};
+use cluster_http::tls;
+use cluster_types::Multiaddr;
+use http::HeaderValue;
+
+pub use self::dry_run::Rehearsal;
+pub use self::methods::status_filter;
+pub use self::path::parse_path;
+pub use self::transport::Dialer;
+use self::transport::{Endpoint, Transports};
+pub use self::url::{ApiUrl, without_credentials};
+pub use self::wait::{Wait, WaitError};
+
+/// The error of a [`RestClient`] call, in the form that `ipfs-cluster-ctl` prints.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Error {
+    /// The HTTP status, or 0 if no response was received.
+    pub code: u16,
+    /// The peer's error message, or the reason why no response was received.
+    pub message: String,
+}
+
+impl From<Error> for api::Error {
+    fn from(error: Error) -> Self {
+        let kind = match error.code {
+            400 => ErrorKind::BadRequest,
+            401 | 403 => ErrorKind::Unauthorized,
+            404 => ErrorKind::NotFound,
+            _ => ErrorKind::Internal,
+        };
+        Self {
+            kind,
+            message: error.message,
+        }
+    }
+}
+
+/// The result of a [`RestClient`] call.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// A streamed response. An error is always the last item.
+pub type Items<T> = futures::stream::BoxStream<'static, Result<T>>;
+
+/// Connection settings for [`RestClient::new`].
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// Addresses of REST APIs in order of preference. [`RestClient::new`] resolves DNS names.
+    pub hosts: Vec<Multiaddr>,
+    /// User name for basic authentication. If empty, no credentials are sent.
+    pub username: String,
+    /// Password for basic authentication.
+    pub password: String,
+    /// TLS settings. `None` selects plain HTTP.
+    pub tls: Option<tls::Client>,
+    /// Connects to addresses that contain a peer ID, for HTTP over libp2p. With `None`, such
+    /// addresses are treated as ordinary HTTP endpoints.
+    pub dialer: Option<Dialer>,
+    /// Time limit for a request, including the streaming of its response. `None` means no limit.
+    pub timeout: Option<Duration>,
+}
+
+/// The address of a REST API, for [`RestClient::with_hosts`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Host {
+    /// A multiaddress, which is treated like those in [`Options::hosts`].
+    Multiaddr(Multiaddr),
+    /// A URL and its TLS settings, which replace [`Options::tls`]. Credentials in the URL replace
+    /// those of the client.
+    Url(Box<ApiUrl>, Option<tls::Client>),
+}
+
+/// A client for the REST API of a Rust or Go cluster peer.
+///
+/// It has one method per route, and also implements [`ClusterApi`](cluster_api::ClusterApi). The
+/// documentation of `cluster_compat` has an example.
+#[derive(Debug, Clone)]
+pub struct RestClient {
+    endpoints: Vec<Endpoint>,
+    authorization: Option<HeaderValue>,
+    timeout: Option<Duration>,
+    /// If set, write requests are recorded here instead of being sent.
+    rehearsal: Option<Rehearsal>,
+    /// Whether requests identify the client as a console; see [`RestClient::for_console`].
+    is_console: bool,
+}
+
+impl RestClient {
+    /// Creates a client. Resolves DNS names, but sends no request.
+    pub async fn new(options: Options) -> std::result::Result<Self, String> {
+        Self::with_hosts(options, Vec::new()).await
+    }
+
+    /// Like [`RestClient::new`], with further `hosts` that are tried after those of `options`.
+    pub async fn with_hosts(
+        options: Options,
+        hosts: Vec<Host>,
+    ) -> std::result::Result<Self, String> {
+        let transports = Transports {
+            tls: options.tls,
+            dialer: options.dialer,
+        };
+        let mut all: Vec<Host> = options.hosts.into_iter().map(Host::Multiaddr).collect();
+        all.extend(hosts);
+        let mut endpoints = Vec::new();
+        for host in all {
+            match host {
+                Host::Multiaddr(address) => {
+                    endpoints.extend(Endpoint::resolve(&address, &transports).await?)
+                }
+                Host::Url(url, tls) => endpoints.push(Endpoint::of_url(&url, tls)?),
+            }
+        }
+        let authorization = match options.username.as_str() {
+            "" => None,
+            name => Some(basic_authorization(name, &options.password)?),
+        };
+        Ok(Self {
+            endpoints,
+            authorization,
+            timeout: options.timeout,
+            rehearsal: None,
+            is_console: false,
+        })
+    }
+
+    /// Makes the client authenticate with a bearer token instead of a user name and password.
+    pub fn with_token(mut self, token: &str) -> std::result::Result<Self, String> {
+        let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
+            .map_err(|_| "the token cannot be sent in a header".to_owned())?;
+        value.set_sensitive(true);
+        self.authorization = Some(value);
+        Ok(self)
+    }
+
+    /// Identifies the client as a console that polls the peer. A Rust peer logs its successful
+    /// reads at the level `debug` instead of `info`.
+    #[must_use]
+    pub fn for_console(mut self) -> Self {
+        self.is_console = true;
+        self
+    }
+
+    /// Replaces the time limit for each request. `None` removes the limit.
+    #[must_use]
+    pub fn with_timeout(mut self, timeout: Option<Duration>) -> Self {
+        self.timeout = timeout;
+        self
+    }
+}
+
+/// Returns the value of the `Authorization` header for basic authentication.
+fn basic_authorization(name: &str, password: &str) -> std::result::Result<HeaderValue, String> {
+    let text = BASE64_STANDARD.encode(format!("{name}:{password}"));
+    let mut value = HeaderValue::from_maybe_shared(Bytes::from(format!("Basic {text}")))
+        .map_err(|_| "the credentials cannot be sent in a header".to_owned())?;
+    value.set_sensitive(true);
+    Ok(value)
+}

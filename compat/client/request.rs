@@ -1,0 +1,604 @@
+//! One HTTP exchange: connecting with failover, sending the request, and decoding one or many JSON
+//! documents.
+
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use cluster_api::{self as api, PREFERS_REASONS, Upload};
+use cluster_http::client::{Link, Reply};
+use cluster_http::log::CONSOLE_HEADER;
+use cluster_http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
+use cluster_http::respond::{X_FILTERED, X_NEXT_CURSOR};
+use cluster_types::Page;
+use futures::stream::{self, StreamExt};
+use http::header::{
+    AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER, SERVER, TRAILER, TRANSFER_ENCODING, USER_AGENT,
+    VIA,
+};
+use http::{HeaderValue, Method, Request, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Empty, Full, StreamBody};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::transport::Endpoint;
+use super::upload::{UploadError, boundary, frames};
+use super::{Error, Items, RestClient, Result};
+
+/// Maximum size of one JSON document in a response. The status of a CID on thousands of peers is
+/// far smaller.
+const MAX_DOCUMENT_BYTES: usize = 256 * 1024 * 1024;
+
+/// Longest time for which a request is repeated while it is refused with 429.
+const RETRY_FOR: Duration = Duration::from_secs(10);
+
+/// Value of the `User-Agent` header.
+const AGENT: HeaderValue = HeaderValue::from_static("ipfs-cluster-rs");
+
+/// Log facility of the client. Go: `api/rest/client/client.go`.
+const LOG: &str = "apiclient";
+
+type Body = UnsyncBoxBody<Bytes, api::Error>;
+
+/// The body of a request.
+pub(super) enum Payload {
+    None,
+    /// No body, and this `Range` header.
+    Range(String),
+    Document(Vec<u8>),
+    Files(Box<dyn Upload>),
+}
+
+impl Payload {
+    /// Returns a copy to send again, or `None` for an upload, which can be read only once.
+    fn copy(&self) -> Option<Self> {
+        match self {
+            Self::None => Some(Self::None),
+            Self::Range(range) => Some(Self::Range(range.clone())),
+            Self::Document(bytes) => Some(Self::Document(bytes.clone())),
+            Self::Files(_) => None,
+        }
+    }
+}
+
+/// A response whose headers have arrived and whose body is still unread.
+struct OpenResponse {
+    status: StatusCode,
+    /// Cursor of the next page, if the response is one page of a list.
+    next: Option<String>,
+    /// Whether the peer says that it has applied the query.
+    is_filtered: bool,
+    /// Whether the peer has promised a [`StreamEnd`] line.
+    has_end_line: bool,
+    /// Whether the headers show the work of a reverse proxy, which may also drop trailers.
+    is_proxied: bool,
+    /// How long to wait, if the request was refused with 429 and `Retry-After`.
+    retry_after: Option<Duration>,
+    body: Reply<Body>,
+    context: ErrorContext,
+    deadline: Option<Instant>,
+}
+
+/// Information about a request that its error messages need.
+struct ErrorContext {
+    /// Prefix of error messages, such as `Get "<url>"`.
+    name: String,
+    failure: UploadError,
+}
+
+impl ErrorContext {
+    /// Builds the error for a request that got no response. If reading the upload failed, that
+    /// error is reported instead of `cause`, because it is the root cause.
+    fn failed(&self, cause: &str) -> Error {
+        let cause = self.failure.get().unwrap_or_else(|| cause.to_owned());
+        Error {
+            code: 0,
+            message: format!("{}: {cause}", self.name),
+        }
+    }
+}
+
+/// The JSON body of an error response.
+#[derive(Deserialize)]
+struct ErrorBody {
+    code: u16,
+    message: String,
+}
+
+impl RestClient {
+    /// Sends a request and decodes one JSON document. Returns `None` for status 202 and 204.
+    pub(super) async fn optional<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        target: &str,
+        payload: Payload,
+    ) -> Result<Option<T>> {
+        let response = self.open(method, target, payload).await?;
+        let status = response.status;
+        let body = response.collect().await?;
+        debug!(target: LOG, "Response body: {}", String::from_utf8_lossy(&body));
+        check_status(status, &body)?;
+        if status == StatusCode::ACCEPTED || status == StatusCode::NO_CONTENT {
+            return Ok(None);
+        }
+        decode(&body, status).map(Some)
+    }
+
+    /// Sends a request without a body and decodes one JSON document.
+    pub(super) async fn document<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        target: &str,
+    ) -> Result<T> {
+        match self.optional(method, target, Payload::None).await? {
+            Some(value) => Ok(value),
+            None => Err(Error {
+                code: 204,
+                message: "the response has no JSON document".into(),
+            }),
+        }
+    }
+
+    /// Sends a request and streams the JSON documents of the response.
+    pub(super) fn stream<T: DeserializeOwned + Send + 'static>(
+        &self,
+        method: Method,
+        target: String,
+        payload: Payload,
+    ) -> Items<T> {
+        self.stream_matching(method, target, payload, |_| true)
+    }
+
+    /// Like [`Self::stream`], for a query. A Go peer ignores the query and sends all items, so
+    /// `is_match` selects them unless the peer has.
+    pub(super) fn stream_matching<T: DeserializeOwned + Send + 'static>(
+        &self,
+        method: Method,
+        target: String,
+        payload: Payload,
+        is_match: impl Fn(&T) -> bool + Clone + Send + 'static,
+    ) -> Items<T> {
+        let client = self.clone();
+        let opened = async move { client.documents(method, &target, payload).await };
+        stream::once(opened)
+            .flat_map(move |opened| match opened {
+                Err(error) => stream::once(async { Err(error) }).boxed(),
+                Ok(documents) => {
+                    let is_filtered = documents.response.is_filtered;
+                    let is_match = is_match.clone();
+                    let items = stream::unfold(Some(documents), |documents| async move {
+                        let mut documents = documents?;
+                        match documents.next().await {
+                            Ok(Some(item)) => Some((Ok(item), Some(documents))),
+                            Ok(None) => None,
+                            Err(error) => Some((Err(error), None)),
+                        }
+                    });
+                    let is_wanted = move |item: &Result<T>| {
+                        is_filtered || item.as_ref().map_or(true, &is_match)
+                    };
+                    items
+                        .filter(move |item| std::future::ready(is_wanted(item)))
+                        .boxed()
+                }
+            })
+            .boxed()
+    }
+
+    /// Fetches one page of a list, with the cursor of the next page. `is_match` is as in
+    /// [`Self::stream_matching`].
+    pub(super) async fn page<T: DeserializeOwned>(
+        &self,
+        target: &str,
+        is_match: impl Fn(&T) -> bool,
+    ) -> Result<Page<T>> {
+        let mut documents = self.documents(Method::GET, target, Payload::None).await?;
+        let mut items = Vec::new();
+        let next = documents.response.next.take();
+        while let Some(item) = documents.next().await? {
+            if documents.response.is_filtered || is_match(&item) {
+                items.push(item);
+            }
+        }
+        Ok(Page { items, next })
+    }
+
+    pub(super) fn documents<'a>(
+        &'a self,
+        method: Method,
+        target: &'a str,
+        payload: Payload,
+    ) -> futures::future::BoxFuture<'a, Result<Documents>> {
+        Box::pin(self.open_documents(method, target, payload))
+    }
+
+    async fn open_documents(
+        &self,
+        method: Method,
+        target: &str,
+        payload: Payload,
+    ) -> Result<Documents> {
+        let response = self.open(method, target, payload).await?;
+        let status = response.status;
+        if status != StatusCode::OK && status != StatusCode::NO_CONTENT {
+            if status.as_u16() >= 400 {
+                check_status(status, &response.collect().await?)?;
+            }
+            let message = "expected streaming response with code 200/204".into();
+            return Err(Error {
+                code: status.as_u16(),
+                message,
+            });
+        }
+        Ok(Documents {
+            response,
+            buffer: BytesMut::new(),
+            searched: 0,
+            end: None,
+            is_at_end: false,
+        })
+    }
+
+    /// Streams the bytes of a response.
+    pub(super) async fn download(&self, target: &str, payload: Payload) -> Result<Items<Bytes>> {
+        let expected = if matches!(payload, Payload::Range(_)) {
+            StatusCode::PARTIAL_CONTENT
+        } else {
+            StatusCode::OK
+        };
+        let response = self.open(Method::GET, target, payload).await?;
+        let status = response.status;
+        if status != expected {
+            if status.as_u16() >= 400 {
+                check_status(status, &response.collect().await?)?;
+            }
+            return Err(Error {
+                code: status.as_u16(),
+                message: format!("expected the status {expected}, but got {status}"),
+            });
+        }
+        let pieces = stream::try_unfold(response, |mut response| async move {
+            let frame = response.frame().await?;
+            Ok::<_, Error>(frame.map(|frame| (frame.into_data().unwrap_or_default(), response)))
+        });
+        Ok(pieces.boxed())
+    }
+
+    /// Sends a request, and repeats it while the response asks for that. A request that got 429 has
+    /// had no effect.
+    async fn open(&self, method: Method, target: &str, payload: Payload) -> Result<OpenResponse> {
+        if let Some(rehearsal) = self.rehearsal.as_ref().filter(|_| method != Method::GET) {
+            return Err(rehearsal.record(&method, target, &payload));
+        }
+        let deadline = self
+            .timeout
+            .filter(|limit| *limit > Duration::ZERO)
+            .map(|limit| Instant::now() + limit);
+        let last_retry_at = deadline
+            .into_iter()
+            .fold(Instant::now() + RETRY_FOR, Instant::min);
+        while let Some(copy) = payload.copy() {
+            let response = self.send(&method, target, copy, deadline).await?;
+            match response.retry_after {
+                Some(pause) if pause < last_retry_at.saturating_duration_since(Instant::now()) => {
+                    drop(response);
+                    tokio::time::sleep(pause).await;
+                }
+                _ => return Ok(response),
+            }
+        }
+        self.send(&method, target, payload, deadline).await
+    }
+
+    /// Sends a request to each endpoint in turn until one responds.
+    fn send<'a>(
+        &'a self,
+        method: &'a Method,
+        target: &'a str,
+        payload: Payload,
+        deadline: Option<Instant>,
+    ) -> futures::future::BoxFuture<'a, Result<OpenResponse>> {
+        // The future is boxed, so that its code is compiled once and not in every crate that awaits
+        // it.
+        Box::pin(self.try_endpoints(method, target, payload, deadline))
+    }
+
+    async fn try_endpoints(
+        &self,
+        method: &Method,
+        target: &str,
+        payload: Payload,
+        deadline: Option<Instant>,
+    ) -> Result<OpenResponse> {
+        let mut payload = Some(payload);
+        let mut last = Error {
+            code: 0,
+            message: "no API endpoint is configured".into(),
+        };
+        for endpoint in &self.endpoints {
+            let failure = UploadError::default();
+            let context = ErrorContext {
+                name: format!("{} \"{}\"", go_method_name(method), endpoint.url(target)),
+                failure,
+            };
+            debug!(target: LOG, "{method}: {}", endpoint.url(target));
+            let stream = match with_deadline(deadline, endpoint.connect()).await {
+                Ok(Ok(stream)) => stream,
+                Ok(Err(cause)) => {
+                    last = context.failed(&cause);
+                    debug!(target: LOG, "{last}");
+                    continue;
+                }
+                Err(timeout_message) => return Err(context.failed(timeout_message)),
+            };
+            let Some(body) = payload
+                .as_ref()
+                .and_then(Payload::copy)
+                .or_else(|| payload.take())
+            else {
+                break;
+            };
+            let request = self.request(endpoint, method, target, body, &context.failure);
+            let request = request.map_err(|error| context.failed(&error.to_string()))?;
+            let exchange = async { Link::over(stream).await?.send(request).await };
+            match with_deadline(deadline, exchange).await {
+                Ok(Ok(response)) => {
+                    let (head, body) = response.into_parts();
+                    debug!(target: LOG, "{}", head.status);
+                    let next = head
+                        .headers
+                        .get(X_NEXT_CURSOR)
+                        .and_then(|next| next.to_str().ok());
+                    let status = head.status;
+                    let next = next.map(str::to_owned);
+                    let has = |name| head.headers.contains_key(name);
+                    let is_proxied = has(SERVER) || has(VIA) || !has(TRAILER);
+                    let has_end_line = head
+                        .headers
+                        .get(PREFERENCE_APPLIED)
+                        .is_some_and(|one| one == STREAM_END);
+                    let retry_after = (head.headers.get(RETRY_AFTER))
+                        .filter(|_| status == StatusCode::TOO_MANY_REQUESTS)
+                        .and_then(|seconds| seconds.to_str().ok()?.parse().ok())
+                        .map(|seconds: u64| Duration::from_secs(seconds.max(1)));
+                    return Ok(OpenResponse {
+                        status,
+                        retry_after,
+                        next,
+                        is_filtered: has(X_FILTERED),
+                        has_end_line,
+                        is_proxied,
+                        body,
+                        context,
+                        deadline,
+                    });
+                }
+                Ok(Err(error)) => last = context.failed(&error.to_string()),
+                Err(timeout_message) => return Err(context.failed(timeout_message)),
+            }
+        }
+        Err(last)
+    }
+
+    fn request(
+        &self,
+        endpoint: &Endpoint,
+        method: &Method,
+        target: &str,
+        payload: Payload,
+        failure: &UploadError,
+    ) -> std::result::Result<Request<Body>, http::Error> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(endpoint.request_target(target))
+            .header(HOST, endpoint.authority())
+            .header(USER_AGENT, AGENT)
+            .header("Prefer", STREAM_END);
+        if self.is_console {
+            request = request.header(CONSOLE_HEADER, "1");
+        }
+        if let Some(value) = endpoint
+            .authorization
+            .as_ref()
+            .or(self.authorization.as_ref())
+        {
+            request = request.header(AUTHORIZATION, value);
+        }
+        if let Payload::Range(range) = &payload {
+            request = request.header(http::header::RANGE, range);
+        }
+        match payload {
+            Payload::None | Payload::Range(_) => {
+                request.body(Empty::new().map_err(|never| match never {}).boxed_unsync())
+            }
+            Payload::Document(bytes) => request.body(
+                Full::from(bytes)
+                    .map_err(|never| match never {})
+                    .boxed_unsync(),
+            ),
+            Payload::Files(upload) => {
+                let boundary = boundary();
+                request
+                    .header(
+                        CONTENT_TYPE,
+                        format!("multipart/form-data; boundary={boundary}"),
+                    )
+                    .header(TRANSFER_ENCODING, "chunked")
+                    .header("Prefer", format!("{PREFERS_REASONS}, {HALF_DUPLEX}"))
+                    .body(StreamBody::new(frames(upload, boundary, failure.clone())).boxed_unsync())
+            }
+        }
+    }
+}
+
+/// Capitalises an HTTP method as in Go's error messages: `GET` becomes `Get`.
+fn go_method_name(method: &Method) -> String {
+    let name = method.as_str();
+    name.chars()
+        .take(1)
+        .chain(name.chars().skip(1).map(|c| c.to_ascii_lowercase()))
+        .collect()
+}
+
+/// Awaits `work`, or fails with Go's timeout message at `deadline`.
+async fn with_deadline<T>(
+    deadline: Option<Instant>,
+    work: impl Future<Output = T>,
+) -> std::result::Result<T, &'static str> {
+    match deadline {
+        None => Ok(work.await),
+        Some(deadline) => tokio::time::timeout_at(deadline, work).await.map_err(
+            |_| "context deadline exceeded (Client.Timeout exceeded while awaiting headers)",
+        ),
+    }
+}
+
+/// Converts a 4xx or 5xx response to an error.
+fn check_status(status: StatusCode, body: &[u8]) -> Result<()> {
+    if !(400..600).contains(&status.as_u16()) {
+        return Ok(());
+    }
+    Err(match serde_json::from_slice::<ErrorBody>(body) {
+        Ok(error) => Error {
+            code: error.code,
+            message: error.message,
+        },
+        Err(_) => Error {
+            code: status.as_u16(),
+            message: String::from_utf8_lossy(body).into_owned(),
+        },
+    })
+}
+
+fn decode<T: DeserializeOwned>(document: &[u8], status: StatusCode) -> Result<T> {
+    serde_json::from_slice(document).map_err(|error| Error {
+        code: status.as_u16(),
+        message: format!("the response cannot be decoded: {error}"),
+    })
+}
+
+impl OpenResponse {
+    /// Reads the next frame of the response body.
+    async fn frame(&mut self) -> Result<Option<http_body::Frame<Bytes>>> {
+        let timeout_message =
+            "context deadline exceeded (Client.Timeout or context cancellation while reading body)";
+        match with_deadline(self.deadline, self.body.frame()).await {
+            Ok(None) => Ok(None),
+            Ok(Some(Ok(frame))) => Ok(Some(frame)),
+            Ok(Some(Err(error))) => match self.context.failure.get() {
+                Some(_) => Err(self.context.failed("")),
+                None => Err(Error {
+                    code: self.status.as_u16(),
+                    message: error.to_string(),
+                }),
+            },
+            Err(_) => Err(Error {
+                code: self.status.as_u16(),
+                message: timeout_message.into(),
+            }),
+        }
+    }
+
+    /// Reads the entire response body.
+    async fn collect(mut self) -> Result<Vec<u8>> {
+        let mut body = Vec::new();
+        while let Some(frame) = self.frame().await? {
+            if let Ok(data) = frame.into_data() {
+                if body.len() + data.len() > MAX_DOCUMENT_BYTES {
+                    return Err(too_long(self.status));
+                }
+                body.extend_from_slice(&data);
+            }
+        }
+        Ok(body)
+    }
+}
+
+fn too_long(status: StatusCode) -> Error {
+    Error {
+        code: status.as_u16(),
+        message: format!("a document in the response has more than {MAX_DOCUMENT_BYTES} bytes"),
+    }
+}
+
+/// Decoder for a newline-delimited JSON response body.
+pub(super) struct Documents {
+    response: OpenResponse,
+    buffer: BytesMut,
+    /// Number of leading bytes of the buffer that have already been searched for a line feed.
+    searched: usize,
+    /// The outcome of the stream, from its last line or its trailers.
+    end: Option<StreamEnd>,
+    is_at_end: bool,
+}
+
+impl Documents {
+    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>> {
+        // Yield regularly, or a fast server would starve the caller's other work, such as handling
+        // Ctrl-C.
+        tokio::task::coop::consume_budget().await;
+        loop {
+            if let Some(at) = self.buffer[self.searched..]
+                .iter()
+                .position(|&byte| byte == b'\n')
+            {
+                let line = self.buffer.split_to(self.searched + at);
+                self.buffer.advance(1);
+                self.searched = 0;
+                if line.trim_ascii().is_empty() {
+                    continue;
+                }
+                if line.starts_with(StreamEnd::PREFIX) {
+                    self.end = Some(decode(&line, self.response.status)?);
+                    continue;
+                }
+                return decode(&line, self.response.status).map(Some);
+            }
+            self.searched = self.buffer.len();
+            if self.is_at_end {
+                let rest = self.buffer.split();
+                self.searched = 0;
+                if rest.trim_ascii().is_empty() {
+                    return self.check_stream_error().map(|()| None);
+                }
+                return decode(&rest, self.response.status).map(Some);
+            }
+            if self.buffer.len() > MAX_DOCUMENT_BYTES {
+                return Err(too_long(self.response.status));
+            }
+            match self.response.frame().await? {
+                None => self.is_at_end = true,
+                Some(frame) => match frame.into_data() {
+                    Ok(data) => self.buffer.extend_from_slice(&data),
+                    Err(frame) if self.end.is_none() => {
+                        self.end = frame.trailers_ref().map(StreamEnd::from_trailers);
+                    }
+                    Err(_) => {}
+                },
+            }
+        }
+    }
+
+    /// Returns whether the stream may have ended with an error that a reverse proxy has dropped.
+    /// That can happen only with peers that send no [`StreamEnd`] line.
+    pub(super) fn may_hide_error(&self) -> bool {
+        self.end.is_none() && self.response.is_proxied
+    }
+
+    /// Fails if reading the upload failed, or if the stream has ended with an error or prematurely.
+    fn check_stream_error(&self) -> Result<()> {
+        if self.response.context.failure.get().is_some() {
+            return Err(self.response.context.failed(""));
+        }
+        let message = match &self.end {
+            Some(end) if !end.errors.is_empty() => end.errors.join("; "),
+            None if self.response.has_end_line => {
+                "the response is incomplete; try again".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        Err(Error { code: 500, message })
+    }
+}

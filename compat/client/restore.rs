@@ -1,0 +1,79 @@
+//! The [`RestClient`] methods for archives.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use cluster_api::{self as api, Entry, EntryKind, Upload};
+use cluster_types::go::json;
+use cluster_types::go::query::path_escape;
+use cluster_types::{ArchiveState, Pin};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use http::Method;
+
+use super::request::Payload;
+use super::{Error, RestClient, Result};
+
+impl RestClient {
+    /// Returns what the cluster knows about its archives (`GET /archive`), or `None` for a Go peer
+    /// or an older peer.
+    pub async fn archive_state(&self) -> Result<Option<ArchiveState>> {
+        match self.document(Method::GET, "/archive").await {
+            Err(error) if matches!(error.code, 404 | 405) => Ok(None),
+            state => state.map(Some),
+        }
+    }
+
+    /// See [`ArchiveApi::record_run`](api::ArchiveApi::record_run) (`PUT /archive/runs/{run}`).
+    pub async fn record_archive_run(&self, id: &str, is_good: bool) -> Result<()> {
+        let target = format!("/archive/runs/{}?good={is_good}", path_escape(id));
+        self.optional::<serde::de::IgnoredAny>(Method::PUT, &target, Payload::None)
+            .await
+            .map(drop)
+    }
+
+    /// Adds the claims of an archived pin that the pinset lacks (`POST /restore`). `car` is a CAR
+    /// file with its content, children first, or is empty. Returns the pin of the pinset.
+    pub async fn restore_archived(&self, pin: &Pin, car: api::Items<Bytes>) -> Result<Pin> {
+        let (first, rest) = car.into_future().await;
+        let mut files = vec![(
+            "pin.json",
+            stream::iter([Ok(Bytes::from(json::to_string(pin)))]).boxed(),
+        )];
+        files.extend(first.map(|first| ("content.car", stream::iter([first]).chain(rest).boxed())));
+        let files = Files {
+            rest: files.into_iter(),
+            current: stream::empty().boxed(),
+        };
+        let written = self
+            .optional(Method::POST, "/restore", Payload::Files(Box::new(files)))
+            .await?;
+        written.ok_or_else(|| Error {
+            code: 204,
+            message: "the response has no JSON document".into(),
+        })
+    }
+}
+
+/// An upload of files whose content comes from streams.
+struct Files {
+    rest: std::vec::IntoIter<(&'static str, api::Items<Bytes>)>,
+    current: api::Items<Bytes>,
+}
+
+#[async_trait]
+impl Upload for Files {
+    async fn next_entry(&mut self) -> api::Result<Option<Entry>> {
+        let Some((name, content)) = self.rest.next() else {
+            return Ok(None);
+        };
+        self.current = content;
+        Ok(Some(Entry {
+            path: name.into(),
+            kind: EntryKind::File,
+            abspath: None,
+        }))
+    }
+
+    async fn read(&mut self) -> api::Result<Option<Bytes>> {
+        self.current.try_next().await
+    }
+}

@@ -1,0 +1,273 @@
+//! Resolution of endpoint addresses and opening of connections. Error messages match Go's.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use cluster_http::dial::{self, endpoint};
+use cluster_http::listen::{Duplex, Given, Stream};
+use cluster_http::tls;
+use cluster_types::multiaddr_peer;
+use futures::future::BoxFuture;
+use http::HeaderValue;
+use multiaddr::{Multiaddr, Protocol};
+
+use super::{ApiUrl, basic_authorization};
+
+/// Opens a stream to an address that contains a peer ID, for HTTP over libp2p.
+#[derive(Clone)]
+pub struct Dialer(Arc<Dial>);
+
+type Dial = dyn Fn(Multiaddr) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>> + Send + Sync;
+
+impl Dialer {
+    /// Creates a dialer from a function. The function's error text appears after the URL in the
+    /// request's error message.
+    pub fn new(
+        dial: impl Fn(Multiaddr) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        Self(Arc::new(dial))
+    }
+}
+
+impl fmt::Debug for Dialer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Dialer")
+    }
+}
+
+/// The optional TLS and libp2p settings with which the client connects to a REST API.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Transports {
+    /// Settings for HTTP over TLS.
+    pub(super) tls: Option<tls::Client>,
+    /// Dialer for HTTP over libp2p.
+    pub(super) dialer: Option<Dialer>,
+}
+
+/// One resolved REST API address.
+#[derive(Debug, Clone)]
+pub(super) struct Endpoint {
+    scheme: &'static str,
+    /// Host and port as written in a URL.
+    authority: String,
+    /// The path that precedes every route, or an empty string.
+    prefix: String,
+    /// The `Authorization` header for the credentials in the endpoint's URL, if it has any.
+    pub(super) authorization: Option<HeaderValue>,
+    target: Target,
+}
+
+#[derive(Debug, Clone)]
+enum Target {
+    Socket(dial::Endpoint),
+    /// The IP addresses that one DNS name resolved to.
+    Ips(Vec<SocketAddr>),
+    Given(Multiaddr, Dialer),
+}
+
+impl Endpoint {
+    fn new(scheme: &'static str, authority: String, target: Target) -> Self {
+        Self {
+            scheme,
+            authority,
+            prefix: String::new(),
+            authorization: None,
+            target,
+        }
+    }
+
+    /// Returns the endpoint of a URL. Its name is resolved for each connection, and is sent in the
+    /// `Host` header because a reverse proxy chooses the site by it.
+    pub(super) fn of_url(url: &ApiUrl, tls: Option<tls::Client>) -> Result<Self, String> {
+        let (scheme, default_port) = if tls.is_some() {
+            ("https", 443)
+        } else {
+            ("http", 80)
+        };
+        let mut socket = dial::Endpoint::of_authority(&url.authority);
+        if let dial::Endpoint::Ip(_, port) | dial::Endpoint::Name(_, port, _) = &mut socket {
+            *port = url.authority.port_u16().unwrap_or(default_port);
+        }
+        let target = Target::Socket(match tls {
+            Some(tls) => socket.over(tls),
+            None => socket,
+        });
+        let authorization = url
+            .credentials
+            .as_ref()
+            .map(|(name, password)| basic_authorization(name, password))
+            .transpose()?;
+        Ok(Self {
+            scheme,
+            authority: url.authority.to_string(),
+            prefix: url.prefix.clone(),
+            authorization,
+            target,
+        })
+    }
+
+    /// Resolves a multiaddress to endpoints.
+    pub(super) async fn resolve(
+        address: &Multiaddr,
+        transports: &Transports,
+    ) -> Result<Vec<Self>, String> {
+        if let (Some(peer), Some(dialer)) = (multiaddr_peer(address), &transports.dialer) {
+            let target = Target::Given(address.clone(), dialer.clone());
+            return Ok(vec![Self::new("libp2p", peer.to_base58(), target)]);
+        }
+        let (scheme, port) = if transports.tls.is_some() {
+            ("https", 443)
+        } else {
+            ("http", 80)
+        };
+        let has_port = address.iter().nth(1).is_some();
+        let with_port = if has_port {
+            address.clone()
+        } else {
+            address.clone().with(Protocol::Tcp(port))
+        };
+        let socket = endpoint(&with_port)
+            .map_err(|_| format!("{address} is not a valid address for HTTP"))?;
+        let as_written = |authority: String| {
+            if has_port {
+                authority
+            } else {
+                authority.trim_end_matches(&format!(":{port}")).to_owned()
+            }
+        };
+        let (scheme, authority, target) = match (socket, &transports.tls) {
+            (socket @ dial::Endpoint::Unix(_), _) => {
+                ("http+unix", "restapi".to_owned(), Target::Socket(socket))
+            }
+            (dial::Endpoint::Name(name, port, wants_v6), None) => {
+                let found = dial::addresses(&name, port, wants_v6).await;
+                let found = found.map_err(|failure| failure.reason())?;
+                // The URL in messages always shows the first resolved IP address, even if the
+                // client connects to another one.
+                (scheme, as_written(found[0].to_string()), Target::Ips(found))
+            }
+            (socket, tls) => {
+                let authority = as_written(socket.authority());
+                let socket = tls.clone().map_or(socket.clone(), |tls| socket.over(tls));
+                (scheme, authority, Target::Socket(socket))
+            }
+        };
+        Ok(vec![Self::new(scheme, authority, target)])
+    }
+
+    /// Returns the endpoint of an in-process peer that is reached through `dialer`.
+    pub(super) fn in_process(dialer: Dialer) -> Self {
+        Self::new(
+            "cluster",
+            "self".into(),
+            Target::Given(Multiaddr::empty(), dialer),
+        )
+    }
+
+    /// Returns the value of the `Host` header.
+    pub(super) fn authority(&self) -> &str {
+        &self.authority
+    }
+
+    /// Returns the request target for a route's path and query.
+    pub(super) fn request_target(&self, target: &str) -> String {
+        format!("{}{target}", self.prefix)
+    }
+
+    /// Returns the full URL of a path and query, for use in messages.
+    pub(super) fn url(&self, target: &str) -> String {
+        format!(
+            "{}://{}{}{target}",
+            self.scheme, self.authority, self.prefix
+        )
+    }
+
+    /// Opens a connection. Error messages match Go's.
+    pub(super) async fn connect(&self) -> Result<Stream, String> {
+        let connected = match &self.target {
+            Target::Socket(endpoint) => dial::connect(endpoint).await,
+            Target::Ips(addresses) => dial::any(addresses).await.map(Stream::Tcp),
+            Target::Given(address, Dialer(dial)) => {
+                return dial(address.clone())
+                    .await
+                    .map(|stream| Stream::Given(Given(stream)));
+            }
+        };
+        connected.map_err(|failure| failure.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::parse_multiaddr;
+
+    use super::*;
+
+    async fn url(address: &str, https: bool) -> String {
+        let tls = https.then(|| tls::Client::checking().unwrap());
+        let dialer = Dialer::new(|_| Box::pin(async { Err("nobody".into()) }));
+        let transports = Transports {
+            tls,
+            dialer: Some(dialer),
+        };
+        let found = Endpoint::resolve(&parse_multiaddr(address).unwrap(), &transports)
+            .await
+            .unwrap();
+        found[0].url("/id")
+    }
+
+    #[tokio::test]
+    async fn urls_match_go() {
+        assert_eq!(
+            url("/ip4/127.0.0.1/tcp/9094", false).await,
+            "http://127.0.0.1:9094/id"
+        );
+        assert_eq!(url("/ip4/127.0.0.1", false).await, "http://127.0.0.1/id");
+        assert_eq!(
+            url("/ip6/::1/tcp/9094/http", false).await,
+            "http://[::1]:9094/id"
+        );
+        assert_eq!(
+            url("/dns4/localhost/tcp/9094", false).await,
+            "http://127.0.0.1:9094/id"
+        );
+        assert_eq!(
+            url("/dns4/example.org/tcp/443", true).await,
+            "https://example.org:443/id"
+        );
+        assert_eq!(
+            url("/ip4/127.0.0.1/tcp/9094", true).await,
+            "https://127.0.0.1:9094/id"
+        );
+        assert_eq!(
+            url("/unix/tmp/api.sock", false).await,
+            "http+unix://restapi/id"
+        );
+        let peer = "12D3KooWPAmxfHiW2QAwYnRdJAEKLbXm6Re1mDcfdKsdZYCXj12r";
+        let over_libp2p = format!("/ip4/127.0.0.1/tcp/9096/p2p/{peer}");
+        assert_eq!(url(&over_libp2p, true).await, format!("libp2p://{peer}/id"));
+    }
+
+    #[tokio::test]
+    async fn closed_port_error_matches_go() {
+        let port = std::net::TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap()
+            .port();
+        let address = parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{port}")).unwrap();
+        let endpoint = Endpoint::resolve(&address, &Transports::default())
+            .await
+            .unwrap()
+            .remove(0);
+        let text = endpoint.connect().await.unwrap_err();
+        assert_eq!(
+            text,
+            format!("dial tcp 127.0.0.1:{port}: connect: connection refused")
+        );
+    }
+}

@@ -1,0 +1,197 @@
+//! Polling until a pin has reached a status on enough peers.
+
+use std::time::Duration;
+
+use cluster_types::{Cid, GlobalPinInfo, Purpose, ReplicaCount, Threshold, TrackerStatus};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use super::{Error, RestClient};
+
+/// Parameters of [`RestClient::wait`].
+#[derive(Debug, Clone, Copy)]
+pub struct Wait {
+    /// The CID whose status is polled.
+    pub cid: Cid,
+    /// The status to wait for.
+    pub target: TrackerStatus,
+    /// Number of peers that must reach the status. Zero or less means all peers.
+    pub limit: i64,
+    /// Polling interval. The first poll happens after one interval.
+    pub every: Duration,
+    /// Maximum time to wait. Zero means no limit.
+    pub timeout: Duration,
+}
+
+/// The reason why [`RestClient::wait`] ended before the status was reached.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum WaitError {
+    /// A status request failed.
+    #[error(transparent)]
+    Call(#[from] Error),
+    /// A peer reports an error or an undefined status. Holds the target status. Go:
+    /// `api/rest/client/methods.go`.
+    #[error("error has occurred while attempting to reach status: {0}")]
+    Failed(TrackerStatus),
+    /// The timeout expired. The message is that of Go's `context` package.
+    #[error("context deadline exceeded")]
+    DeadlineExceeded,
+}
+
+impl RestClient {
+    /// Polls the status of a CID until enough peers have reached the target, and returns the final
+    /// status. For `pinned`, the peer's [count of the replicas](RestClient::replica_counts) has the
+    /// last word, if it offers one.
+    pub async fn wait(&self, wait: Wait) -> Result<GlobalPinInfo, WaitError> {
+        let polling = async {
+            let mut ticks = tokio::time::interval_at(Instant::now() + wait.every, wait.every);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut counts_replicas = wait.target == TrackerStatus::PINNED;
+            loop {
+                ticks.tick().await;
+                let status = match self.status(wait.cid, false).await {
+                    // A token with the scope `own` no longer sees a pin that it has removed.
+                    Err(error) if error.code == 404 && wait.target == TrackerStatus::UNPINNED => {
+                        return Ok(GlobalPinInfo {
+                            cid: Some(wait.cid),
+                            ..GlobalPinInfo::default()
+                        });
+                    }
+                    status => status?,
+                };
+                let verdict = is_reached(&wait, &status);
+                // The statuses of a sharded pin's root say nothing about its shards.
+                let is_sharded = status
+                    .peer_map
+                    .values()
+                    .any(|row| row.status == TrackerStatus::SHARDED);
+                if counts_replicas && (is_sharded || verdict != Ok(false)) {
+                    match self
+                        .replica_counts(&[wait.cid], Purpose::Report)
+                        .await?
+                        .as_deref()
+                    {
+                        Some([count]) if is_stored(&wait, count)? => return Ok(status),
+                        Some(_) => continue,
+                        None => counts_replicas = false,
+                    }
+                }
+                if verdict? {
+                    return Ok(status);
+                }
+            }
+        };
+        if wait.timeout.is_zero() {
+            return polling.await;
+        }
+        tokio::time::timeout(wait.timeout, polling)
+            .await
+            .map_err(|_| WaitError::DeadlineExceeded)?
+    }
+}
+
+/// Returns whether enough replicas count. Fails if too few peers are still trying.
+fn is_stored(wait: &Wait, count: &ReplicaCount) -> Result<bool, WaitError> {
+    let n_needed = match u64::try_from(wait.limit) {
+        Ok(limit @ 1..) => limit.min(count.wanted),
+        _ => count.n_needed(Threshold::All),
+    };
+    if count.confirmed >= n_needed {
+        return Ok(true);
+    }
+    let has_untrusted = count.has_status(TrackerStatus::PINNED);
+    // The replicas of untrusted peers count as soon as a trusted peer has its own.
+    if count.confirmed + count.n_trying() >= n_needed
+        || has_untrusted && count.n_trying() > 0
+        || count.is_undecided()
+    {
+        return Ok(false);
+    }
+    Err(if has_untrusted || !count.error.is_empty() {
+        Error {
+            code: 500,
+            message: format!("{} is not stored; {}", count.cid, count.reason()),
+        }
+        .into()
+    } else {
+        WaitError::Failed(wait.target)
+    })
+}
+
+/// Returns whether enough peers have the target status. Fails if any peer reports an error.
+fn is_reached(wait: &Wait, status: &GlobalPinInfo) -> Result<bool, WaitError> {
+    let errors = [
+        TrackerStatus::UNDEFINED,
+        TrackerStatus::CLUSTER_ERROR,
+        TrackerStatus::PIN_ERROR,
+        TrackerStatus::UNPIN_ERROR,
+    ];
+    let statuses = || status.peer_map.values().map(|info| info.status);
+    if statuses().any(|status| errors.contains(&status)) {
+        return Err(WaitError::Failed(wait.target));
+    }
+    let limit = usize::try_from(wait.limit)
+        .unwrap_or(0)
+        .min(status.peer_map.len());
+    if limit > 0 {
+        return Ok(statuses().filter(|status| *status == wait.target).count() >= limit);
+    }
+    let is_pinning = wait.target == TrackerStatus::PINNED;
+    Ok(statuses()
+        .all(|status| status == wait.target || (is_pinning && status == TrackerStatus::REMOTE)))
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::PinInfoShort;
+    use cluster_types::go::time::Time;
+
+    use super::*;
+
+    fn reached(
+        statuses: &[TrackerStatus],
+        target: TrackerStatus,
+        limit: i64,
+    ) -> Result<bool, WaitError> {
+        let wait = Wait {
+            cid: Cid::default(),
+            target,
+            limit,
+            every: Duration::ZERO,
+            timeout: Duration::ZERO,
+        };
+        let mut status = GlobalPinInfo::default();
+        for (n, one) in statuses.iter().enumerate() {
+            let info = PinInfoShort {
+                peername: String::new(),
+                ipfs_peer_id: None,
+                ipfs_peer_addresses: Vec::new(),
+                status: *one,
+                timestamp: Time::ZERO,
+                error: String::new(),
+                attempt_count: 0,
+                priority_pin: false,
+                retained: None,
+            };
+            status.peer_map.insert(n.to_string(), info);
+        }
+        is_reached(&wait, &status)
+    }
+
+    #[test]
+    fn target_is_reached_on_all_peers_or_limit() {
+        use TrackerStatus as S;
+        assert_eq!(reached(&[S::PINNED, S::REMOTE], S::PINNED, 0), Ok(true));
+        assert_eq!(reached(&[S::PINNED, S::PINNING], S::PINNED, 0), Ok(false));
+        assert_eq!(reached(&[S::PINNED, S::PINNING], S::PINNED, 1), Ok(true));
+        assert_eq!(reached(&[S::PINNED], S::PINNED, 5), Ok(true));
+        assert_eq!(
+            reached(&[S::UNPINNED, S::REMOTE], S::UNPINNED, 0),
+            Ok(false)
+        );
+        assert_eq!(
+            reached(&[S::PINNED, S::PIN_ERROR], S::PINNED, 1),
+            Err(WaitError::Failed(S::PINNED))
+        );
+        assert_eq!(reached(&[], S::PINNED, 1), Ok(true));
+    }
+}

@@ -1,0 +1,84 @@
+//! Reading and writing of configuration files and directories. Errors use Go's wording.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use cluster_types::file::sync_parent;
+use cluster_types::go::system::go_error;
+use cluster_types::text::{self, read_file};
+
+/// Reads a configuration file and decodes it from the encoding in which it was saved. Performs
+/// blocking I/O.
+pub fn read_text(path: &Path) -> Result<String, String> {
+    read_file(path).map(|bytes| text::decode(bytes, &path.display().to_string()))
+}
+
+/// Creates a directory and its missing parents with mode 0700. The error names the directory that
+/// could not be created.
+pub fn make_folder(dir: &Path) -> Result<(), String> {
+    use std::os::unix::fs::DirBuilderExt as _;
+    match std::fs::metadata(dir) {
+        Ok(found) if found.is_dir() => return Ok(()),
+        Ok(_) => return Err(format!("mkdir {}: a file is in the way", dir.display())),
+        Err(_) => {}
+    }
+    if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        make_folder(parent)?;
+    }
+    match std::fs::DirBuilder::new().mode(0o700).create(dir) {
+        // Another process has created the directory in the meantime.
+        Err(reason) if reason.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(()),
+        made => made
+            .and_then(|()| sync_parent(dir))
+            .map_err(|reason| go_error("mkdir", dir, &reason)),
+    }
+}
+
+/// Atomically and durably replaces a file by one with mode 0600. A crash or a failed write leaves
+/// the old content.
+///
+/// If no temporary file can be created next to it, or it cannot be replaced (for example a bind
+/// mount), the file is overwritten in place.
+pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
+    use std::io::Write as _;
+    use std::os::unix::fs::OpenOptionsExt as _;
+    let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let mut temp_path = target.clone().into_os_string();
+    temp_path.push(".new");
+    let open = |path: &Path| {
+        std::fs::File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(path)
+    };
+    let fill = |mut file: std::fs::File| {
+        file.write_all(text.as_bytes())?;
+        file.sync_all()
+    };
+    let failed = |reason: std::io::Error| go_error("open", path, &reason);
+    let filled = open(Path::new(&temp_path)).map(fill);
+    let has_write_failed = matches!(filled, Ok(Err(_)));
+    let replaced = filled
+        .and_then(|written| written)
+        .and_then(|()| std::fs::rename(&temp_path, &target));
+    let Err(reason) = replaced else {
+        return sync_parent(&target).map_err(failed);
+    };
+    // Removing the temporary file is best effort, because it may never have been created.
+    let _ = std::fs::remove_file(&temp_path);
+    // If the disk is full or failing, overwriting in place would destroy the old content.
+    if has_write_failed
+        || matches!(
+            reason.kind(),
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+        )
+    {
+        return Err(failed(reason));
+    }
+    open(&target)
+        .and_then(fill)
+        .and_then(|()| sync_parent(&target))
+        .map_err(failed)
+}

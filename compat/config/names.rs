@@ -1,0 +1,224 @@
+//! The `ipfs_connector.names` section: the host names and IPNS keys under which a peer offers
+//! published names.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_types::go::time::Duration;
+use cluster_types::{Multiaddr, check_published_name};
+
+use super::Embedded;
+use super::declare::{AddrList, NonEmpty, Plain, section};
+use super::section::{Component, require};
+
+/// Maximum length of a domain name and of one of its labels. See RFC 1035, section 2.3.4.
+const MAX_HOST_BYTES: usize = 253;
+const MAX_LABEL_BYTES: usize = 63;
+/// Maximum TTL of an IPNS record, which is half of the record's lifetime.
+const MAX_IPNS_TTL: Duration = Duration::from_hours(24);
+
+section! {
+    /// How this peer offers the current versions of published names.
+    #[non_exhaustive]
+    Names, NamesTable = "names.jsonConfig" {
+        /// Host names, each with the published name that the embedded node's gateway serves there.
+        /// Default empty.
+        pub hosts: BTreeMap<String, String> = BTreeMap::new() => "Hosts" Plain unless_default;
+        /// Addresses at which the embedded node serves these hosts and nothing else. Default empty.
+        pub listen_multiaddress: Vec<Multiaddr> = Vec::new()
+            => "ListenMultiaddress" AddrList("error parsing names.listen_multiaddress") unless_default;
+        /// Published names, each with the key in the IPFS daemon's keystore whose IPNS record
+        /// follows it. Default empty.
+        pub ipns_keys: BTreeMap<String, String> = BTreeMap::new() => "IPNSKeys" Plain unless_default;
+        /// How long resolvers may cache these records. Default 1 minute, at most 24 hours.
+        pub ipns_ttl: Duration = Duration::from_secs(60) => "IPNSTTL" NonEmpty;
+    }
+}
+
+impl Names {
+    /// Fails if a host also has a meaning in the embedded node's own section, because only one
+    /// could apply.
+    pub(super) fn check_against(&self, embedded: &Embedded) -> Result<(), String> {
+        let links = embedded.dnslinks.keys().map(|host| ("dnslinks", host));
+        let gateways = embedded
+            .public_gateways
+            .iter()
+            .filter(|(_, gateway)| gateway.is_some());
+        for (key, host) in links.chain(gateways.map(|(host, _)| ("public_gateways", host))) {
+            if self
+                .hosts
+                .keys()
+                .any(|own| own.eq_ignore_ascii_case(host.trim_end_matches('.')))
+            {
+                return Err(format!(
+                    "names.hosts: {host:?} is also in embedded.{key}; remove one of the two"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a text is a domain of at least two labels. An IP address is not.
+pub fn is_domain(host: &str) -> bool {
+    let is_label = |label: &str| {
+        (1..=MAX_LABEL_BYTES).contains(&label.len())
+            && label
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    };
+    host.len() <= MAX_HOST_BYTES
+        && host.split('.').all(is_label)
+        && host
+            .rsplit_once('.')
+            .is_some_and(|(_, last)| !last.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+impl Component for Names {
+    fn key(&self) -> &'static str {
+        "names"
+    }
+
+    fn mismatch(&self, text: String) -> String {
+        format!("ipfs_connector.names: {text}")
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        let mut hosts = BTreeSet::new();
+        for (host, name) in &self.hosts {
+            if !is_domain(host) {
+                return Err(format!(
+                    "names.hosts: {host:?} is not a host name; write it as docs.example.org, \
+                     without a scheme, a port or a wildcard"
+                ));
+            }
+            require(
+                hosts.insert(host.to_ascii_lowercase()),
+                &format!("names.hosts lists {host:?} twice"),
+            )?;
+            check_published_name(name)
+                .map_err(|cause| format!("names.hosts: {host:?}: {cause}"))?;
+        }
+        require(
+            self.listen_multiaddress.is_empty() || !self.hosts.is_empty(),
+            "names.listen_multiaddress is set, but names.hosts is empty, so the listener would \
+             serve nothing",
+        )?;
+        let mut keys = BTreeMap::new();
+        for (name, key) in &self.ipns_keys {
+            check_published_name(name).map_err(|cause| format!("names.ipns_keys: {cause}"))?;
+            require(
+                !key.is_empty(),
+                &format!("names.ipns_keys: the key of {name:?} is empty"),
+            )?;
+            if let Some(other) = keys.insert(key, name) {
+                return Err(format!(
+                    "names.ipns_keys: {other:?} and {name:?} both have the key {key:?}; give \
+                     each name its own key"
+                ));
+            }
+        }
+        require(
+            (Duration::from_secs(1)..=MAX_IPNS_TTL).contains(&self.ipns_ttl),
+            &format!("names.ipns_ttl {} is not between 1s and 24h", self.ipns_ttl),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::super::{Config, Consensus, Engine, Env};
+
+    fn parse(sections: &str, env: &[(&str, &str)]) -> Result<Config, String> {
+        let config = Config::defaults(Consensus::Crdt, Engine::Pebble, Path::new("/x")).to_json();
+        let config = config.replace("\"ipfshttp\":", &format!("{sections}, \"ipfshttp\":"));
+        let env: Env = env
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        Config::parse(&config, Path::new("/x"), &env).map_err(|cause| cause.to_string())
+    }
+
+    #[test]
+    fn values_come_from_the_file_and_the_environment_and_survive_saving() {
+        let section =
+            r#""names": {"hosts": {"Docs.example.org": "docs", "docs.localhost": "docs"}}"#;
+        let config = parse(
+            section,
+            &[("CLUSTER_NAMES_IPNSKEYS", "docs:site,blog:self")],
+        )
+        .unwrap();
+        assert_eq!(
+            (
+                config.names.hosts.len(),
+                config.names.ipns_keys["docs"].as_str()
+            ),
+            (2, "site")
+        );
+        let again = Config::parse(&config.to_json(), Path::new("/x"), &Env::default()).unwrap();
+        assert_eq!(again.names, config.names);
+    }
+
+    #[test]
+    fn errors_name_the_invalid_value() {
+        for (section, expected) in [
+            (
+                r#"{"hosts": {"docs": "docs.example.org"}}"#,
+                "\"docs\" is not a host name",
+            ),
+            (
+                r#"{"hosts": {"https://a.example": "docs"}}"#,
+                "\"https://a.example\" is not a host name",
+            ),
+            (
+                r#"{"hosts": {"a.example:80": "docs"}}"#,
+                "\"a.example:80\" is not a host name",
+            ),
+            (
+                r#"{"hosts": {"*.a.example": "docs"}}"#,
+                "\"*.a.example\" is not a host name",
+            ),
+            (
+                r#"{"hosts": {"10.0.0.1": "docs"}}"#,
+                "\"10.0.0.1\" is not a host name",
+            ),
+            (
+                r#"{"hosts": {"a.example": "docs", "A.example": "blog"}}"#,
+                "\"a.example\" twice",
+            ),
+            (r#"{"hosts": {"a.example": "My Docs"}}"#, "My Docs"),
+            (r#"{"hosts": ["a.example"]}"#, "ipfs_connector.names: "),
+            (r#"{"ipns_keys": {"a/b": "key"}}"#, "a/b"),
+            (
+                r#"{"ipns_keys": {"docs": ""}}"#,
+                "the key of \"docs\" is empty",
+            ),
+            (
+                r#"{"ipns_keys": {"docs": "k", "blog": "k"}}"#,
+                "both have the key \"k\"",
+            ),
+            (r#"{"ipns_ttl": "25h"}"#, "25h0m0s is not between"),
+        ] {
+            let message = parse(&format!("\"names\": {section}"), &[]).unwrap_err();
+            assert!(message.contains(expected), "{section}: {message}");
+        }
+    }
+
+    #[test]
+    fn host_with_two_meanings_is_rejected() {
+        let embedded = r#""embedded": {"dnslinks": {"a.example": "/ipfs/bafkqaaa"}}"#;
+        let in_file = parse(
+            &format!(r#"{embedded}, "names": {{"hosts": {{"A.example": "docs"}}}}"#),
+            &[],
+        );
+        let in_environment = parse(embedded, &[("CLUSTER_NAMES_HOSTS", "a.example:docs")]);
+        for result in [in_file, in_environment] {
+            assert!(
+                result
+                    .unwrap_err()
+                    .contains("\"a.example\" is also in embedded.dnslinks")
+            );
+        }
+    }
+}

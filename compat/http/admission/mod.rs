@@ -1,0 +1,93 @@
+//! Admission control, which keeps one client from using up a peer.
+//!
+//! ```text
+//!  request ── Guard ── layer ───────────────── handler ─────────────── response body ── Gate
+//!                      names the principal;    waits for memory and                     a long body waits
+//!                      429 above its limits    slots in a Pool                          for memory
+//! ```
+//!
+//! - A *principal* is a token, a user, a secret, or the address of an anonymous client. Each
+//!   [`Pool`] is shared fairly among principals.
+//! - The task of a connection knows its client, so a pool finds the principal without an argument.
+//!   Work in any other task counts as the peer's own, and is never ended.
+//! - Capacity is released when the connection closes, at the latest.
+
+mod client;
+mod gate;
+mod limits;
+mod pool;
+
+use std::sync::Arc;
+
+use cluster_config as config;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+
+pub(super) use self::client::{Client, ClientState};
+pub(super) use self::gate::Gate;
+pub use self::gate::TRANSFER_BYTES;
+pub use self::gate::download;
+use self::limits::{Running, TokenLimiter};
+pub use self::pool::{Pool, Share};
+use super::respond::Response;
+
+/// The admission state that all APIs of a peer share.
+pub struct Admission {
+    memory: Option<Pool>,
+    tokens: TokenLimiter,
+}
+
+impl Admission {
+    /// Creates the state from the pool of `memory_limit`, if there is a limit, and from the limits
+    /// of tokens.
+    pub fn new(memory: Option<Pool>, limits: config::Limits) -> Self {
+        Self {
+            memory,
+            tokens: TokenLimiter::new(limits),
+        }
+    }
+
+    /// Charges the current request to `principal`, and counts it against the limits of `token`.
+    /// Returns the message for the client if the token has exceeded a limit.
+    #[doc(hidden)]
+    pub fn admit(&self, principal: String, token: Option<&str>) -> Result<Admitted, String> {
+        let running = match token {
+            Some(token) => self.tokens.admit(token, Instant::now())?,
+            None => None,
+        };
+
+        // A custom server does not report the end of a response, so the caller keeps the count.
+        let Some(client) = Client::current() else {
+            return Ok(Admitted(running));
+        };
+
+        let principal = Principal(Some(principal.into()));
+        client.begin_request(principal, self.memory.clone(), running);
+        Ok(Admitted(None))
+    }
+}
+
+/// A request that [`Admission::admit`] has accepted.
+#[must_use]
+pub struct Admitted(Option<Running>);
+
+impl Admitted {
+    /// Keeps the request counted at least until its response starts.
+    pub fn during(self, response: BoxFuture<'static, Response>) -> BoxFuture<'static, Response> {
+        match self.0 {
+            Some(running) => response.inspect(move |_| drop(running)).boxed(),
+            None => response,
+        }
+    }
+}
+
+/// The party to which the capacity of a request is charged.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Principal(Option<Arc<str>>);
+
+impl Principal {
+    fn name(&self) -> &str {
+        self.0.as_deref().unwrap_or("the peer")
+    }
+}

@@ -1,0 +1,3 @@
+//! A fake IPFS daemon on a real socket.
+
+pub mod kubo;

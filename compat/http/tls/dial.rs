@@ -1,0 +1,99 @@
+//! A client TLS handshake that reports whether a non-TLS server speaks plain HTTP.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::client::{Client, error_text, is_not_tls};
+use crate::stream::{Given, Stream};
+use crate::writes_through;
+
+/// The first bytes of every plain HTTP response.
+const HTTP: &[u8] = b"HTTP/";
+
+/// The error message for a server that speaks neither TLS nor HTTP. (Go: `crypto/tls`)
+const NO_TLS: &str = "tls: first record does not look like a TLS handshake";
+
+/// Performs a TLS handshake with the server `host`. Errors are Go's messages.
+pub(crate) async fn dial(tls: &Client, host: &str, stream: Stream) -> Result<Stream, String> {
+    let is_http = Arc::new(AtomicBool::new(false));
+    let sniffer = HttpSniffer {
+        stream,
+        has_read: false,
+        is_http: Arc::clone(&is_http),
+    };
+    match tls
+        .connect(host, Stream::Given(Given(Box::new(sniffer))))
+        .await
+    {
+        Ok(stream) => Ok(Stream::Tls(Box::new(stream))),
+        Err(error) if is_not_tls(&error) && !is_http.load(Ordering::Relaxed) => {
+            Err(NO_TLS.to_owned())
+        }
+        Err(error) => Err(error_text(&error)),
+    }
+}
+
+/// A stream wrapper that records whether the first bytes it reads look like an HTTP response.
+struct HttpSniffer {
+    stream: Stream,
+    has_read: bool,
+    is_http: Arc<AtomicBool>,
+}
+
+impl AsyncRead for HttpSniffer {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        let piece = &buf.filled()[before..];
+        if !self.has_read && !piece.is_empty() {
+            self.has_read = true;
+            let n = piece.len().min(HTTP.len());
+            self.is_http
+                .store(piece[..n] == HTTP[..n], Ordering::Relaxed);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+writes_through!(HttpSniffer, stream);
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::UnixStream;
+
+    use super::*;
+
+    /// Returns the client's handshake error when the server replies to the ClientHello with the
+    /// given bytes.
+    async fn refusal(response: &'static [u8]) -> String {
+        let (here, mut there) = UnixStream::pair().unwrap();
+        let server = async {
+            let mut hello = [0; 1024];
+            assert!(there.read(&mut hello).await.unwrap() > 0);
+            there.write_all(response).await.unwrap();
+            there.shutdown().await.unwrap();
+        };
+        let tls = Client::unchecking().unwrap();
+        let (handshake, ()) = tokio::join!(dial(&tls, "localhost", Stream::Unix(here)), server);
+        handshake.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn handshake_error_distinguishes_http_from_other_protocols() {
+        let http = "http: server gave HTTP response to HTTPS client";
+        assert_eq!(refusal(b"HTTP/1.0 400 Bad Request\r\n\r\n").await, http);
+        assert_eq!(refusal(b"\x13/multistream/1.0.0\n").await, NO_TLS);
+        assert_eq!(refusal(b"220 mail.example.org ready\r\n").await, NO_TLS);
+        assert_eq!(refusal(b"").await, "EOF");
+    }
+}

@@ -1,0 +1,47 @@
+//! Handlers for the cluster's record of its archives: `/archive`.
+
+use std::sync::Arc;
+
+use cluster_api::{ArchiveApi, Error, ErrorKind};
+use cluster_http::respond;
+use cluster_types::excerpt;
+use cluster_types::go::quote::quote;
+use http::StatusCode;
+
+use super::error::Failure;
+use super::{Answer, Call};
+
+/// Maximum length of the ID of a run.
+const MAX_RUN_ID_BYTES: usize = 64;
+
+fn api(call: &Call) -> Result<Arc<dyn ArchiveApi>, Error> {
+    let message = "this peer keeps no record of archives";
+    call.api.archive().ok_or_else(|| Error {
+        kind: ErrorKind::NotFound,
+        message: message.into(),
+    })
+}
+
+/// Handles `GET /archive`.
+pub(super) async fn state(call: Call) -> Answer {
+    let api = api(&call)?;
+    Ok(respond::json(StatusCode::OK, &api.state().await?))
+}
+
+/// Handles `PUT /archive/runs/{run}`.
+pub(super) async fn record_run(call: Call) -> Answer {
+    let id = call.params.get("run").to_owned();
+    let is_good = call.flag("good")?;
+    let is_plain = id
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
+    if id.len() > MAX_RUN_ID_BYTES || !is_plain || !id.starts_with(|c: char| c.is_ascii_digit()) {
+        let shown = quote(&excerpt(&id));
+        return Err(Failure::bad_request(format!(
+            "{shown} is not the ID of a run; see \"archive ls\""
+        )));
+    }
+    let api = api(&call)?;
+    api.record_run(&id, is_good).await?;
+    Ok(respond::empty_json(StatusCode::NO_CONTENT))
+}

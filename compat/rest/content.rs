@@ -1,0 +1,262 @@
+//! The handler of `/content/{path}`, which lists and streams stored content.
+//!
+//! - Anyone who can add content chooses its bytes, so no response may run in a browser as a page or
+//!   script of this origin.
+//! - A download that fails after its headers is aborted, because browsers and reverse proxies drop
+//!   trailers.
+
+use bytes::Bytes;
+use cluster_api::{self as api, CONTENT_DENIED, Items};
+use cluster_http::mux;
+use cluster_http::range::{self, ByteRange};
+use cluster_http::relay::{STREAM_END, prefers};
+use cluster_http::respond::{self, Body, Lines, Response};
+use cluster_types::go::quote::quote;
+use cluster_types::{ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST, parse_cid};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use http::header::{
+    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
+    X_CONTENT_TYPE_OPTIONS,
+};
+use http::{HeaderValue, Method, StatusCode};
+use http_body::Frame;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use tracing::warn;
+
+use super::error::{Failure, document};
+use super::{Answer, Call};
+
+/// The type of every file. A browser renders nothing of this type, and with `nosniff` it runs no
+/// script of it.
+const BINARY: &str = "application/octet-stream";
+const CAR: &str = "application/vnd.ipld.car; version=1";
+
+/// Handles `GET` and `HEAD /content/{path}`.
+pub(super) async fn content(call: Call) -> Answer {
+    let mut response = answer(call).await.unwrap_or_else(Failure::into_response);
+    for (name, value) in [
+        (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        // A cached response would outlast the revocation of a token.
+        (CACHE_CONTROL, "no-store"),
+    ] {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
+    }
+    Ok(response)
+}
+
+async fn answer(call: Call) -> Answer {
+    let path = path(&mux::decoded_path(call.request.uri()))?;
+    let format = call.query.get("format");
+    for (parameter, needed) in [("blocks", "car"), ("limit", "ls"), ("from", "tree")] {
+        if call.query.contains(parameter) && format != needed {
+            return Err(Failure::bad_request(format!(
+                "parameter {parameter} needs format={needed}"
+            )));
+        }
+    }
+    let name = match call.query.get("filename") {
+        "" => path.name(),
+        name => name.as_bytes().to_vec(),
+    };
+    let (format, media_type, extension) = match format {
+        "" => return file(call, path, name).await,
+        "ls" => return list(call, path).await,
+        "stat" => {
+            return Ok(respond::json(
+                StatusCode::OK,
+                &call.api.content_stat(&path).await.map_err(failure)?,
+            ));
+        }
+        "tree" => {
+            let from = position(call.query.get("from"))?;
+            let body = body(call.api.content_tree(&path, &from).await.map_err(failure)?).await?;
+            return Ok(attachment(
+                Response::new(body),
+                CAR,
+                &[&name[..], b".car"].concat(),
+            ));
+        }
+        "tar" => (
+            ContentFormat::Tar { name: name.clone() },
+            "application/x-tar",
+            ".tar",
+        ),
+        "car" if call.query.contains("blocks") => (blocks(call.query.get("blocks"))?, CAR, ".car"),
+        "car" => (ContentFormat::Car, CAR, ".car"),
+        "raw" => (ContentFormat::Raw, BINARY, ".bin"),
+        other => {
+            let message = format!(
+                "the format must be stat, ls, tar, car, tree or raw, not {}",
+                quote(other)
+            );
+            return Err(Failure::bad_request(message));
+        }
+    };
+    let body = body(
+        call.api
+            .content_read(&path, format)
+            .await
+            .map_err(failure)?,
+    )
+    .await?;
+    let extension = if name.ends_with(extension.as_bytes()) {
+        ""
+    } else {
+        extension
+    };
+    Ok(attachment(
+        Response::new(body),
+        media_type,
+        &[&name, extension.as_bytes()].concat(),
+    ))
+}
+
+/// Parses a decoded request path. The router's parameter cannot be used, because names need not be
+/// UTF-8.
+fn path(decoded: &[u8]) -> Result<ContentPath, Failure> {
+    let mut parts = decoded.splitn(4, |byte| *byte == b'/').skip(2);
+    let root = cid(&mux::lossy(parts.next().unwrap_or_default()))?;
+    Ok(ContentPath::below(root, parts.next().unwrap_or_default()))
+}
+
+fn cid(text: &str) -> Result<cluster_types::Cid, Failure> {
+    parse_cid(text)
+        .map_err(|cause| Failure::bad_request(format!("{} is not a CID: {cause}", quote(text))))
+}
+
+fn blocks(list: &str) -> Result<ContentFormat, Failure> {
+    let cids = list.split(',').map(cid).collect::<Result<Vec<_>, _>>()?;
+    if cids.len() > MAX_BLOCKS_PER_REQUEST {
+        let message = format!(
+            "blocks has {} CIDs, and the limit is {MAX_BLOCKS_PER_REQUEST}",
+            cids.len()
+        );
+        return Err(Failure::bad_request(message));
+    }
+    Ok(ContentFormat::Blocks(cids))
+}
+
+fn position(text: &str) -> Result<Vec<u32>, Failure> {
+    text.split_terminator('.')
+        .map(str::parse)
+        .collect::<Result<_, _>>()
+        .map_err(|_| {
+            Failure::bad_request(format!(
+                "from must be link numbers with dots between them, not {}",
+                quote(text)
+            ))
+        })
+}
+
+async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
+    let entry = call.api.content_stat(&path).await.map_err(failure)?;
+    entry.require_file().map_err(Failure::bad_request)?;
+    let etag = format!("\"{}\"", entry.cid);
+    let Some(part) = ByteRange::of(call.request.headers(), &etag, entry.size) else {
+        let status = StatusCode::RANGE_NOT_SATISFIABLE;
+        let refusal = |message: &str| respond::document(status, document(status, message));
+        return Ok(range::not_satisfiable(entry.size, refusal));
+    };
+    let body = if call.request.method() == Method::HEAD {
+        Body::frames(stream::empty())
+    } else {
+        let format = ContentFormat::File {
+            offset: part.range.start,
+            length: Some(part.range.end - part.range.start),
+        };
+        body(
+            call.api
+                .content_read(&path, format)
+                .await
+                .map_err(failure)?,
+        )
+        .await?
+    };
+    let mut response = attachment(part.into_response(body), BINARY, &name);
+    response
+        .headers_mut()
+        .extend(HeaderValue::try_from(etag).map(|etag| (ETAG, etag)));
+    Ok(response)
+}
+
+async fn list(call: Call, path: ContentPath) -> Answer {
+    let limit = match call.query.get("limit") {
+        "" => usize::MAX,
+        text => text
+            .parse()
+            .ok()
+            .filter(|limit| *limit > 0)
+            .ok_or_else(|| {
+                Failure::bad_request(format!(
+                    "the limit must be a positive number, not {}",
+                    quote(text)
+                ))
+            })?,
+    };
+    let entries = call
+        .api
+        .content_list(&path)
+        .await
+        .map_err(failure)?
+        .take(limit);
+    if prefers(call.request.headers(), STREAM_END) {
+        return Ok(respond::stream(entries.boxed(), document).await);
+    }
+    let mut lines = Lines::default();
+    let mut response =
+        Response::new(body(entries.map_ok(move |entry| lines.line(&entry)).boxed()).await?);
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    Ok(response)
+}
+
+/// Waits for the first piece, so that an early failure still gets a status. A later one aborts the
+/// response.
+async fn body(mut pieces: Items<Bytes>) -> Result<Body, Failure> {
+    let Some(first) = pieces.try_next().await.map_err(failure)? else {
+        return Ok(Body::empty());
+    };
+    let frames = stream::iter([Ok(first)])
+        .chain(pieces)
+        .map_ok(Frame::data)
+        .map_err(|cause| {
+            warn!(target: "restapi", "aborting a download: {cause}");
+            cause.into()
+        });
+    Ok(Body::frames(frames))
+}
+
+/// Makes a browser save the response under `name` instead of showing it.
+fn attachment(mut response: Response, media_type: &'static str, name: &[u8]) -> Response {
+    let name = mux::lossy(name);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_. ".contains(c);
+    let plain: String = name
+        .chars()
+        .map(|c| if is_plain(c) { c } else { '_' })
+        .collect();
+    let mut value = format!("attachment; filename=\"{plain}\"");
+    if plain != name {
+        value += &format!(
+            "; filename*=UTF-8''{}",
+            percent_encode(name.as_bytes(), NON_ALPHANUMERIC)
+        );
+    }
+    let value = HeaderValue::try_from(value).unwrap_or(HeaderValue::from_static("attachment"));
+    response.headers_mut().insert(CONTENT_DISPOSITION, value);
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    response
+}
+
+fn failure(error: api::Error) -> Failure {
+    if error.message == CONTENT_DENIED {
+        Failure::gone(error.message)
+    } else {
+        error.into()
+    }
+}

@@ -1,0 +1,130 @@
+//! Handlers for the sizes, kinds and file names of pins (`/files`), and for the capacity of the
+//! cluster.
+
+use std::sync::Arc;
+
+use cluster_api::{Error, FileInfoApi};
+use cluster_http::respond;
+use cluster_types::go::quote::quote;
+use cluster_types::{FileQuery, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES, PinTypes, excerpt, parse_cid};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use http::StatusCode;
+
+use super::error::Failure;
+use super::pins::cid;
+use super::query::{PAGE_PINS, page_response};
+use super::{Answer, Call};
+
+/// Maximum number of CIDs in the parameter `cids`.
+const MAX_CIDS: usize = 100;
+
+/// Returns the API. An implementation without it responds like a peer that lacks the routes.
+fn api(call: &Call) -> Result<Arc<dyn FileInfoApi>, Error> {
+    call.api.file_info().ok_or_else(|| Error {
+        message: "not found".into(),
+        ..Error::not_found()
+    })
+}
+
+/// Handles `GET /files`: lists pins with their sizes, kinds and file names.
+pub(super) async fn list(call: Call) -> Answer {
+    let types = PinTypes::parse(call.query.get("filter"))
+        .ok_or_else(|| Failure::bad_request("invalid filter value"))?;
+    let mut query = FileQuery::from_query(&call.query).map_err(Failure::bad_request)?;
+    query.pins.types = types;
+    if !call.query.get("cids").is_empty() {
+        return of_cids(&call, &query).await;
+    }
+    let api = api(&call)?;
+    if query.pins.limit.is_some() {
+        let page = api.find_files(query).await?;
+        return Ok(page_response(stream::iter(page.items).map(Ok).boxed(), page.next).await);
+    }
+    query.pins.limit = Some(PAGE_PINS);
+    let pages = stream::try_unfold(Some(query), move |query| {
+        let api = Arc::clone(&api);
+        async move {
+            let Some(mut query) = query else {
+                return Ok(None);
+            };
+            let page = api.find_files(query.clone()).await?;
+            let next = page.next.map(|cursor| {
+                query.pins.cursor = cursor;
+                query
+            });
+            Ok::<_, Error>(Some((stream::iter(page.items).map(Ok), next)))
+        }
+    });
+    Ok(page_response(pages.try_flatten().boxed(), None).await)
+}
+
+async fn of_cids(call: &Call, query: &FileQuery) -> Answer {
+    let texts: Vec<&str> = call.query.get("cids").split(',').collect();
+    if texts.len() > MAX_CIDS || *query != FileQuery::default() {
+        return Err(Failure::bad_request(format!(
+            "cids takes at most {MAX_CIDS} CIDs and no other parameter"
+        )));
+    }
+    let parse = |text: &str| {
+        let refused =
+            |cause| Failure::bad_request(format!("invalid CID {}: {cause}", quote(&excerpt(text))));
+        parse_cid(text).map_err(refused)
+    };
+    let cids = texts.into_iter().map(parse).collect::<Result<_, _>>()?;
+    let files = api(call)?.files_of(cids).await?;
+    Ok(page_response(stream::iter(files).map(Ok).boxed(), None).await)
+}
+
+/// Handles `GET /files/{hash}`: returns one pin with its size, kind and file name.
+pub(super) async fn one(call: Call) -> Answer {
+    let cid = cid(&call)?;
+    Ok(respond::json(StatusCode::OK, &api(&call)?.file(cid).await?))
+}
+
+/// Handles `PUT /files/{hash}`: replaces the file names of a pin.
+pub(super) async fn rename(call: Call) -> Answer {
+    let cid = cid(&call)?;
+    let names = call.query.get_all("name").collect::<Vec<_>>();
+    if names.is_empty() {
+        return Err(Failure::bad_request(
+            "the parameter name is missing; an empty one removes the file name",
+        ));
+    }
+    if names.len() > MAX_FILE_NAMES {
+        return Err(Failure::bad_request(format!(
+            "a pin has at most {MAX_FILE_NAMES} file names, not {}",
+            names.len()
+        )));
+    }
+    let is_altered = call.query.is_altered(|key| key == "name");
+    if let Some(name) = names
+        .iter()
+        .find(|name| name.len() > MAX_FILE_NAME_BYTES || is_altered)
+    {
+        return Err(Failure::bad_request(format!(
+            "invalid file name {}: it must be UTF-8 of at most {MAX_FILE_NAME_BYTES} bytes",
+            quote(&excerpt(name))
+        )));
+    }
+    Ok(respond::json(
+        StatusCode::OK,
+        &api(&call)?.set_file_names(cid, &names).await?,
+    ))
+}
+
+/// Handles `GET /health/capacity`: returns the raw and the usable capacity.
+pub(super) async fn capacity(call: Call) -> Answer {
+    let replicas = match call.query.get("replication") {
+        "" => None,
+        text => Some(text.parse().ok().filter(|n| *n > 0).ok_or_else(|| {
+            Failure::bad_request(format!(
+                "invalid replication {}: it must be a positive number",
+                quote(text)
+            ))
+        })?),
+    };
+    Ok(respond::json(
+        StatusCode::OK,
+        &api(&call)?.capacity(replicas).await?,
+    ))
+}

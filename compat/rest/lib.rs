@@ -1,0 +1,445 @@
+//! The REST API server (port 9094), a superset of the Go implementation's API. Go:
+//! `api/rest/restapi.go`.
+//!
+//! ```text
+//!  http::server ── ROUTES ── a handler ── ClusterApi
+//!                     └──── error: maps errors to HTTP statuses
+//! ```
+//!
+//! - Handlers validate all parameters before they call the cluster, so a rejected request has no
+//!   side effects.
+//! - Long responses are streamed from the cluster to the socket. Only pages and non-streamed adds
+//!   are buffered.
+//! - Handlers keep no state between requests.
+
+mod add;
+mod allocations;
+mod archive;
+mod content;
+mod error;
+mod events;
+mod file_info;
+mod health;
+mod moves;
+mod names;
+pub mod openapi;
+mod peers;
+mod pins;
+mod query;
+mod removed;
+mod restore;
+mod status;
+mod tokens;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cluster_api::ClusterApi;
+use cluster_api::access::{Caller, Permission};
+use cluster_api::auth;
+pub use cluster_api::server::Error;
+use cluster_api::server::{self, Server, Site};
+use cluster_config::HttpApi;
+use cluster_http::conn::{Layer, Request};
+use cluster_http::log::Facility;
+use cluster_http::mux::Params;
+use cluster_http::respond::{self, Response};
+use cluster_types::Scope;
+use cluster_types::go::query::Query;
+use cluster_types::go::quote::quote;
+use futures::future::{BoxFuture, FutureExt};
+use http::StatusCode;
+
+use self::error::Failure;
+
+/// The result of a request handler.
+type Answer = Result<Response, Failure>;
+
+/// A request that has been matched to a route.
+struct Call {
+    api: Arc<dyn ClusterApi>,
+    params: Params,
+    query: Query,
+    request: Request,
+}
+
+/// The API of the cluster itself, which the session of a token may hide. It is an extension of
+/// every request.
+#[derive(Clone)]
+struct WholeCluster(Arc<dyn ClusterApi>);
+
+impl Call {
+    /// Returns the API from which to read facts that every caller may know.
+    fn cluster(&self) -> Arc<dyn ClusterApi> {
+        Arc::clone(
+            self.request
+                .extensions()
+                .get::<WholeCluster>()
+                .map_or(&self.api, |whole| &whole.0),
+        )
+    }
+
+    /// Returns whether only this peer is queried. As in Go, this requires exactly `local=true`.
+    fn is_local(&self) -> bool {
+        self.query.get("local") == "true"
+    }
+
+    /// Returns a boolean parameter, which is false if it is missing.
+    fn flag(&self, name: &str) -> Result<bool, Failure> {
+        match self.query.get(name) {
+            "" | "false" => Ok(false),
+            "true" => Ok(true),
+            other => Err(Failure::bad_request(format!(
+                "parameter {name} is neither true nor false: {}",
+                quote(other)
+            ))),
+        }
+    }
+}
+
+/// Identifies the handler of a route.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Endpoint {
+    Id,
+    Version,
+    Peers,
+    PeerAdd,
+    PeerRemove,
+    Add,
+    Allocations,
+    Allocation,
+    StatusAll,
+    Recover,
+    RecoverAll,
+    Status,
+    Pin,
+    PinPath,
+    Unpin,
+    UnpinPath,
+    RepoGc,
+    Graph,
+    Alerts,
+    Bandwidth,
+    Metrics,
+    MetricNames,
+    Token,
+    Health,
+    OpenApi,
+    Raft,
+    Why,
+    Summary,
+    Fetching,
+    MissingPeers,
+    Audit,
+    Edit,
+    Activity,
+    Orphans,
+    RemoveOrphans,
+    Drain,
+    Undrain,
+    Drained,
+    Move,
+    Rebalance,
+    Events,
+    About,
+    Moves,
+    CancelMoves,
+    BeginMaintenance,
+    EndMaintenance,
+    Maintenance,
+    SafeToStop,
+    Tokens,
+    CreateToken,
+    RevokeToken,
+    Backup,
+    RestoreMfs,
+    Ready,
+    AssumeSynced,
+    Claims,
+    Removed,
+    Restore,
+    RestoreRecent,
+    RestoreArchived,
+    Archive,
+    RecordRun,
+    Forget,
+    Names,
+    Name,
+    Publish,
+    Rollback,
+    RemoveName,
+    Content,
+    Files,
+    File,
+    RenameFile,
+    Capacity,
+    Replicas,
+}
+
+/// All routes. Their order determines whether an unmatched request gets 404 or 405.
+const ROUTES: [(&str, &str, Endpoint); 77] = [
+    ("GET", "/id", Endpoint::Id),
+    ("GET", "/version", Endpoint::Version),
+    ("GET", "/peers", Endpoint::Peers),
+    ("POST", "/peers", Endpoint::PeerAdd),
+    ("DELETE", "/peers/{peer}", Endpoint::PeerRemove),
+    ("POST", "/add", Endpoint::Add),
+    ("GET", "/allocations", Endpoint::Allocations),
+    ("GET", "/allocations/{hash}", Endpoint::Allocation),
+    ("GET", "/pins", Endpoint::StatusAll),
+    ("POST", "/pins/{hash}/recover", Endpoint::Recover),
+    ("POST", "/pins/recover", Endpoint::RecoverAll),
+    ("GET", "/pins/{hash}", Endpoint::Status),
+    ("POST", "/pins/{hash}", Endpoint::Pin),
+    (
+        "POST",
+        "/pins/{keyType:ipfs|ipns|ipld}/{path:.*}",
+        Endpoint::PinPath,
+    ),
+    ("DELETE", "/pins/{hash}", Endpoint::Unpin),
+    (
+        "DELETE",
+        "/pins/{keyType:ipfs|ipns|ipld}/{path:.*}",
+        Endpoint::UnpinPath,
+    ),
+    ("POST", "/ipfs/gc", Endpoint::RepoGc),
+    ("GET", "/health/graph", Endpoint::Graph),
+    ("GET", "/health/alerts", Endpoint::Alerts),
+    ("GET", "/health/bandwidth", Endpoint::Bandwidth),
+    ("GET", "/monitor/metrics/{name}", Endpoint::Metrics),
+    ("GET", "/monitor/metrics", Endpoint::MetricNames),
+    ("POST", "/token", Endpoint::Token),
+    ("GET", "/health", Endpoint::Health),
+    // The Go implementation lacks the routes below. They come last, so that they do not affect any
+    // other request.
+    ("GET", "/openapi.json", Endpoint::OpenApi),
+    ("GET", "/health/raft", Endpoint::Raft),
+    ("GET", "/pins/{hash}/why", Endpoint::Why),
+    ("GET", "/health/summary", Endpoint::Summary),
+    ("GET", "/pins/{hash}/fetching", Endpoint::Fetching),
+    ("GET", "/peers/missing", Endpoint::MissingPeers),
+    ("GET", "/health/audit", Endpoint::Audit),
+    ("PATCH", "/pins/{hash}", Endpoint::Edit),
+    ("GET", "/health/activity", Endpoint::Activity),
+    ("GET", "/ipfs/orphans", Endpoint::Orphans),
+    ("DELETE", "/ipfs/orphans", Endpoint::RemoveOrphans),
+    ("DELETE", "/ipfs/orphans/{hash}", Endpoint::RemoveOrphans),
+    ("POST", "/peers/{peer}/drain", Endpoint::Drain),
+    ("DELETE", "/peers/{peer}/drain", Endpoint::Undrain),
+    ("GET", "/peers/drained", Endpoint::Drained),
+    ("POST", "/pins/{hash}/move", Endpoint::Move),
+    ("POST", "/peers/rebalance", Endpoint::Rebalance),
+    ("GET", "/events", Endpoint::Events),
+    ("GET", "/about", Endpoint::About),
+    ("GET", "/moves", Endpoint::Moves),
+    ("DELETE", "/moves", Endpoint::CancelMoves),
+    ("DELETE", "/moves/{hash}", Endpoint::CancelMoves),
+    (
+        "POST",
+        "/peers/{peer}/maintenance",
+        Endpoint::BeginMaintenance,
+    ),
+    (
+        "DELETE",
+        "/peers/{peer}/maintenance",
+        Endpoint::EndMaintenance,
+    ),
+    ("GET", "/peers/maintenance", Endpoint::Maintenance),
+    ("GET", "/peers/{peer}/safe-to-stop", Endpoint::SafeToStop),
+    ("GET", "/tokens", Endpoint::Tokens),
+    ("POST", "/tokens", Endpoint::CreateToken),
+    ("DELETE", "/tokens/{token}", Endpoint::RevokeToken),
+    ("GET", "/backup", Endpoint::Backup),
+    ("POST", "/ipfs/mfs/restore", Endpoint::RestoreMfs),
+    ("GET", "/health/ready", Endpoint::Ready),
+    ("POST", "/health/assume-synced", Endpoint::AssumeSynced),
+    ("GET", "/pins/{hash}/claims", Endpoint::Claims),
+    ("GET", "/removed", Endpoint::Removed),
+    ("POST", "/removed/restore", Endpoint::RestoreRecent),
+    ("POST", "/removed/{hash}/restore", Endpoint::Restore),
+    ("DELETE", "/removed/{hash}", Endpoint::Forget),
+    ("POST", "/restore", Endpoint::RestoreArchived),
+    ("GET", "/names", Endpoint::Names),
+    ("GET", "/names/{name}", Endpoint::Name),
+    ("POST", "/names/{name}", Endpoint::Publish),
+    ("DELETE", "/names/{name}", Endpoint::RemoveName),
+    ("POST", "/names/{name}/rollback", Endpoint::Rollback),
+    ("GET", "/content/{path:(?s).*}", Endpoint::Content),
+    ("HEAD", "/content/{path:(?s).*}", Endpoint::Content),
+    ("GET", "/files", Endpoint::Files),
+    ("GET", "/files/{hash}", Endpoint::File),
+    ("PUT", "/files/{hash}", Endpoint::RenameFile),
+    ("GET", "/health/capacity", Endpoint::Capacity),
+    ("GET", "/replicas", Endpoint::Replicas),
+    ("GET", "/archive", Endpoint::Archive),
+    ("PUT", "/archive/runs/{run}", Endpoint::RecordRun),
+];
+
+impl Endpoint {
+    /// Returns the permission that the endpoint requires. The `match` is exhaustive, so a new
+    /// endpoint cannot be added without choosing its permission.
+    const fn permission(self) -> Permission {
+        use Endpoint::*;
+        Permission::Needs(match self {
+            Health | Ready => return Permission::Public,
+            Files | File | Capacity | Replicas => Scope::Read,
+            RenameFile => Scope::Write,
+            Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph
+            | Alerts | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary
+            | Fetching | MissingPeers | Audit | Activity | Orphans | Drained | Events | About
+            | Moves | Maintenance | SafeToStop | Backup | Content | Claims | Removed => Scope::Read,
+            Archive => Scope::Read,
+            RecordRun => Scope::Write,
+            Names | Name => Scope::Read,
+            Publish | Rollback | RemoveName => Scope::Write,
+            Add | Pin | PinPath => Scope::Add,
+            Unpin | UnpinPath | Edit | Recover | RecoverAll | Move | Restore | RestoreRecent => {
+                Scope::Write
+            }
+            PeerAdd | PeerRemove | RepoGc | RemoveOrphans | Drain | Undrain | Rebalance
+            | CancelMoves | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken
+            | RevokeToken | RestoreMfs | AssumeSynced | Forget | RestoreArchived => Scope::Admin,
+        })
+    }
+
+    fn answer(self, call: Call) -> BoxFuture<'static, Answer> {
+        match self {
+            Self::Id => peers::id(call).boxed(),
+            Self::Version => peers::version(call).boxed(),
+            Self::Peers => peers::list(call).boxed(),
+            Self::PeerAdd => peers::add(call).boxed(),
+            Self::PeerRemove => peers::remove(call).boxed(),
+            Self::Add => add::add(call).boxed(),
+            Self::Allocations => allocations::allocations(call).boxed(),
+            Self::Allocation => allocations::allocation(call).boxed(),
+            Self::StatusAll => status::status_all(call).boxed(),
+            Self::Recover => status::recover(call).boxed(),
+            Self::RecoverAll => status::recover_all(call).boxed(),
+            Self::Status => status::status(call).boxed(),
+            Self::Pin => pins::pin(call).boxed(),
+            Self::PinPath => pins::pin_path(call).boxed(),
+            Self::Unpin => pins::unpin(call).boxed(),
+            Self::UnpinPath => pins::unpin_path(call).boxed(),
+            Self::RepoGc => health::repo_gc(call).boxed(),
+            Self::Graph => health::graph(call).boxed(),
+            Self::Alerts => health::alerts(call).boxed(),
+            Self::Bandwidth => health::bandwidth(call).boxed(),
+            Self::Metrics => health::metrics(call).boxed(),
+            Self::MetricNames => health::metric_names(call).boxed(),
+            Self::Token => {
+                async move { auth::token(&call.request).ok_or_else(Failure::no_credentials) }
+                    .boxed()
+            }
+            Self::Health => health::alive(call).boxed(),
+            Self::Ready => health::ready(call).boxed(),
+            Self::AssumeSynced => health::assume_synced(call).boxed(),
+            Self::Raft => health::raft(call).boxed(),
+            Self::Claims => pins::claims(call).boxed(),
+            Self::Removed => removed::list(call).boxed(),
+            Self::Restore => removed::restore(call).boxed(),
+            Self::RestoreRecent => removed::restore_recent(call).boxed(),
+            Self::RestoreArchived => restore::restore(call).boxed(),
+            Self::Archive => archive::state(call).boxed(),
+            Self::RecordRun => archive::record_run(call).boxed(),
+            Self::Forget => removed::forget(call).boxed(),
+            Self::Files => file_info::list(call).boxed(),
+            Self::File => file_info::one(call).boxed(),
+            Self::RenameFile => file_info::rename(call).boxed(),
+            Self::Capacity => file_info::capacity(call).boxed(),
+            Self::Content => content::content(call).boxed(),
+            Self::Names => names::list(call).boxed(),
+            Self::Name => names::get(call).boxed(),
+            Self::Publish => names::publish(call).boxed(),
+            Self::Rollback => names::rollback(call).boxed(),
+            Self::RemoveName => names::remove(call).boxed(),
+            Self::Replicas => status::replicas(call).boxed(),
+            Self::Why => status::why(call).boxed(),
+            Self::Fetching => status::fetching(call).boxed(),
+            Self::Summary => health::summary(call).boxed(),
+            Self::MissingPeers => peers::missing(call).boxed(),
+            Self::Audit => health::audit(call).boxed(),
+            Self::Edit => pins::edit(call).boxed(),
+            Self::Activity => health::activity(call).boxed(),
+            Self::Orphans => pins::orphans(call).boxed(),
+            Self::RemoveOrphans => pins::remove_orphans(call).boxed(),
+            Self::Drain => moves::drain(call).boxed(),
+            Self::Undrain => moves::undrain(call).boxed(),
+            Self::Drained => moves::drained(call).boxed(),
+            Self::Move => moves::move_pin(call).boxed(),
+            Self::Rebalance => moves::rebalance(call).boxed(),
+            Self::Moves => moves::progress(call).boxed(),
+            Self::CancelMoves => moves::cancel(call).boxed(),
+            Self::BeginMaintenance => moves::set_maintenance(call, true).boxed(),
+            Self::EndMaintenance => moves::set_maintenance(call, false).boxed(),
+            Self::Maintenance => moves::maintenance(call).boxed(),
+            Self::RestoreMfs => peers::restore_mfs(call).boxed(),
+            Self::SafeToStop => moves::safe_to_stop(call).boxed(),
+            Self::Tokens => tokens::list(call).boxed(),
+            Self::CreateToken => tokens::create(call).boxed(),
+            Self::RevokeToken => tokens::revoke(call).boxed(),
+            Self::Backup => allocations::backup(call).boxed(),
+            Self::Events => events::events(call).boxed(),
+            Self::About => events::about(call).boxed(),
+            Self::OpenApi => {
+                async { Ok(respond::document(StatusCode::OK, openapi::REST.json())) }.boxed()
+            }
+        }
+    }
+}
+
+/// Returns the method, path pattern and required permission of every route.
+pub fn permissions() -> impl Iterator<Item = (&'static str, &'static str, Permission)> {
+    ROUTES
+        .iter()
+        .map(|(method, pattern, endpoint)| (*method, *pattern, endpoint.permission()))
+}
+
+/// Creates the server on top of `api`. Relative paths in `config` are resolved against `base_dir`.
+/// The middleware `front` runs before authentication.
+pub fn server(
+    config: &HttpApi,
+    base_dir: &Path,
+    api: Arc<dyn ClusterApi>,
+    front: Option<Layer>,
+) -> Result<Server, Error> {
+    let cluster = Some(Arc::clone(&api));
+    let site = Site {
+        facility: Facility::RestApi,
+        routes: &ROUTES,
+        answer: Arc::new(move |endpoint, call| handle(&api, endpoint, call)),
+        document: error::document,
+        front,
+    };
+
+    Server::with_permissions(config, base_dir, site, cluster, permissions())
+}
+
+/// Runs the handler of `endpoint` with the view of the cluster that the caller is allowed.
+fn handle(
+    api: &Arc<dyn ClusterApi>,
+    endpoint: Endpoint,
+    call: server::Call,
+) -> BoxFuture<'static, Response> {
+    let mut request = call.request;
+    request
+        .extensions_mut()
+        .insert(WholeCluster(Arc::clone(api)));
+    let is_write = request.method() == http::Method::POST;
+
+    let answer = endpoint.answer(Call {
+        api: Caller::api_for(&request, api),
+        params: call.params,
+        query: call.query,
+        request,
+    });
+
+    let cluster = Arc::clone(api);
+    async move {
+        match answer.await {
+            Ok(response) => response,
+            Err(failure) if is_write => failure.explained(&*cluster).await.into_response(),
+            Err(failure) => failure.into_response(),
+        }
+    }
+    .boxed()
+}

@@ -1,0 +1,123 @@
+//! Handlers that publish, list, roll back and remove names (`/names`).
+
+use cluster_api::rpc::add::rest_options;
+use cluster_api::{Publication, resolve_allocations};
+use cluster_http::multipart::Multipart;
+use cluster_http::respond;
+use cluster_types::go::quote::quote;
+use cluster_types::{AddParams, MAX_KEEP, NOT_UTF8, Pin, PinOptions, parse_cid};
+use http::StatusCode;
+
+use super::error::Failure;
+use super::{Answer, Call};
+
+/// Handles `GET /names`: lists the names with their versions. A token that is limited to names sees
+/// only those.
+pub(super) async fn list(call: Call) -> Answer {
+    let mut names = call.api.names()?.list().await?;
+    let allowed = call.api.publishable_names();
+    names.retain(|found| allowed.is_empty() || allowed.contains(&found.name));
+    Ok(respond::json(StatusCode::OK, &names))
+}
+
+/// Handles `GET /names/{name}`: returns one name with its versions.
+pub(super) async fn get(call: Call) -> Answer {
+    match call.api.names()?.get(call.params.get("name")).await {
+        // Clients ask this about every name of a pin, so the answer is not logged as an error.
+        Err(error) if error.status() == StatusCode::NOT_FOUND => Ok(respond::document(
+            error.status(),
+            super::error::unlogged_document(error.status(), &error.message),
+        )),
+        found => Ok(respond::json(StatusCode::OK, &found?)),
+    }
+}
+
+/// Handles `POST /names/{name}`: adds a version, which is either the uploaded files or the
+/// parameter `cid`.
+pub(super) async fn publish(call: Call) -> Answer {
+    let Call {
+        api,
+        params,
+        query,
+        request,
+    } = call;
+    let keep = query
+        .contains("keep")
+        .then(|| query.get("keep").parse())
+        .transpose()
+        .map_err(|_| {
+            Failure::bad_request(format!(
+                "keep must be from 1 to {MAX_KEEP}, not {}",
+                quote(query.get("keep"))
+            ))
+        })?;
+    if !PinOptions::can_be_stored(&query) {
+        return Err(Failure::bad_request(NOT_UTF8));
+    }
+    let content = if query.contains("cid") {
+        let cid = parse_cid(query.get("cid")).map_err(|cause| {
+            Failure::bad_request(format!(
+                "parameter cid is {}: {cause}",
+                quote(query.get("cid"))
+            ))
+        })?;
+        let mut options = PinOptions::from_query(&query).map_err(Failure::bad_request)?;
+        resolve_allocations(&*api, &query, &mut options).await?;
+        Publication::Cid(Box::new(Pin::with_options(cid, options)))
+    } else {
+        let (head, body) = request.into_parts();
+        let (upload, _) = Multipart::new(&head.headers, body).map_err(|cause| {
+            Failure::bad_request(format!("send files or the parameter cid: {cause}"))
+        })?;
+        let mut add = AddParams::from_query(&query).map_err(Failure::bad_request)?;
+        let options = rest_options(&query, &mut add).map_err(Failure::bad_request)?;
+        resolve_allocations(&*api, &query, &mut add.options).await?;
+        Publication::Upload(Box::new(add), options, Box::new(upload))
+    };
+    Ok(respond::json(
+        StatusCode::OK,
+        &api.names()?
+            .publish(params.get("name"), keep, content)
+            .await?,
+    ))
+}
+
+/// Handles `POST /names/{name}/rollback`: makes an earlier version current.
+pub(super) async fn rollback(call: Call) -> Answer {
+    let version = version(&call)?;
+    Ok(respond::json(
+        StatusCode::OK,
+        &call
+            .api
+            .names()?
+            .rollback(call.params.get("name"), version)
+            .await?,
+    ))
+}
+
+/// Handles `DELETE /names/{name}`: releases all versions, or one.
+pub(super) async fn remove(call: Call) -> Answer {
+    let version = version(&call)?;
+    Ok(respond::json(
+        StatusCode::OK,
+        &call
+            .api
+            .names()?
+            .remove(call.params.get("name"), version)
+            .await?,
+    ))
+}
+
+/// Returns the parameter `version`. Others are rejected, so that a misspelling cannot remove every
+/// version.
+fn version(call: &Call) -> Result<Option<&str>, Failure> {
+    match call.query.iter().find(|(key, _)| *key != "version") {
+        Some((key, _)) => Err(Failure::bad_request(format!(
+            "unknown parameter {key:?}; there is only version"
+        ))),
+        None => Ok(call
+            .query
+            .contains("version")
+            .then(|| call.query.get("version"))),
+    }
+}

@@ -1,0 +1,185 @@
+//! Handlers that add, edit and remove pins, by CID or by path. Also handlers that list and remove
+//! orphans (IPFS daemon pins that are not allocated to the daemon's peer).
+
+use cluster_api::{self as api, resolve_allocations};
+use cluster_http::respond;
+use cluster_types::go::path::ContentPath;
+use cluster_types::{Cid, NOT_UTF8, Pin, PinEdit, PinOptions, parse_cid};
+use http::StatusCode;
+
+use super::error::{Failure, document};
+use super::{Answer, Call};
+
+/// A written pin, with the options of the request that have no effect.
+#[derive(serde::Serialize)]
+struct Written {
+    #[serde(flatten)]
+    pin: Pin,
+    overruled: Vec<cluster_types::Overruled>,
+}
+
+fn written(
+    pin: Pin,
+    expire_at: cluster_types::go::time::Time,
+    factors: (i64, i64),
+) -> respond::Response {
+    match pin.overruled(expire_at, factors) {
+        overruled if overruled.is_empty() => respond::json(StatusCode::OK, &pin),
+        overruled => respond::json(StatusCode::OK, &Written { pin, overruled }),
+    }
+}
+
+/// Handles `POST /pins/{hash}`: adds the CID to the pinset.
+pub(super) async fn pin(call: Call) -> Answer {
+    let (cid, mut options) = target(&call)?;
+    check_utf8(&call)?;
+    resolve_allocations(&*call.api, &call.query, &mut options).await?;
+    let expire_at = options.expire_at;
+    let factors = options.factors();
+    Ok(written(
+        call.api.pin(Pin::with_options(cid, options)).await?,
+        expire_at,
+        factors,
+    ))
+}
+
+/// Handles `PATCH /pins/{hash}`: changes selected options of an existing pin.
+pub(super) async fn edit(call: Call) -> Answer {
+    let cid = cid(&call)?;
+    let edit = PinEdit::from_query(&call.query).map_err(Failure::bad_request)?;
+    check_utf8(&call)?;
+    let (expire_at, factors) = edit.requested();
+    Ok(written(call.api.edit(cid, edit).await?, expire_at, factors))
+}
+
+/// Handles `DELETE /pins/{hash}`: removes the CID from the pinset.
+pub(super) async fn unpin(call: Call) -> Answer {
+    let (cid, _) = target(&call)?;
+    let pin = call.api.unpin(cid).await?;
+    Ok(respond::json(StatusCode::OK, &pin))
+}
+
+/// Handles `POST /pins/{keyType}/{path}`: pins the CID that an IPFS path resolves to.
+pub(super) async fn pin_path(call: Call) -> Answer {
+    let (path, mut options) = path_target(&call)?;
+    check_utf8(&call)?;
+    resolve_allocations(&*call.api, &call.query, &mut options).await?;
+    let expire_at = options.expire_at;
+    let factors = options.factors();
+    Ok(written(
+        call.api.pin_path(&path, options).await?,
+        expire_at,
+        factors,
+    ))
+}
+
+/// Handles `DELETE /pins/{keyType}/{path}`: unpins the CID that an IPFS path resolves to.
+pub(super) async fn unpin_path(call: Call) -> Answer {
+    let (path, _) = path_target(&call)?;
+    let pin = call.api.unpin_path(&path).await?;
+    Ok(respond::json(StatusCode::OK, &pin))
+}
+
+/// Handles `GET /pins/{hash}/claims`: lists the parties that need a pin.
+pub(super) async fn claims(call: Call) -> Answer {
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.allocation(cid(&call)?).await?.claims(),
+    ))
+}
+
+/// Handles `GET /ipfs/orphans`: lists pins on IPFS daemons that the pinset does not allocate to the
+/// daemon's peer.
+pub(super) async fn orphans(call: Call) -> Answer {
+    Ok(respond::stream(call.api.orphans(call.is_local()), document).await)
+}
+
+/// Handles `DELETE /ipfs/orphans[/{hash}]`: removes pins that the cluster created on an IPFS daemon
+/// but no longer allocates to the daemon's peer.
+pub(super) async fn remove_orphans(call: Call) -> Answer {
+    let cid = if call.params.get("hash").is_empty() {
+        None
+    } else {
+        Some(cid(&call)?)
+    };
+    Ok(respond::stream(call.api.remove_orphans(cid, call.is_local()), document).await)
+}
+
+/// Rejects pin options that are not valid UTF-8, because they could not be stored unchanged.
+fn check_utf8(call: &Call) -> Result<(), api::Error> {
+    if PinOptions::can_be_stored(&call.query) {
+        Ok(())
+    } else {
+        Err(api::Error::internal(NOT_UTF8))
+    }
+}
+
+/// Parses the CID in the URL path and the pin options in the query. As in Go, invalid options are
+/// rejected even on routes that do not use them.
+pub(super) fn target(call: &Call) -> Result<(Cid, PinOptions), Failure> {
+    let cid = cid(call)?;
+    let options = PinOptions::from_query(&call.query).map_err(Failure::bad_request)?;
+    Ok((cid, options))
+}
+
+pub(super) fn cid(call: &Call) -> Result<Cid, Failure> {
+    let cid = parse_cid(call.params.get("hash"));
+    cid.map_err(|error| Failure::bad_request(format!("error decoding Cid: {error}")))
+}
+
+/// Parses the IPFS path in the URL path and the pin options in the query.
+fn path_target(call: &Call) -> Result<(String, PinOptions), Failure> {
+    let rest = call.params.get("path");
+    let rest = rest.strip_suffix('/').unwrap_or(rest);
+    let path = parse_path(call.params.get("keyType"), rest)
+        .map_err(|error| Failure::bad_request(format!("error parsing path: {error}")))?;
+    let options = PinOptions::from_query(&call.query).map_err(Failure::bad_request)?;
+    Ok((path, options))
+}
+
+/// Validates and normalises an IPFS path as boxo does.
+fn parse_path(namespace: &str, rest: &str) -> Result<String, String> {
+    let full_path = format!("/{namespace}/{rest}");
+    let path = ContentPath::parse(&full_path, parse_cid)
+        .map_err(|error| format!("invalid path {error}"))?;
+    Ok(path.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CID: &str = "bafybeigxhyyshaovknmxuqstphof2nyek54wqgvu5om5fkwzklsb4se63u";
+
+    #[test]
+    fn paths_are_checked_as_boxo_checks_them() {
+        let cases = [
+            ("ipfs", format!("{CID}/a/b"), Ok(format!("/ipfs/{CID}/a/b"))),
+            ("ipns", "example.org".into(), Ok("/ipns/example.org".into())),
+            ("ipns", " ".into(), Ok("/ipns/ ".into())),
+            (
+                "ipfs",
+                "abc".into(),
+                Err(
+                    r#"invalid path "/ipfs/abc": invalid cid: selected encoding not supported"#
+                        .into(),
+                ),
+            ),
+            (
+                "ipns",
+                String::new(),
+                Err(r#"invalid path "/ipns/": path does not have enough components"#.into()),
+            ),
+            (
+                "ipld",
+                format!("{CID} /x"),
+                Err(format!(
+                    r#"invalid path "/ipld/{CID} /x": invalid cid: illegal base32 data at input byte 58"#
+                )),
+            ),
+        ];
+        for (namespace, rest, expected) in cases {
+            assert_eq!(parse_path(namespace, &rest), expected);
+        }
+    }
+}

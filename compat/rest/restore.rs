@@ -1,0 +1,67 @@
+//! The handler of `POST /restore`, which restores a pin from an archive.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use cluster_api::{Entry, Result, Upload};
+use cluster_http::multipart::Multipart;
+use cluster_http::respond;
+use cluster_types::Pin;
+use http::StatusCode;
+
+use super::error::Failure;
+use super::{Answer, Call};
+
+/// Maximum size of the JSON of a pin.
+const MAX_PIN_BYTES: usize = 8 << 20;
+
+/// Handles `POST /restore`. The first part of the body is the pin, and the optional second part is
+/// a CAR file.
+pub(super) async fn restore(call: Call) -> Answer {
+    let (head, body) = call.request.into_parts();
+    let (mut upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
+    let mut json = Vec::new();
+    if upload.next_entry().await?.is_some() {
+        while let Some(chunk) = upload.read().await? {
+            json.extend_from_slice(&chunk);
+            if json.len() > MAX_PIN_BYTES {
+                return Err(Failure::bad_request(format!(
+                    "the pin has more than {MAX_PIN_BYTES} bytes"
+                )));
+            }
+        }
+    }
+    let pin: Pin = serde_json::from_slice(&json).map_err(|cause| {
+        Failure::bad_request(format!("the first part must be a pin in JSON: {cause}"))
+    })?;
+    let car = upload.next_entry().await?;
+    let car = car.map(|entry| {
+        Box::new(Peeked {
+            entry: Some(entry),
+            upload,
+        }) as Box<dyn Upload>
+    });
+    Ok(respond::json(
+        StatusCode::OK,
+        &call.api.restore_archived(pin, car).await?,
+    ))
+}
+
+/// An upload whose next entry has been read already.
+struct Peeked<U> {
+    entry: Option<Entry>,
+    upload: U,
+}
+
+#[async_trait]
+impl<U: Upload> Upload for Peeked<U> {
+    async fn next_entry(&mut self) -> Result<Option<Entry>> {
+        match self.entry.take() {
+            None => self.upload.next_entry().await,
+            entry => Ok(entry),
+        }
+    }
+
+    async fn read(&mut self) -> Result<Option<Bytes>> {
+        self.upload.read().await
+    }
+}

@@ -1,0 +1,28 @@
+//! The REST API server (port 9094) with the web UI. Its routes are in [`cluster_rest`].
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cluster_api::ClusterApi;
+pub use cluster_api::server::Error;
+use cluster_api::server::Server;
+use cluster_config::HttpApi;
+use cluster_http::conn::Layer;
+
+use crate::server::server_methods;
+use crate::ui;
+
+/// The REST API server.
+#[derive(Clone)]
+pub struct Rest(Server);
+
+impl Rest {
+    /// Creates a server on top of `api`. Relative paths in `config` are resolved against
+    /// `base_dir`.
+    pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
+        let front: Option<Layer> = config.ui.then_some(ui::layer);
+        cluster_rest::server(config, base_dir, api, front).map(Self)
+    }
+}
+
+server_methods!(Rest, cluster_rest::permissions);

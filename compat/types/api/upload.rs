@@ -1,0 +1,45 @@
+//! A streamed file tree, as a client uploads it.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+use super::Result;
+use crate::model::FileMetadata;
+
+/// The type of an entry in an uploaded file tree.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EntryKind {
+    /// A file; its content is read with [`Upload::read`].
+    File,
+    /// A directory, which is sent as a separate part of the upload.
+    Directory,
+    /// A symbolic link and its target.
+    Symlink(Vec<u8>),
+}
+
+/// A file, directory or symbolic link in an [`Upload`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    /// The path as sent, without a leading slash: `dir/sub/file`. It need not be valid UTF-8.
+    pub path: Vec<u8>,
+    /// Whether the entry is a file, a directory or a symbolic link.
+    pub kind: EntryKind,
+    /// The file's absolute path on the client (the `abspath` header), used by the `nocopy` option.
+    pub abspath: Option<String>,
+}
+
+/// A streamed file tree, the input of `ClusterApi::add`.
+///
+/// Read a file's content before requesting the next entry; unread content is skipped.
+#[async_trait]
+pub trait Upload: Send {
+    /// Returns the next entry, or `None` at the end of the upload.
+    async fn next_entry(&mut self) -> Result<Option<Entry>>;
+    /// Returns the next chunk of the current file, or `None` at the end of the file. Chunks may
+    /// have any length.
+    async fn read(&mut self) -> Result<Option<Bytes>>;
+    /// Returns the mode and modification time that the client sent with the current entry.
+    fn metadata(&self) -> FileMetadata {
+        FileMetadata::default()
+    }
+}

@@ -1,0 +1,306 @@
+//! The backup format: a header line, one line per pin (as in `state export`), and a trailer line.
+//!
+//! ```text
+//! {"ipfs_cluster_backup":1,"peer":"12D3Koo…","created_at":"2026-01-01T00:00:00Z","warning":""}
+//! {"replication_factor_min":-1,…}
+//! {"end_of_backup":true,"pins":1,"sha256":"…"}
+//! ```
+//!
+//! The checksum covers every byte before the trailer. Every line, including the trailer, ends with
+//! a line feed.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use sha2::{Digest as _, Sha256};
+
+use crate::go::time::Time;
+use crate::model::{Document, PeerId, Pin};
+
+/// The first bytes of every backup.
+pub const MAGIC: &[u8] = b"{\"ipfs_cluster_backup\":";
+
+/// The first bytes of the trailer line.
+const TRAILER: &[u8] = b"{\"end_of_backup\":";
+
+/// Version of the backup format.
+const VERSION: u64 = 1;
+
+/// Upper bound of the size of a backup without pins.
+const MAX_EMPTY_BYTES: u64 = 64 << 10;
+
+/// One line of a backup, verbatim and without the line feed.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Line(Box<RawValue>);
+
+impl Line {
+    /// Returns the bytes of the line.
+    pub fn as_bytes(&self) -> &[u8] {
+        self.0.get().as_bytes()
+    }
+}
+
+impl Document for Line {
+    fn write_json(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.as_bytes());
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Header {
+    ipfs_cluster_backup: u64,
+    #[serde(default)]
+    peer: String,
+    #[serde(default)]
+    created_at: String,
+    #[serde(default)]
+    warning: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Trailer {
+    end_of_backup: bool,
+    pins: u64,
+    sha256: String,
+}
+
+/// Running pin count and checksum of a backup.
+#[derive(Default)]
+struct Totals {
+    n_pins: u64,
+    hasher: Sha256,
+}
+
+impl Totals {
+    fn add(&mut self, line: &[u8]) {
+        self.hasher.update(line);
+        self.hasher.update(b"\n");
+    }
+
+    fn trailer(&self) -> Trailer {
+        Trailer {
+            end_of_backup: true,
+            pins: self.n_pins,
+            sha256: hex::encode(self.hasher.clone().finalize()),
+        }
+    }
+}
+
+/// Produces the lines of a backup.
+pub struct Encoder(Totals);
+
+impl Encoder {
+    /// Returns an encoder and the header line. `warning` explains why the backup may lack pins, or
+    /// is empty.
+    pub fn begin(
+        peer: PeerId,
+        created_at: Time,
+        warning: String,
+    ) -> serde_json::Result<(Self, Line)> {
+        let peer = peer.to_string();
+        let created_at = created_at.truncate_to_secs().to_string();
+        let header = Header {
+            ipfs_cluster_backup: VERSION,
+            peer,
+            created_at,
+            warning,
+        };
+        let header = Line(serde_json::value::to_raw_value(&header)?);
+        let mut totals = Totals::default();
+        totals.add(header.as_bytes());
+        Ok((Self(totals), header))
+    }
+
+    /// Returns an encoder for a backup whose first line the caller has written, for example with
+    /// further keys.
+    pub fn after_header(header: &[u8]) -> Self {
+        let mut totals = Totals::default();
+        totals.add(header);
+        Self(totals)
+    }
+
+    /// Adds the line of a pin, which the caller has written, to the checksum.
+    pub fn count_pin(&mut self, line: &[u8]) {
+        self.0.add(line);
+        self.0.n_pins += 1;
+    }
+
+    /// Returns the line for `pin` and adds it to the checksum.
+    pub fn pin(&mut self, pin: &Pin) -> serde_json::Result<Line> {
+        let mut json = Vec::new();
+        pin.write_json(&mut json);
+        self.count_pin(&json);
+        serde_json::from_slice(&json)
+    }
+
+    /// Returns the last line of the backup, which holds the pin count and the checksum.
+    pub fn finish(self) -> serde_json::Result<Line> {
+        serde_json::value::to_raw_value(&self.0.trailer()).map(Line)
+    }
+}
+
+/// The reason why a backup failed verification.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The backup is truncated: its final checksum line is missing. Holds the number of pins read.
+    #[error("the backup is incomplete: it ends after {0} pins, without its last line")]
+    Incomplete(u64),
+    /// The backup is malformed, or does not match the pin count or checksum in its trailer.
+    #[error("the backup is damaged: {0}")]
+    Damaged(String),
+    /// The backup has a format version that this release cannot read.
+    #[error(
+        "the backup has format {0}, and this program reads format {VERSION}; use a newer release"
+    )]
+    Version(u64),
+}
+
+/// Information about a verified backup.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Summary {
+    /// Number of pins in the backup.
+    pub n_pins: u64,
+    /// Explains why the backup may lack pins. Empty if there is no such warning.
+    pub warning: String,
+}
+
+/// Verifies a backup line by line.
+#[derive(Default)]
+pub struct Verifier {
+    totals: Totals,
+    header: Option<Header>,
+    has_ended: bool,
+}
+
+impl Verifier {
+    /// Checks the next line, given without its line feed. Returns `true` if the line holds a pin.
+    pub fn check(&mut self, line: &[u8]) -> Result<bool, Error> {
+        if self.has_ended {
+            return Err(Error::Damaged("more text follows its last line".into()));
+        }
+        if self.header.is_none() {
+            let header: Header = parse(line, "first")?;
+            if header.ipfs_cluster_backup != VERSION {
+                return Err(Error::Version(header.ipfs_cluster_backup));
+            }
+            self.header = Some(header);
+            self.totals.add(line);
+            return Ok(false);
+        }
+        if !line.starts_with(TRAILER) {
+            self.totals.add(line);
+            self.totals.n_pins += 1;
+            return Ok(true);
+        }
+        let written: Trailer = parse(line, "last")?;
+        let found: _ = self.totals.trailer();
+        if written.pins != found.pins {
+            return Err(Error::Damaged(format!(
+                "it has {} pins instead of {}",
+                found.pins, written.pins
+            )));
+        }
+        if written.sha256 != found.sha256 {
+            return Err(Error::Damaged(
+                "its content does not match its checksum".into(),
+            ));
+        }
+        self.has_ended = true;
+        Ok(false)
+    }
+
+    /// Checks that the backup is complete. Call this after the last line.
+    pub fn finish(&self) -> Result<Summary, Error> {
+        let n_pins = self.totals.n_pins;
+        let header = self
+            .header
+            .as_ref()
+            .filter(|_| self.has_ended)
+            .ok_or(Error::Incomplete(n_pins))?;
+        Ok(Summary {
+            n_pins,
+            warning: header.warning.clone(),
+        })
+    }
+}
+
+/// Returns whether pins could be lost if an empty pinset replaced the file at `path`. That is so
+/// for every regular file that is neither empty nor a complete backup without pins. Performs
+/// blocking I/O.
+pub fn may_hold_pins(path: &Path) -> bool {
+    let Some(n_bytes) = path
+        .metadata()
+        .ok()
+        .filter(|file| file.is_file())
+        .map(|file| file.len())
+    else {
+        return false;
+    };
+    let mut bytes = Vec::new();
+    if n_bytes > MAX_EMPTY_BYTES
+        || File::open(path)
+            .and_then(|file| file.take(MAX_EMPTY_BYTES).read_to_end(&mut bytes))
+            .is_err()
+    {
+        return n_bytes > 0;
+    }
+    let text = bytes.trim_ascii();
+    let mut verifier = Verifier::default();
+    let has_no_pins = text
+        .split(|byte| *byte == b'\n')
+        .all(|line| matches!(verifier.check(line), Ok(false)));
+    !(text.is_empty() || has_no_pins && verifier.finish().is_ok())
+}
+
+fn parse<'a, T: Deserialize<'a>>(line: &'a [u8], which: &str) -> Result<T, Error> {
+    serde_json::from_slice(line)
+        .map_err(|cause| Error::Damaged(format!("its {which} line cannot be read: {cause}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn backup_of(pins: &[Pin]) -> Vec<u8> {
+        let (mut encoder, header) =
+            Encoder::begin(PeerId::random(), Time::now(), String::new()).unwrap();
+        let mut lines = vec![header];
+        lines.extend(pins.iter().map(|pin| encoder.pin(pin).unwrap()));
+        lines.push(encoder.finish().unwrap());
+        lines
+            .iter()
+            .flat_map(|line| [line.as_bytes(), b"\n"].concat())
+            .collect()
+    }
+
+    #[test]
+    fn only_empty_files_and_complete_empty_backups_hold_no_pins() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("pins.backup");
+        assert!(!may_hold_pins(&path) && !may_hold_pins(directory.path()));
+        let pin = Pin::new(
+            "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq"
+                .parse()
+                .unwrap(),
+        );
+        let empty = backup_of(&[]);
+        let header = empty.split(|byte| *byte == b'\n').next().unwrap().to_vec();
+        for (content, expected) in [
+            (Vec::new(), false),
+            (empty, false),
+            (header, true),
+            (backup_of(&[pin]), true),
+            (b"{\"cid\":\"x\"}\n".to_vec(), true),
+            (vec![b'x'; 1 << 17], true),
+        ] {
+            std::fs::write(&path, &content).unwrap();
+            assert_eq!(may_hold_pins(&path), expected, "{} bytes", content.len());
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! The HTTP headers and values with which Rust peers and clients recognise each other.
+
+use http::HeaderName;
+
+/// The request header with which the peer of an upper cluster identifies itself. Its value is the
+/// peer's ID. Earlier releases send `true`.
+pub const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-cluster");
+
+/// The response header of `pin/ls?cluster-status=true`. It tells an upper cluster that `pin/add`
+/// records it as an owner of the pin and does not reset the options of an existing pin.
+pub const MERGES_PINS: HeaderName = HeaderName::from_static("x-cluster-merges-pins");
+
+/// The end of the multipart boundary with which a peer of ipfs-cluster-rs imports and pins the
+/// roots of an upload.
+pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";
+
+/// The preference (RFC 7240) that an older Rust peer needs to list the roots of sharded pins in
+/// `GET /pins`.
+pub const PREFERS_SHARDED: &str = "sharded-pins";

@@ -1,0 +1,130 @@
+//! Tests of how claims are stored in a pin.
+
+use super::*;
+use crate::go::query::Query;
+use crate::model::Cid;
+use crate::testing::chance::Chance;
+use crate::testing::samples::peer;
+
+fn options(query: &str) -> PinOptions {
+    PinOptions::from_query(&Query::parse(query)).unwrap()
+}
+
+fn pin_of(claims: &[Claim]) -> Pin {
+    let mut pin = Pin::new(Cid::default());
+    pin.set_claims(claims.to_vec());
+    pin
+}
+
+#[test]
+fn pin_has_the_highest_replication_and_the_latest_expiry_of_its_claims() {
+    let ci = Claim::new(
+        Party::secret("ci"),
+        options("name=b&replication=3&expire-at=2090-01-01T00:00:00Z"),
+    );
+    let users = Claim::new(
+        Party::users(),
+        options("name=a&meta-k=v&replication-min=1&replication-max=4"),
+    );
+    let pin = pin_of(&[ci.clone(), users.clone()]);
+    assert_eq!(
+        (pin.options.factors(), pin.options.name.as_str()),
+        ((3, 4), "a")
+    );
+    assert!(pin.options.expire_at.is_zero());
+    assert_eq!(
+        pin_of(&pin.claims()[1..]).options.expire_at,
+        ci.options.expire_at
+    );
+    let alone = pin_of(&pin.claims()[..1]);
+    assert_eq!(
+        alone.options.to_query().encode(),
+        users.options.to_query().encode()
+    );
+}
+
+#[test]
+fn marks_of_the_last_release_are_claims_and_only_the_users_expire() {
+    let marks = format!(
+        "meta-pinned-for:user=true&meta-pinned-for:cluster/{}=true",
+        peer(1)
+    );
+    let pin = Pin::with_options(
+        Cid::default(),
+        options(&format!("{marks}&replication=2&expire-in=1h")),
+    );
+    let [users, upper] = &pin.claims()[..] else {
+        panic!("{:?}", pin.claims())
+    };
+    assert_eq!(
+        (&users.party, &upper.party),
+        (&Party::users(), &Party::upper_cluster(peer(1)))
+    );
+    assert_eq!(
+        (users.options.expire_at, upper.options.expire_at),
+        (pin.options.expire_at, Time::ZERO)
+    );
+}
+
+#[test]
+fn edit_by_a_peer_that_does_not_know_claims_changes_the_lead_claim() {
+    let claim = |party| Claim::new(party, options("replication=2"));
+    let mut pin = pin_of(&[claim(Party::secret("ci")), claim(Party::users())]);
+    pin.options.set_factors((3, 3));
+    assert_eq!(
+        pin.claims().iter().map(Claim::factors).collect::<Vec<_>>(),
+        [(3, 3), (2, 2)]
+    );
+}
+
+#[test]
+fn random_claims_survive_a_round_trip_and_any_mark_can_be_read() {
+    let mut chance = Chance::new(52);
+    let texts = [
+        "",
+        "true",
+        "{}",
+        "{\"name\":null}",
+        "{\"expires\":9223372036854775807}",
+        "a/é\"",
+        "[1]",
+    ];
+    for _ in 0..2000 {
+        let mut claims = Vec::new();
+        for party in [
+            Party::secret("a/b"),
+            Party::users(),
+            Party::upper_cluster(peer(1)),
+            Party::upload(1),
+        ] {
+            let mut claim = Claim::new(party, PinOptions::default());
+            claim
+                .options
+                .set_factors([(-1, -1), (1, 3), (2, 2)][chance.below(3)]);
+            claim.options.expire_at =
+                [Time::ZERO, Time::from_unix(9, 0), Time::from_unix(7, 0)][chance.below(3)];
+            claim.options.name = texts[chance.below(texts.len())].to_owned();
+            claim.options.metadata =
+                Some([("k".to_owned(), texts[chance.below(texts.len())].to_owned())].into());
+            claims.extend(Some(claim).filter(|_| claims.is_empty() || chance.below(2) == 0));
+        }
+        let mut pin = pin_of(&claims);
+        let read = pin.claims();
+        assert_eq!(read.len(), claims.len());
+        assert!(
+            claims
+                .iter()
+                .all(|claim| read.iter().any(|other| other.is_same(claim))),
+            "{claims:?} {read:?}"
+        );
+        for value in pin
+            .options
+            .metadata
+            .iter_mut()
+            .flat_map(BTreeMap::values_mut)
+        {
+            *value = texts[chance.below(texts.len())].to_owned();
+        }
+        assert_eq!(pin_of(&pin.claims()).claims().len(), claims.len());
+    }
+}

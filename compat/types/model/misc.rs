@@ -1,0 +1,151 @@
+//! Small API types: version, bandwidth, garbage collection, repository size and blocks.
+
+use std::collections::BTreeMap;
+
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::cid::{CidJson, deserialize_cid};
+use super::peer::{PeerJson, deserialize_some_peer};
+use super::{Cid, PeerId};
+
+/// Deserialises a field, mapping `null` to the default value as Go does.
+pub(super) fn or_default<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+}
+
+/// The version that a peer reports.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// The version number, such as `1.1.6`.
+    #[serde(default, deserialize_with = "or_default")]
+    pub version: String,
+}
+
+/// Network traffic of one libp2p protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Bandwidth {
+    /// Total bytes received.
+    pub total_in: i64,
+    /// Total bytes sent.
+    pub total_out: i64,
+    /// Bytes received per second.
+    pub rate_in: f64,
+    /// Bytes sent per second.
+    pub rate_out: f64,
+}
+
+/// Network traffic by libp2p protocol ID.
+pub type Bandwidths = BTreeMap<String, Bandwidth>;
+
+/// One result of a garbage collection: a removed block or an error.
+#[derive(Debug, Clone, Deserialize)]
+pub struct RepoGcKey {
+    /// CID of the removed block. `None` is JSON `null`.
+    #[serde(default, deserialize_with = "deserialize_cid")]
+    pub key: Option<Cid>,
+    /// The error message, if a block could not be removed.
+    #[serde(default, deserialize_with = "or_default")]
+    pub error: String,
+}
+
+/// The result of garbage collection on one peer's IPFS daemon.
+#[derive(Debug, Clone, Deserialize)]
+pub struct RepoGc {
+    /// ID of the peer.
+    #[serde(deserialize_with = "deserialize_some_peer")]
+    pub peer: PeerId,
+    /// Name of the peer.
+    #[serde(default, deserialize_with = "or_default")]
+    pub peername: String,
+    /// The removed blocks and per-block errors. `None` is JSON `null`.
+    #[serde(default)]
+    pub keys: Option<Vec<RepoGcKey>>,
+    /// The error message, if the entire garbage collection failed.
+    #[serde(default, deserialize_with = "or_default")]
+    pub error: String,
+}
+
+/// The results of garbage collection across the cluster.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct GlobalRepoGc {
+    /// The result on each peer, keyed by peer ID.
+    #[serde(default, deserialize_with = "or_default")]
+    pub peer_map: BTreeMap<String, RepoGc>,
+}
+
+/// The size of an IPFS repository.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct IpfsRepoStat {
+    /// Used space in bytes.
+    pub repo_size: u64,
+    /// Size limit in bytes. `u64::MAX` means no limit.
+    pub storage_max: u64,
+}
+
+/// An IPLD block to be stored in an IPFS daemon.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Block {
+    /// CID of the block.
+    pub cid: Cid,
+    /// Content of the block.
+    pub data: bytes::Bytes,
+    /// Whether the block is redundant: it is a duplicate, or it is sent only to match the Go
+    /// implementation. The IPFS daemon need not confirm that it stored such a block.
+    pub is_spare: bool,
+}
+
+impl Serialize for RepoGcKey {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut out = serializer.serialize_struct("IPFSRepoGC", 2)?;
+        out.serialize_field("key", &CidJson(self.key.as_ref()))?;
+        if !self.error.is_empty() {
+            out.serialize_field("error", &self.error)?;
+        }
+        out.end()
+    }
+}
+
+impl Serialize for RepoGc {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut out = serializer.serialize_struct("RepoGC", 4)?;
+        out.serialize_field("peer", &PeerJson(Some(&self.peer)))?;
+        out.serialize_field("peername", &self.peername)?;
+        out.serialize_field("keys", &self.keys)?;
+        if !self.error.is_empty() {
+            out.serialize_field("error", &self.error)?;
+        }
+        out.end()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::go::json;
+    use crate::model::Alert;
+
+    fn round_trip<T: Serialize + serde::de::DeserializeOwned>(text: &str) {
+        match serde_json::from_str::<T>(text) {
+            Ok(value) => assert_eq!(json::to_string(&value), text),
+            Err(error) => panic!("{text}: {error}"),
+        }
+    }
+
+    #[test]
+    fn go_json_round_trips() {
+        round_trip::<Version>(r#"{"version":"1.1.6"}"#);
+        round_trip::<Vec<Alert>>(
+            r#"[{"name":"ping","peer":"QmUZ13osndQ5uL4tPWHXe3iBgBgq9gfewcBMSCAuMBsDJ6","value":"","expire":1795230959632083170,"valid":true,"weight":0,"partitionable":false,"received_at":1795230929632083270,"triggered_at":"2026-11-21T03:16:29.632083331Z"}]"#,
+        );
+        round_trip::<Bandwidths>(
+            r#"{"":{"total_in":0,"total_out":0,"rate_in":0,"rate_out":1e-7},"protocol1":{"total_in":10,"total_out":20,"rate_in":1,"rate_out":2.5}}"#,
+        );
+        round_trip::<GlobalRepoGc>(
+            r#"{"peer_map":{"12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M":{"peer":"12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M","peername":"cluster0","keys":[{"key":"QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq"},{"key":null,"error":"no link by that name"}],"error":"x"}}}"#,
+        );
+    }
+}

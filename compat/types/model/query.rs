@@ -1,0 +1,669 @@
+//! Pinset queries: filters, sort order and keyset pagination.
+//!
+//! In each sort order a pin has a sort key, which is the sorted value followed by the CID. A cursor
+//! holds the sort key of the last pin of a page, and the next page starts after that key, so
+//! concurrent writes do not shift pages. A checksum ties each cursor to the query that produced it.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use sha2::{Digest, Sha256};
+
+use super::{Cid, FirstPage, GlobalPinInfo, PeerId, Pin, PinTypes, excerpt, parse_peer_id};
+use crate::go::query::Query;
+use crate::go::quote::quote;
+use crate::go::time::Time;
+
+/// Maximum number of pins in one page.
+pub const MAX_PAGE_PINS: usize = 10_000;
+
+/// Prefix of the query parameters that filter by metadata.
+const META: &str = "meta-";
+
+/// Length of the checksum that ties a cursor to its query.
+const CHECKSUM_BYTES: usize = 6;
+
+/// Number of leading bytes of a name or metadata entry that are significant for sorting.
+const MAX_TEXT_BYTES: usize = 255;
+
+/// Size of a time in a sort key. Five bytes of Unix seconds last for 34,000 years.
+const TIME_BYTES: usize = 5;
+
+/// The parameters, apart from `meta-*`, that turn a plain listing into a query.
+const KEYS: [&str; 10] = [
+    "name",
+    "match",
+    "text",
+    "peer",
+    "everywhere",
+    "after",
+    "before",
+    "sort",
+    "limit",
+    "cursor",
+];
+
+/// How [`PinQuery::name`] is compared with pin names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum NameMatch {
+    /// The name equals the text.
+    #[default]
+    Exact,
+    /// The name equals the text, ignoring case.
+    Iexact,
+    /// The name contains the text.
+    Partial,
+    /// The name contains the text, ignoring case.
+    Ipartial,
+    /// The name starts with the text.
+    Prefix,
+    /// The name starts with the text, ignoring case.
+    Iprefix,
+}
+
+impl NameMatch {
+    const NAMES: [(Self, &str); 6] = [
+        (Self::Exact, "exact"),
+        (Self::Iexact, "iexact"),
+        (Self::Partial, "partial"),
+        (Self::Ipartial, "ipartial"),
+        (Self::Prefix, "prefix"),
+        (Self::Iprefix, "iprefix"),
+    ];
+
+    /// Returns whether `name` matches the search text `wanted`.
+    pub fn holds(self, name: &str, wanted: &str) -> bool {
+        match self {
+            Self::Exact => name == wanted,
+            Self::Iexact => name.chars().map(folded).eq(wanted.chars().map(folded)),
+            Self::Partial => name.contains(wanted),
+            Self::Ipartial => fold(name).contains(&fold(wanted)),
+            Self::Prefix => name.starts_with(wanted),
+            Self::Iprefix => fold(name).starts_with(&fold(wanted)),
+        }
+    }
+
+    /// Returns whether this is a substring or prefix match.
+    pub const fn is_partial(self) -> bool {
+        !matches!(self, Self::Exact | Self::Iexact)
+    }
+
+    /// Returns whether this is a prefix match.
+    pub const fn is_prefix(self) -> bool {
+        matches!(self, Self::Prefix | Self::Iprefix)
+    }
+}
+
+/// The sort order of a query. Pins that lack the sorted field (a name or an expiry time) are
+/// omitted from the results.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum PinSort {
+    /// Sort by CID, which is the storage order of the pinset.
+    #[default]
+    Cid,
+    /// Sort by name, ignoring case.
+    Name,
+    /// Sort by the time at which the pin was last written.
+    Created,
+    /// Sort by expiry time.
+    Expires,
+}
+
+impl PinSort {
+    const NAMES: [(Self, &str); 4] = [
+        (Self::Cid, "cid"),
+        (Self::Name, "name"),
+        (Self::Created, "created"),
+        (Self::Expires, "expires"),
+    ];
+
+    /// Returns the encoded value that `pin` is sorted by, or `None` if the pin lacks the field.
+    pub fn value(self, pin: &Pin) -> Option<Vec<u8>> {
+        match self {
+            Self::Cid => Some(Vec::new()),
+            Self::Name => (!pin.options.name.is_empty()).then(|| sorted_text(&pin.options.name)),
+            Self::Created => Some(sorted_time(pin.timestamp).to_vec()),
+            Self::Expires => expires(pin).then(|| sorted_time(pin.options.expire_at).to_vec()),
+        }
+    }
+
+    /// Returns the sort key of `pin`, or `None` if the pin lacks the sorted field.
+    pub fn place(self, pin: &Pin) -> Option<Vec<u8>> {
+        self.value(pin).map(|value| place(value, &pin.cid))
+    }
+}
+
+/// Builds a sort key from an encoded value, a zero byte and the CID in base32.
+pub fn place(mut value: Vec<u8>, cid: &Cid) -> Vec<u8> {
+    value.push(0);
+    value.extend_from_slice(
+        multibase::Base::Base32Upper
+            .encode(cid.to_bytes())
+            .as_bytes(),
+    );
+    value
+}
+
+/// Returns whether a CID starts with `text`, or matches an abbreviation such as `QmZULk…FLiXEN`.
+pub fn cid_begins(cid: &Cid, text: &str) -> bool {
+    let cid = cid.to_string();
+    match text.split_once('…') {
+        Some((start, end)) => cid.starts_with(start) && cid.ends_with(end),
+        None => cid.starts_with(text),
+    }
+}
+
+/// Returns whether the pin has an expiry time.
+pub fn expires(pin: &Pin) -> bool {
+    let at = pin.options.expire_at;
+    !at.is_zero() && at != Time::from_unix(0, 0)
+}
+
+/// Encodes text for sorting: case-folded and truncated to the 255 bytes that the index stores.
+pub fn sorted_text(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(text.len().min(MAX_TEXT_BYTES));
+    let mut letter_bytes = [0; 4];
+    for letter in text.chars() {
+        // A zero byte terminates the value in a sort key, so it must not occur in the text.
+        let letter = if letter == '\0' {
+            '\u{1}'
+        } else {
+            folded(letter)
+        };
+        bytes.extend_from_slice(letter.encode_utf8(&mut letter_bytes).as_bytes());
+        if bytes.len() >= MAX_TEXT_BYTES {
+            bytes.truncate(MAX_TEXT_BYTES);
+            break;
+        }
+    }
+    bytes
+}
+
+/// Returns whether a result of [`sorted_text`] may have been truncated.
+pub const fn is_cut(sorted: &[u8]) -> bool {
+    sorted.len() == MAX_TEXT_BYTES
+}
+
+/// Encodes a time for sorting, as big-endian Unix seconds.
+pub fn sorted_time(time: Time) -> [u8; TIME_BYTES] {
+    let seconds = if time.is_zero() {
+        0
+    } else {
+        time.unix().clamp(0, (1 << (8 * TIME_BYTES)) - 1)
+    };
+    let [_, _, _, rest @ ..] = seconds.to_be_bytes();
+    rest
+}
+
+/// Applies simple Unicode case folding to one character, like Go's `strings.EqualFold`.
+pub fn folded(letter: char) -> char {
+    fn single(mut letters: impl Iterator<Item = char>, otherwise: char) -> char {
+        match (letters.next(), letters.next()) {
+            (Some(letter), None) => letter,
+            _ => otherwise,
+        }
+    }
+    if letter.is_ascii() {
+        return letter.to_ascii_lowercase();
+    }
+    // The dotless i must not fold to `i`, although its upper case is `I`.
+    if letter == 'ı' {
+        return letter;
+    }
+    let upper = single(letter.to_uppercase(), letter);
+    single(upper.to_lowercase(), upper)
+}
+
+fn fold(text: &str) -> String {
+    text.chars().map(folded).collect()
+}
+
+/// A pinset query: filters, sort order and page position. A pin must match all filters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PinQuery {
+    /// The pin types to include.
+    pub types: PinTypes,
+    /// The name to search for, compared according to `matching`. Empty matches any name.
+    pub name: String,
+    /// How `name` is compared with pin names.
+    pub matching: NameMatch,
+    /// Free-text search: a case-insensitive substring of the name or of a metadata key or value, or
+    /// a prefix of the CID. A peer also searches the [file names](super::FileInfo). Empty matches
+    /// any pin.
+    pub text: String,
+    /// Key-value pairs that the pin's metadata must contain.
+    pub metadata: BTreeMap<String, String>,
+    /// A peer that the pin must be allocated to. Pins that are replicated everywhere have no
+    /// allocations and never match.
+    pub peer: Option<PeerId>,
+    /// Whether to include only pins that are replicated everywhere.
+    pub is_everywhere: bool,
+    /// Include only pins written at or after this time. The zero time means no bound.
+    pub after: Time,
+    /// Include only pins written before this time. The zero time means no bound.
+    pub before: Time,
+    /// The sort order. With `None`, the order depends on the filters; see [`PinQuery::order`].
+    pub sort: Option<PinSort>,
+    /// Whether to sort in descending order.
+    pub is_descending: bool,
+    /// Page size. With `None`, the REST API returns all matching pins.
+    pub limit: Option<usize>,
+    /// [`Page::next`] of the previous page, or empty for the first page.
+    pub cursor: String,
+}
+
+impl Default for PinQuery {
+    fn default() -> Self {
+        Self {
+            types: PinTypes::ALL,
+            name: String::new(),
+            matching: NameMatch::Exact,
+            text: String::new(),
+            metadata: BTreeMap::new(),
+            peer: None,
+            is_everywhere: false,
+            after: Time::ZERO,
+            before: Time::ZERO,
+            sort: None,
+            is_descending: false,
+            limit: None,
+            cursor: String::new(),
+        }
+    }
+}
+
+/// One page of query results.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Page<T> {
+    /// The items of this page. There may be fewer than the limit.
+    pub items: Vec<T>,
+    /// Cursor of the next page. If it is set, more items may follow, even if this page is short or
+    /// empty.
+    pub next: Option<String>,
+}
+
+impl PinQuery {
+    /// Parses query parameters. Returns `None` if none of them belongs to a pinset query.
+    pub fn from_query(query: &Query) -> Result<Option<Self>, String> {
+        let is_query_key = |key: &str| KEYS.contains(&key) || key.starts_with(META);
+        // Empty parameters are ignored, except for `meta-*`, which can search for an empty value.
+        let is_set = |key: &str, value: &str| {
+            is_query_key(key) && (!value.is_empty() || key.starts_with(META))
+        };
+        if !query.iter().any(|(key, value)| is_set(key, value)) {
+            return Ok(None);
+        }
+        if query.is_altered(is_query_key) {
+            return Err("the parameters of the query are not UTF-8".into());
+        }
+        let known = |names: &[&str]| names.join(", ");
+        let matching = match query.get("match") {
+            "" => NameMatch::Exact,
+            text => NameMatch::NAMES
+                .iter()
+                .find(|(_, name)| *name == text)
+                .map(|(of, _)| *of)
+                .ok_or_else(|| {
+                    format!(
+                        "invalid match {}: it must be one of {}",
+                        quote(text),
+                        known(&NameMatch::NAMES.map(|n| n.1))
+                    )
+                })?,
+        };
+        let text = query.get("sort");
+        let (is_descending, field) = text
+            .strip_prefix('-')
+            .map_or((false, text), |field| (true, field));
+        let sort = match text {
+            "" => None,
+            _ => Some(PinSort::NAMES.iter().find(|(_, name)| *name == field).map(|(of, _)| *of).ok_or_else(
+                || {
+                    let known = known(&PinSort::NAMES.map(|n| n.1));
+                    format!(
+                        "invalid sort {}: it must be one of {known}, with an optional leading -",
+                        quote(text)
+                    )
+                },
+            )?),
+        };
+        let time = |key: &str| match query.get(key) {
+            "" => Ok(Time::ZERO),
+            text => {
+                // A plain date means midnight UTC at the start of that day.
+                let day = Time::parse_rfc3339(&format!("{text}T00:00:00Z"));
+                let time = day.or_else(|_| Time::parse_rfc3339(text));
+                time.map_err(|_| {
+                    format!(
+                        "invalid {key} {}: it must have the form 2026-01-31 or \
+                         2026-01-31T10:00:00Z",
+                        quote(text)
+                    )
+                })
+            }
+        };
+        let peer = match query.get("peer") {
+            "" => None,
+            text => Some(
+                parse_peer_id(text)
+                    .map_err(|cause| format!("invalid peer {}: {cause}", quote(&excerpt(text))))?,
+            ),
+        };
+        let is_everywhere = match query.get("everywhere") {
+            "" | "false" => false,
+            "true" => true,
+            text => {
+                return Err(format!(
+                    "invalid everywhere {}: it must be true or false",
+                    quote(text)
+                ));
+            }
+        };
+        let limit = match query.get("limit") {
+            "" => None,
+            text => {
+                let limit = text
+                    .parse()
+                    .ok()
+                    .filter(|limit| (1..=MAX_PAGE_PINS).contains(limit));
+                let refused = || {
+                    format!(
+                        "invalid limit {}: it must be a number from 1 to {MAX_PAGE_PINS}",
+                        quote(text)
+                    )
+                };
+                Some(limit.ok_or_else(refused)?)
+            }
+        };
+        let metadata = query.iter().filter_map(|(key, value)| {
+            key.strip_prefix(META)
+                .map(|key| (key.to_owned(), value.to_owned()))
+        });
+        let query = Self {
+            // The pin type filter is parsed here because the cursor's checksum covers it. On
+            // `GET /pins`, `filter` names statuses instead of types, which selects all types.
+            types: PinTypes::parse(query.get("filter")).unwrap_or(PinTypes::ALL),
+            name: query.get("name").to_owned(),
+            matching,
+            text: query.get("text").to_owned(),
+            metadata: metadata.collect(),
+            peer,
+            is_everywhere,
+            after: time("after")?,
+            before: time("before")?,
+            sort,
+            is_descending,
+            limit,
+            cursor: query.get("cursor").to_owned(),
+        };
+        query.position()?;
+        Ok(Some(query))
+    }
+
+    /// Encodes the query for [`PinQuery::from_query`]. `types` is not included.
+    pub fn to_query(&self) -> Query {
+        let mut query = Query::default();
+        let mut set = |key: &str, value: String| {
+            if !value.is_empty() {
+                query.set(key, value);
+            }
+        };
+        set("name", self.name.clone());
+        if self.matching != NameMatch::Exact {
+            let name = NameMatch::NAMES.iter().find(|(of, _)| *of == self.matching);
+            set("match", name.map_or("", |(_, name)| name).to_owned());
+        }
+        set("text", self.text.clone());
+        set(
+            "peer",
+            self.peer.map(|peer| peer.to_string()).unwrap_or_default(),
+        );
+        set(
+            "everywhere",
+            if self.is_everywhere {
+                "true".to_owned()
+            } else {
+                String::new()
+            },
+        );
+        for (key, time) in [("after", self.after), ("before", self.before)] {
+            set(
+                key,
+                if time.is_zero() {
+                    String::new()
+                } else {
+                    time.to_string()
+                },
+            );
+        }
+        if let Some(sort) = self.sort {
+            let name = PinSort::NAMES
+                .iter()
+                .find(|(of, _)| *of == sort)
+                .map_or("", |(_, name)| name);
+            set(
+                "sort",
+                format!("{}{name}", if self.is_descending { "-" } else { "" }),
+            );
+        }
+        set(
+            "limit",
+            self.limit
+                .map(|limit| limit.to_string())
+                .unwrap_or_default(),
+        );
+        set("cursor", self.cursor.clone());
+        for (key, value) in &self.metadata {
+            query.set(format!("{META}{key}"), value.clone());
+        }
+        query
+    }
+
+    /// Returns the effective sort order: `sort` if set, otherwise the order of the index that
+    /// serves the filters.
+    pub fn order(&self) -> PinSort {
+        let has_time_bound = !self.after.is_zero() || !self.before.is_zero();
+        match self.sort {
+            Some(sort) => sort,
+            // An exact-value filter is served by an index in which entries with the same value are
+            // ordered by CID.
+            None if self.finds_by_value() => PinSort::Cid,
+            None if !self.name.is_empty() => PinSort::Name,
+            None if has_time_bound => PinSort::Created,
+            None => PinSort::Cid,
+        }
+    }
+
+    /// Returns whether a filter selects by one exact value: a full name, a peer, "everywhere" or a
+    /// metadata pair.
+    pub fn finds_by_value(&self) -> bool {
+        let has_name = !self.name.is_empty() && !self.matching.is_partial();
+        let has_peer = self.peer.is_some() || self.is_everywhere;
+        has_name || has_peer || !self.metadata.is_empty()
+    }
+
+    /// Returns whether `pin` matches all filters.
+    pub fn matches(&self, pin: &Pin) -> bool {
+        self.matches_without_text(pin)
+            && self.has_text(
+                Some(&pin.cid),
+                &pin.options.name,
+                pin.options.metadata.as_ref(),
+            )
+    }
+
+    pub(super) fn matches_without_text(&self, pin: &Pin) -> bool {
+        let options = &pin.options;
+        self.types.matches(pin.pin_type)
+            && self.holds(
+                &options.name,
+                options.metadata.as_ref(),
+                pin.allocations.as_deref(),
+                pin.timestamp,
+            )
+    }
+
+    /// Returns whether a pin status matches all filters except `types`, which a status does not
+    /// include.
+    pub fn matches_info(&self, info: &GlobalPinInfo) -> bool {
+        self.has_text(info.cid.as_ref(), &info.name, info.metadata.as_ref())
+            && self.holds(
+                &info.name,
+                info.metadata.as_ref(),
+                info.allocations.as_deref(),
+                info.created,
+            )
+    }
+
+    /// Returns whether `text` contains `part`, ignoring case.
+    pub fn has_part(text: &str, part: &str) -> bool {
+        NameMatch::Ipartial.holds(text, part)
+    }
+
+    fn has_text(
+        &self,
+        cid: Option<&Cid>,
+        name: &str,
+        metadata: Option<&BTreeMap<String, String>>,
+    ) -> bool {
+        let has = |text: &str| Self::has_part(text, &self.text);
+        self.text.is_empty()
+            || has(name)
+            || metadata
+                .into_iter()
+                .flatten()
+                .any(|(key, value)| (has(key) || has(value)) && !super::is_reserved(key, value))
+            || cid.is_some_and(|cid| cid_begins(cid, &self.text))
+    }
+
+    fn holds(
+        &self,
+        name: &str,
+        metadata: Option<&BTreeMap<String, String>>,
+        allocations: Option<&[PeerId]>,
+        written_at: Time,
+    ) -> bool {
+        let value = |key: &String| metadata.and_then(|pairs| pairs.get(key));
+        (self.after.is_zero() || written_at >= self.after)
+            && (self.before.is_zero() || written_at < self.before)
+            && self
+                .peer
+                .is_none_or(|peer| allocations.is_some_and(|peers| peers.contains(&peer)))
+            && (!self.is_everywhere || allocations.is_none_or(<[PeerId]>::is_empty))
+            && (self.name.is_empty() || self.matching.holds(name, &self.name))
+            && self
+                .metadata
+                .iter()
+                .all(|(key, wanted)| value(key) == Some(wanted))
+    }
+
+    /// Returns the cursor for the page that starts after the sort key `place`.
+    pub fn cursor_at(&self, place: &[u8]) -> String {
+        let mut bytes = self.checksum(place).to_vec();
+        bytes.extend_from_slice(place);
+        URL_SAFE_NO_PAD.encode(bytes)
+    }
+
+    /// Returns the sort key in the cursor, or `None` if the cursor is empty. Fails if it belongs to
+    /// another query.
+    pub fn position(&self) -> Result<Option<Vec<u8>>, String> {
+        if self.cursor.is_empty() {
+            return Ok(None);
+        }
+        let bytes = URL_SAFE_NO_PAD.decode(&self.cursor).ok();
+        let place = bytes.as_deref().and_then(|bytes| {
+            let (checksum, place) = bytes.split_first_chunk::<CHECKSUM_BYTES>()?;
+            (*checksum == self.checksum(place)).then(|| place.to_vec())
+        });
+        let refused = || {
+            format!(
+                "invalid cursor {}: it does not belong to this query",
+                quote(&self.cursor)
+            )
+        };
+        place.map(Some).ok_or_else(refused)
+    }
+
+    fn checksum(&self, place: &[u8]) -> [u8; CHECKSUM_BYTES] {
+        let query = Self {
+            limit: None,
+            cursor: String::new(),
+            ..self.clone()
+        };
+        let text = format!("{} {}", query.types, query.to_query().encode());
+        let hash = Sha256::new()
+            .chain_update(text)
+            .chain_update([0])
+            .chain_update(place)
+            .finalize();
+        let mut checksum = [0; CHECKSUM_BYTES];
+        checksum.copy_from_slice(&hash[..CHECKSUM_BYTES]);
+        checksum
+    }
+}
+
+/// Selects one page of a query's results from unordered pins, holding only that page in memory.
+pub struct Shortlist<'q> {
+    query: &'q PinQuery,
+    order: PinSort,
+    start_after: Option<Vec<u8>>,
+    found: FirstPage<Vec<u8>, Pin>,
+}
+
+impl<'q> Shortlist<'q> {
+    /// Creates an empty selection. Fails if the query's cursor is invalid.
+    pub fn new(query: &'q PinQuery) -> Result<Self, String> {
+        let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
+        let order = query.order();
+        let start_after = query.position()?;
+        Ok(Self {
+            query,
+            order,
+            start_after,
+            found: FirstPage::new(limit, query.is_descending),
+        })
+    }
+
+    /// Adds `pin` to the page if it matches the query, sorts after the cursor and is among the
+    /// first such pins seen so far that fit into a page.
+    pub fn push(&mut self, pin: Pin) {
+        if self.query.matches(&pin) {
+            self.push_matching(pin);
+        }
+    }
+
+    /// Like [`Shortlist::push`], for a pin that is known to match.
+    pub fn push_matching(&mut self, pin: Pin) {
+        let Some(place) = self.order.place(&pin) else {
+            return;
+        };
+        let is_descending = self.query.is_descending;
+        let is_after = |known: &Vec<u8>| {
+            if is_descending {
+                place < *known
+            } else {
+                place > *known
+            }
+        };
+        if !self.start_after.as_ref().is_none_or(is_after) {
+            return;
+        }
+        let n_excess_bytes = pin.excess_bytes();
+        self.found.push(place, pin, n_excess_bytes);
+    }
+
+    /// Returns the selected page.
+    pub fn finish(self) -> Page<Pin> {
+        let has_more = self.found.has_more();
+        let found = self.found.into_sorted();
+        let next = found
+            .last()
+            .filter(|_| has_more)
+            .map(|(place, _)| self.query.cursor_at(place));
+        Page {
+            items: found.into_iter().map(|(_, pin)| pin).collect(),
+            next,
+        }
+    }
+}
