@@ -149,7 +149,7 @@ impl RestClient {
         for host in all {
             match host {
                 Host::Multiaddr(address) => {
-                    endpoints.extend(Endpoint::resolve(&address, &transports).await?)
+                    endpoints.extend(Endpoint::resolve(&address, &transports).await?);
                 }
                 Host::Url(url, tls) => endpoints.push(Endpoint::of_url(&url, tls)?),
             }

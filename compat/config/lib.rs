@@ -295,7 +295,7 @@ impl Config {
         let mut config = Self::absent(config_dir);
         match document.cluster {
             Some(json) => {
-                section::load(&mut config.cluster, json, config_dir).map_err(Error::Value)?
+                section::load(&mut config.cluster, json, config_dir).map_err(Error::Value)?;
             }
             None => {
                 if let Some(key) = file::flat_key(&json) {

@@ -613,7 +613,7 @@ fn identities_load_or_fail_as_in_go() {
                 );
             }
             (Err(actual), Some(expected)) => {
-                assert_eq!(without_position(&actual), expected, "{shown}")
+                assert_eq!(without_position(&actual), expected, "{shown}");
             }
         }
     }

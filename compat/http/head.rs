@@ -287,7 +287,7 @@ fn check_target(method: &[u8], target: &[u8]) -> Result<(), HeadError> {
     while let Some(percent) = rest.iter().position(|byte| *byte == b'%') {
         match &rest[percent + 1..] {
             [high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
-                rest = &rest[percent + 3..]
+                rest = &rest[percent + 3..];
             }
             _ => return Err(BAD_REQUEST),
         }

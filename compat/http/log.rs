@@ -111,13 +111,13 @@ impl Sink {
                 debug!(target: "restapilog", multiline = true, "{line}");
             }
             Self::Facility(Facility::RestApi) => {
-                info!(target: "restapilog", multiline = true, "{line}")
+                info!(target: "restapilog", multiline = true, "{line}");
             }
             Self::Facility(Facility::PinSvc) => {
-                info!(target: "pinsvcapilog", multiline = true, "{line}")
+                info!(target: "pinsvcapilog", multiline = true, "{line}");
             }
             Self::Facility(Facility::Proxy) => {
-                info!(target: "ipfsproxylog", multiline = true, "{line}")
+                info!(target: "ipfsproxylog", multiline = true, "{line}");
             }
         }
     }

@@ -495,7 +495,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
                     }
                 }
                 Input::Sized(_) | Input::Chunked(_) if !this.buffer.is_empty() => {
-                    this.take_buffered_body()
+                    this.take_buffered_body();
                 }
                 Input::Raw if !this.buffer.is_empty() => this.ready = this.buffer.len(),
                 Input::Sized(_) | Input::Chunked(_) | Input::Raw => return this.poll_body(cx, out),

@@ -199,7 +199,7 @@ impl Verifier {
             return Ok(true);
         }
         let written: Trailer = parse(line, "last")?;
-        let found: _ = self.totals.trailer();
+        let found = self.totals.trailer();
         if written.pins != found.pins {
             return Err(Error::Damaged(format!(
                 "it has {} pins instead of {}",

@@ -182,9 +182,9 @@ mod tests {
             let mut file = AtomicFile::create(&link).unwrap();
             file.write_all(b"new").and_then(|()| file.flush()).unwrap();
             if commits {
-                file.commit().unwrap()
+                file.commit().unwrap();
             } else {
-                drop(file)
+                drop(file);
             }
             assert_eq!(fs::read_to_string(&path).unwrap(), expected);
             assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);

@@ -61,9 +61,9 @@ pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
         text.chars()
             .fold(String::with_capacity(text.len() + 8), |mut out, c| {
                 if is_harmful(c) {
-                    out.extend(c.escape_default())
+                    out.extend(c.escape_default());
                 } else {
-                    out.push(c)
+                    out.push(c);
                 }
                 out
             }),

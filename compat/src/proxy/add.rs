@@ -255,7 +255,7 @@ impl Held {
             let (line, is_root) = self.lines.pop_front()?;
             self.n_bytes -= line.len();
             if is_root {
-                self.roots.push(line)
+                self.roots.push(line);
             } else {
                 return Some(line);
             }

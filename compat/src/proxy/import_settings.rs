@@ -45,7 +45,7 @@ impl ImportSettings {
                 keys.join(", ")
             ),
             Err(cause) => {
-                debug!(target: "ipfsproxy", "cannot read the daemon's Import settings: {cause}")
+                debug!(target: "ipfsproxy", "cannot read the daemon's Import settings: {cause}");
             }
         }
     }

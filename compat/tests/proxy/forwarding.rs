@@ -318,7 +318,7 @@ async fn ambiguous_response_framing_is_normalized_or_rejected() {
                     (text(&response), header(&response, "Content-Length")),
                     ("ok", length),
                     "{lines}"
-                )
+                );
             }
             _ => assert!(
                 text(&response).contains("IPFS daemon"),

@@ -164,7 +164,7 @@ fn escape_bytes(bytes: &[u8], query: bool) -> String {
     for &byte in bytes {
         match byte {
             b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                out.push(char::from(byte))
+                out.push(char::from(byte));
             }
             b'$' | b'&' | b'+' | b'=' | b':' | b'@' if !query => out.push(char::from(byte)),
             b' ' if query => out.push('+'),

@@ -161,13 +161,13 @@ fn write_cid(out: &mut Vec<u8>, cid: Option<&Cid>) {
 
 fn write_peers(out: &mut Vec<u8>, peers: Option<&[PeerId]>) {
     write_list(out, peers, |out, peer| {
-        with_peer_text(peer, |text| write_str(out, text))
+        with_peer_text(peer, |text| write_str(out, text));
     });
 }
 
 fn write_addrs(out: &mut Vec<u8>, addrs: Option<&[Multiaddr]>) {
     write_list(out, addrs, |out, addr| {
-        with_addr_text(addr, |text| write_str(out, text))
+        with_addr_text(addr, |text| write_str(out, text));
     });
 }
 

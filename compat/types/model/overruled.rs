@@ -36,7 +36,7 @@ impl Pin {
                     option,
                     party: claim.party.clone(),
                     message,
-                })
+                });
             };
             if !expire_at.is_zero()
                 && (kept_until.is_zero() || kept_until.unix() > expire_at.unix())
