@@ -30,10 +30,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 pub use cluster_types::api::{
-    CONTENT_DENIED, DaemonResponse, Entry, EntryKind, Error, ErrorKind, FetchLimits, FetchProgress,
-    Items, LocalBlocks, MfsWrite, NO_DESTINATION, NO_LEADER, NO_SPACE, NOT_APPLIED, PARTLY_APPLIED,
-    PIN_NOT_FOUND, PREFERS_REASONS, PinRequest, Requester, Result, SpaceRemedy, Upload,
-    is_no_space, no_space_message, split_reason, with_reason,
+    CONTENT_DENIED, Class, DaemonResponse, Entry, EntryKind, Error, ErrorKind, FetchLimits,
+    FetchProgress, Items, LocalBlocks, MfsWrite, NO_DESTINATION, NO_LEADER, NO_SPACE, NOT_APPLIED,
+    PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_REASONS, PinRequest, Requester, Result, SpaceRemedy,
+    Upload, is_no_space, no_space_message, split_reason, with_reason,
 };
 use cluster_types::go::time::Duration;
 use cluster_types::{

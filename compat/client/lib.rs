@@ -18,6 +18,7 @@ mod add;
 mod calls;
 mod content;
 mod dry_run;
+mod failure;
 mod file_info;
 #[cfg(feature = "in-process")]
 mod local;
@@ -46,6 +47,7 @@ use cluster_types::Multiaddr;
 use http::HeaderValue;
 
 pub use self::dry_run::Rehearsal;
+pub use self::failure::TransportFailure;
 pub use self::methods::status_filter;
 pub use self::path::parse_path;
 pub use self::transport::Dialer;

@@ -140,7 +140,7 @@ impl ConnectionLimiter {
         while let Some(ended) = self.tasks.join_next().await {
             log_panic(ended);
         }
-        std::future::pending().await;
+        std::future::pending::<()>().await;
     }
 
     /// Gives the connections a short time to finish, then closes them.

@@ -38,6 +38,20 @@ pub const NOT_MULTIPART: &str = "request Content-Type isn't multipart/form-data"
 /// The error message for a multipart content type without a boundary. (Go: net/http
 /// `ErrMissingBoundary`)
 pub const NO_BOUNDARY: &str = "no multipart boundary param in Content-Type";
+
+/// Returns whether the headers announce a multipart body.
+pub fn is_multipart(headers: &HeaderMap) -> bool {
+    multipart_type(headers).is_some()
+}
+
+fn multipart_type(headers: &HeaderMap) -> Option<media_type::MediaType> {
+    let parsed = media_type::parse(headers.get(CONTENT_TYPE)?.as_bytes()).ok()?;
+    let is_multipart = matches!(
+        &parsed.essence[..],
+        "multipart/form-data" | "multipart/mixed"
+    );
+    is_multipart.then_some(parsed)
+}
 /// The error message for a body that ends before its closing boundary.
 const TRUNCATED: &str = "multipart: NextPart: EOF";
 
@@ -83,17 +97,7 @@ where
     /// Creates a reader for `body` from the request's headers. The error is [`NOT_MULTIPART`] or
     /// [`NO_BOUNDARY`].
     pub fn new(headers: &HeaderMap, body: B) -> std::result::Result<(Self, Started), &'static str> {
-        let content_type = headers
-            .get(CONTENT_TYPE)
-            .map(|value| value.as_bytes())
-            .unwrap_or_default();
-        let parsed = media_type::parse(content_type).map_err(|_| NOT_MULTIPART)?;
-        if !matches!(
-            &parsed.essence[..],
-            "multipart/form-data" | "multipart/mixed"
-        ) {
-            return Err(NOT_MULTIPART);
-        }
+        let parsed = multipart_type(headers).ok_or(NOT_MULTIPART)?;
         let boundary = parsed.param("boundary").ok_or(NO_BOUNDARY)?;
         let dash_boundary = [b"--", boundary].concat();
         let (started, when_started) = oneshot::channel();

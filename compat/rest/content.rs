@@ -6,11 +6,12 @@
 //!   trailers.
 
 use bytes::Bytes;
-use cluster_api::{self as api, CONTENT_DENIED, Items};
+use cluster_api::{self as api, Class, Items};
 use cluster_http::mux;
 use cluster_http::range::{self, ByteRange};
 use cluster_http::relay::{STREAM_END, prefers};
 use cluster_http::respond::{self, Body, Lines, Response};
+use cluster_types::api::phrases::UNKNOWN_FORMAT;
 use cluster_types::go::quote::quote;
 use cluster_types::{ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -89,7 +90,7 @@ async fn answer(call: Call) -> Answer {
         "raw" => (ContentFormat::Raw, BINARY, ".bin"),
         other => {
             let message = format!(
-                "the format must be stat, ls, tar, car, tree or raw, not {}",
+                "{UNKNOWN_FORMAT} stat, ls, tar, car, tree or raw, not {}",
                 quote(other)
             );
             return Err(Failure::bad_request(message));
@@ -254,7 +255,7 @@ fn attachment(mut response: Response, media_type: &'static str, name: &[u8]) -> 
 }
 
 fn failure(error: api::Error) -> Failure {
-    if error.message == CONTENT_DENIED {
+    if error.class() == Class::Denied {
         Failure::gone(error.message)
     } else {
         error.into()

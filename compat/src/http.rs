@@ -2,9 +2,7 @@
 
 pub use cluster_api::server;
 pub use cluster_http::Error;
-pub use cluster_http::{
-    attentive, client, cors, dial, inflate, listen, multipart, mux, range, tls,
-};
+pub use cluster_http::{attentive, client, cors, dial, inflate, listen, mux, range};
 #[cfg(feature = "servers")]
 pub use cluster_rest::openapi;
 
@@ -33,12 +31,22 @@ pub mod log {
     pub use cluster_http::log::{AccessLog, Facility};
 }
 
+/// A streaming parser for multipart uploads that matches Go's `mime/multipart` and boxo's `files`.
+pub mod multipart {
+    pub use cluster_http::multipart::{Multipart, NO_BOUNDARY, NOT_MULTIPART, Started};
+}
+
 /// Response bodies and helpers for JSON and streaming responses. (Go: `api/common/api.go`)
 pub mod respond {
     pub use cluster_http::respond::{
         Body, BodyError, Coalesce, Lines, Response, UnannouncedTrailers, X_FILTERED, X_NEXT_CURSOR,
         X_STREAM_ERROR, add_custom, document, empty, empty_json, header_safe, json, stream,
     };
+}
+
+/// TLS for the HTTP server and client.
+pub mod tls {
+    pub use cluster_http::tls::{Client, Error, Rewound, Server, error_text, key_pair, words};
 }
 
 /// Alias of the [`server`] module, kept for code that uses the former name.

@@ -60,6 +60,7 @@
 
 pub mod access;
 pub mod api;
+pub mod client;
 pub mod config;
 pub mod go;
 pub mod http;
@@ -79,8 +80,6 @@ pub mod text;
 #[cfg(feature = "servers")]
 mod ui;
 
-#[doc(inline)]
-pub use cluster_client as client;
 #[doc(inline)]
 pub use cluster_types::backup;
 #[doc(inline)]

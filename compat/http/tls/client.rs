@@ -19,6 +19,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::Error;
+use super::PLAIN_PORT;
 
 /// A TLS client configuration, which determines how server certificates are verified.
 #[derive(Clone)]
@@ -153,7 +154,7 @@ pub fn error_text(error: &io::Error) -> String {
             )
         }
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "http: server gave HTTP response to HTTPS client".into()
+            format!("http: {PLAIN_PORT}")
         }
         rustls::Error::AlertReceived(AlertDescription::HandshakeFailure) => {
             "remote error: tls: handshake failure".into()

@@ -21,6 +21,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+/// The end of the error of a TLS handshake with a port that serves plain HTTP.
+pub const PLAIN_PORT: &str = "server gave HTTP response to HTTPS client";
+
 /// Alias of [`error_text`], kept for code that uses the former name.
 #[doc(hidden)]
 pub use client::error_text as words;

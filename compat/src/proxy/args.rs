@@ -3,7 +3,7 @@
 
 use cluster_api::{EntryKind, Upload};
 use cluster_http::conn::Request;
-use cluster_http::multipart::{Multipart, NOT_MULTIPART};
+use cluster_http::multipart::{Multipart, is_multipart};
 use cluster_http::respond::Response;
 use cluster_types::go::query::Query;
 
@@ -30,11 +30,11 @@ pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>
 /// Returns the lines of the first file in a multipart body. Other kinds of body yield no lines.
 async fn lines(request: Request) -> Result<Vec<String>, String> {
     let (head, body) = request.into_parts();
-    let mut form = match Multipart::new(&head.headers, body) {
-        Ok((form, _)) => form,
-        Err(NOT_MULTIPART) => return Ok(Vec::new()),
-        Err(message) => return Err(message.to_string()),
-    };
+    if !is_multipart(&head.headers) {
+        return Ok(Vec::new());
+    }
+
+    let (mut form, _) = Multipart::new(&head.headers, body)?;
     match form.next_entry().await.map_err(|e| e.message)? {
         None => return Ok(Vec::new()),
         Some(entry) if entry.kind == EntryKind::File => {}

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_api::rpc::lines::documents;
-use cluster_api::{ClusterApi, DaemonResponse, Error, Items, Result};
+use cluster_api::{Class, ClusterApi, DaemonResponse, Error, Items, Result};
 use cluster_types::byte_text::query_escape;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, PeerId, Pin, parse_cid};
@@ -227,7 +227,7 @@ fn root_of(path: &str) -> Option<Cid> {
 /// Resolves a content path as the REST API does, or with another daemon while this peer's is down.
 pub(super) async fn resolve(api: &dyn ClusterApi, path: &str) -> Result<Cid> {
     match api.resolve(path).await {
-        Err(cause) if daemon_message(&cause.message).is_none() => Daemons::others(api)
+        Err(cause) if !matches!(cause.class(), Class::Daemon { .. }) => Daemons::others(api)
             .resolve(path, false)
             .await
             .unwrap_or(Err(cause)),
@@ -252,15 +252,4 @@ pub(super) async fn resolve_like_kubo(
             "cannot resolve {path}: no IPFS daemon of the cluster responds"
         )))
     })
-}
-
-/// Returns the daemon's own words from an error of the cluster, or `None` if the daemon did not
-/// send that error.
-pub(super) fn daemon_message(message: &str) -> Option<&str> {
-    Some(
-        message
-            .strip_prefix("IPFS error (")?
-            .split_once(" Message: ")?
-            .1,
-    )
 }

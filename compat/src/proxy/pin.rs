@@ -4,6 +4,7 @@
 //! `recursive=false` for a direct pin. The Go implementation reads only the first `arg`.
 
 use bytes::Bytes;
+use cluster_api::Class;
 use cluster_api::{ClusterApi, Error, ErrorKind, Items, PinRequest, Requester};
 use cluster_http::conn::Request;
 use cluster_http::respond::{self, BodyError, Lines, Response, X_STREAM_ERROR};
@@ -19,7 +20,7 @@ use http_body::Frame;
 use serde::Serialize;
 
 use super::dispatch::Context;
-use super::holders::{daemon_message, resolve};
+use super::holders::resolve;
 use super::lines::streamed;
 use super::provide::Provide;
 use super::{args, claims, error, ok, options, path, pin_ls_status};
@@ -307,7 +308,10 @@ async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, S
         (Ok(cid), _) => cid,
         (Err(_), Ok(path)) => resolve(api, &path)
             .await
-            .map_err(|e| daemon_message(&e.message).unwrap_or(&e.message).to_owned())?,
+            .map_err(|error| match error.class() {
+                Class::Daemon { message } => message.to_owned(),
+                _ => error.message,
+            })?,
         // If the argument is neither a CID nor a path, report the CID parser's error, because the
         // Go implementation accepts only CIDs here.
         (Err(error), Err(_)) => return Err(error),

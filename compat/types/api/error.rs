@@ -2,6 +2,8 @@
 
 use http::StatusCode;
 
+use super::Class;
+
 /// Error message for a CID that is not in the pinset. The HTTP APIs return it with 404. Go:
 /// `state/interface.go`.
 pub const PIN_NOT_FOUND: &str = "pin is not part of the pinset";
@@ -10,7 +12,7 @@ pub const PIN_NOT_FOUND: &str = "pin is not part of the pinset";
 pub const CONTENT_DENIED: &str = "this content is on the peer's denylist";
 
 /// Prefix of the message of [`Error::forbidden`].
-const FORBIDDEN: &str = "forbidden: ";
+pub(super) const FORBIDDEN: &str = "forbidden: ";
 
 /// The category of an [`Error`], which determines the HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,9 +70,9 @@ impl Error {
 
     /// Returns the HTTP status: 403 for [`Error::forbidden`], otherwise [`ErrorKind::status`].
     pub fn status(&self) -> StatusCode {
-        match self.kind {
-            ErrorKind::Unauthorized if self.message.starts_with(FORBIDDEN) => StatusCode::FORBIDDEN,
-            kind => kind.status(),
+        match self.class() {
+            Class::Forbidden => StatusCode::FORBIDDEN,
+            _ => self.kind.status(),
         }
     }
 

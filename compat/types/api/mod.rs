@@ -3,13 +3,16 @@
 //! The trait itself is in `cluster_api`, which re-exports these items. They are defined here for
 //! the crates that pass them on without calling a cluster.
 
+mod class;
 mod error;
+pub mod phrases;
 mod proxied;
 pub mod space;
 mod upload;
 
 use futures::stream::BoxStream;
 
+pub use self::class::Class;
 pub use self::error::{
     CONTENT_DENIED, Error, ErrorKind, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED,
     PIN_NOT_FOUND, PREFERS_REASONS, split_reason, with_reason,

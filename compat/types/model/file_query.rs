@@ -69,16 +69,6 @@ impl FileQuery {
         if sort.is_some() {
             rest.set("sort", if field == order { "cid" } else { "-cid" });
         }
-        let name_all_orders = |cause: String| {
-            if cause.starts_with("invalid sort") {
-                cause.replace(
-                    ", with an optional",
-                    ", size, kind, file_name, with an optional",
-                )
-            } else {
-                cause
-            }
-        };
         let size = |key: &str| match query.get(key) {
             "" => Ok(None),
             text => match text.parse() {
@@ -90,9 +80,7 @@ impl FileQuery {
             },
         };
         Ok(Self {
-            pins: PinQuery::from_query(&rest)
-                .map_err(name_all_orders)?
-                .unwrap_or_default(),
+            pins: PinQuery::parse(&rest, &FileSort::ALL.map(FileSort::as_str))?.unwrap_or_default(),
             file_name: query.get("file_name").to_owned(),
             kind: Some(query.get("kind"))
                 .filter(|text| !text.is_empty())

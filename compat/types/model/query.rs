@@ -286,6 +286,12 @@ pub struct Page<T> {
 impl PinQuery {
     /// Parses query parameters. Returns `None` if none of them belongs to a pinset query.
     pub fn from_query(query: &Query) -> Result<Option<Self>, String> {
+        Self::parse(query, &[])
+    }
+
+    /// Like [`Self::from_query`]. The error for an unknown order also offers `further_orders`,
+    /// which the caller handles itself.
+    pub(super) fn parse(query: &Query, further_orders: &[&str]) -> Result<Option<Self>, String> {
         let is_query_key = |key: &str| KEYS.contains(&key) || key.starts_with(META);
         // Empty parameters are ignored, except for `meta-*`, which can search for an empty value.
         let is_set = |key: &str, value: &str| {
@@ -320,7 +326,7 @@ impl PinQuery {
             "" => None,
             _ => Some(PinSort::NAMES.iter().find(|(_, name)| *name == field).map(|(of, _)| *of).ok_or_else(
                 || {
-                    let known = known(&PinSort::NAMES.map(|n| n.1));
+                    let known = known(&[&PinSort::NAMES.map(|n| n.1)[..], further_orders].concat());
                     format!(
                         "invalid sort {}: it must be one of {known}, with an optional leading -",
                         quote(text)

@@ -7,6 +7,7 @@ use cluster_types::{Cid, ImportEvent, Imported};
 use serde::Serialize;
 
 use crate as api;
+use crate::Class;
 
 /// One line of the output of Kubo's `add`, with the fields in Kubo's order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -92,14 +93,12 @@ impl Output {
 
     /// Returns the failure that Kubo reports for an error of the importer.
     pub fn failure(&self, error: &api::Error) -> Failure {
-        Failure::new(match error.message.as_str() {
-            "nothing to add: the multipart body has no file parts" => {
-                "expected a file argument".to_owned()
+        match error.class() {
+            Class::NoParts => Failure::new("expected a file argument"),
+            Class::UnknownHash => {
+                Failure::new(format!("unrecognized hash function: {}", quote(&self.hash)))
             }
-            "hash function name not known" => {
-                format!("unrecognized hash function: {}", quote(&self.hash))
-            }
-            other => other.to_owned(),
-        })
+            _ => Failure::new(&error.message),
+        }
     }
 }

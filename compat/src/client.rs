@@ -1,0 +1,6 @@
+//! The REST API client, which `ipfs-cluster-ctl` and the shell use too. Start with `RestClient`.
+
+pub use cluster_client::{
+    ApiUrl, Dialer, Error, Host, Items, Options, Rehearsal, RestClient, Result, Wait, WaitError,
+    parse_path, status_filter, without_credentials,
+};

@@ -1,0 +1,19 @@
+//! Words of error messages that one crate writes and another must recognise.
+//!
+//! These messages cross the REST API, on which an error is only a status and a text. The writer
+//! and the reader share the constant. Released peers send these words too, so they cannot change.
+
+/// The error of an upload without a file.
+pub const NO_FILE_PARTS: &str = "nothing to add: the multipart body has no file parts";
+
+/// The error of an upload with an unknown hash function.
+pub const UNKNOWN_HASH: &str = "hash function name not known";
+
+/// The start of the error for a download format that the peer does not have.
+pub const UNKNOWN_FORMAT: &str = "the format must be";
+
+/// Part of the error for a path that does not exist in a DAG.
+pub const NO_LINK: &str = "no link named";
+
+/// Part of the reason why a peer is not ready before its first synchronisation.
+pub const NOT_SYNCED: &str = "has not received the pinset";
