@@ -10,8 +10,10 @@
 //! | Module | Subject |
 //! | --- | --- |
 //! | `api`, `rpc_handler` | The entrances: requests of clients, and calls of other peers. |
+//! | `own` | The view of a token with the scope `own`: only its own claims. |
 //! | `writes` | The one path by which a request changes a pin. |
-//! | `pins` | Reading and allocating pins; shards, expiry, successors, undo, conflicts, backups and pinset events. |
+//! | `pins` | Reading and allocating pins; shards, replica counts and backups. |
+//! | `jobs` | Pinset events, conflicts, expiry, shard upkeep, successors and undo. |
 //! | `names` | Published names: their versions, switches and rollbacks. |
 //! | `files` | The sizes, kinds and file names of pins. |
 //! | `archive` | The record of archive runs, and the settings that an archive cannot restore. |
@@ -22,6 +24,7 @@
 //! | `transfers` | The limits on the streams to other peers that clients keep open. |
 //! | `feed` | The event log. |
 //! | `lifecycle`, `readiness` | Startup, self-initiated shutdown and the readiness probe. |
+//! | `wiring`, `handles` | Building the components, and the settings and handles that they share. |
 //!
 //! The main request paths are:
 //!
@@ -46,6 +49,7 @@ mod files;
 mod handles;
 mod health;
 mod ipfs;
+mod jobs;
 mod lifecycle;
 mod membership;
 mod names;

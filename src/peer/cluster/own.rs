@@ -19,7 +19,7 @@ use futures::future::{self, BoxFuture};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::Cluster;
-use super::pins::allocate::PING;
+use super::membership::PING;
 
 /// A handle to the cluster for one token.
 #[derive(Clone)]

@@ -38,8 +38,8 @@ use super::handles::Handles;
 use super::internal_error;
 use super::readiness::Readiness;
 use crate::cluster::ipfs::mfs::MfsReplicator;
+use crate::cluster::jobs::shard_keeper::ShardKeeper;
 use crate::cluster::membership::members::MemberClient;
-use crate::cluster::pins::shard_keeper::ShardKeeper;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 

@@ -25,8 +25,8 @@ use tokio::sync::Notify;
 use super::holders::{BlockReader, Location};
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
+use crate::cluster::membership::PING;
 use crate::cluster::membership::members::MemberClient;
-use crate::cluster::pins::allocate::PING;
 use crate::cluster::transfers::{Transfer, Transfers, holding};
 
 /// The commands that a trusted peer may run on this peer's daemon with any options. None of them

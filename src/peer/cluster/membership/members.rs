@@ -19,9 +19,9 @@ use serde::Deserialize;
 use state::consensus::Consensus;
 use tokio::time::Instant;
 
+use super::PING;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
-use crate::cluster::pins::allocate::PING;
 
 /// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in
 /// three places.

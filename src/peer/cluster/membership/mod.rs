@@ -9,3 +9,5 @@ pub(super) mod members;
 pub(super) mod peers;
 pub(super) mod publisher;
 pub(super) mod removal;
+
+pub(super) use net::monitor::PING;

@@ -13,9 +13,9 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tracker::Tracker;
 
+use super::PING;
 use crate::cluster::DaemonSeen;
 use crate::cluster::handles::Handles;
-use crate::cluster::pins::allocate::PING;
 use crate::informer::Informer;
 use crate::placement::Placement;
 

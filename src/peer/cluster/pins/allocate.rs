@@ -12,12 +12,10 @@ use net::monitor::Monitor;
 use super::choices::ChoiceLog;
 use crate::allocator::{AllocateArgs, allocate};
 use crate::cluster::handles::Handles;
+use crate::cluster::membership::PING;
 use crate::cluster::membership::publisher::MetricPublisher;
 use crate::cluster::{internal_error, refuse_follower};
 use crate::placement::{FREE_SPACE, Placement};
-
-/// Name of the heartbeat metric that every member publishes. Go: `pubsubmon`, `ping`.
-pub(crate) const PING: &str = "ping";
 
 /// The number of bytes that an upload has sent to each peer.
 pub(crate) type SentBytes = std::collections::BTreeMap<PeerId, u64>;

@@ -134,7 +134,7 @@ fn part_of(root: &Pin, cid: Cid) -> Pin {
 }
 
 /// Removes the parts of a root that has just been removed or replaced. What fails is left to the
-/// [`ShardKeeper`](super::shard_keeper::ShardKeeper).
+/// [`ShardKeeper`](crate::cluster::jobs::shard_keeper::ShardKeeper).
 pub(crate) async fn release(writer: &PinWriter, root: &Pin) {
     let released = async {
         // With CRDT batching, this commits the change of the root.

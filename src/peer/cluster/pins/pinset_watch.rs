@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use tracing::error;
 use tracker::Tracker;
 
-use super::expiry::Expiry;
 use crate::cluster::handles::Handles;
+use crate::cluster::jobs::expiry::Expiry;
 
 /// The time at which a job runs next, in Unix nanoseconds. Zero means unknown.
 #[derive(Default)]

@@ -19,8 +19,9 @@ use wire::why::Known;
 
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
+use crate::cluster::membership::PING;
 use crate::cluster::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
-use crate::cluster::pins::allocate::{PING, PinAllocator};
+use crate::cluster::pins::allocate::PinAllocator;
 use crate::cluster::pins::pinset_watch::PinsetWatch;
 use crate::cluster::pins::reader::PinReader;
 use crate::placement::Placement;

@@ -19,11 +19,11 @@ use store::{Kv, KvRead, KvWrite, kv};
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::parts;
 use crate::cluster::handles::Handles;
 use crate::cluster::ipfs::daemons::Daemons;
 use crate::cluster::membership::members::{MemberClient, REQUEST_TIMEOUT};
 use crate::cluster::names::directory::NameDirectory;
+use crate::cluster::pins::parts;
 use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::cluster::{internal_error, refuse_follower};
 use crate::placement::Placement;

@@ -17,10 +17,10 @@ use net::monitor::Monitor;
 use state::consensus::Consensus;
 use tracing::{error, info, warn};
 
-use super::allocate::PING;
-use super::reader::PinReader;
 use crate::cluster::handles::Handles;
+use crate::cluster::membership::PING;
 use crate::cluster::membership::members::REQUEST_TIMEOUT;
+use crate::cluster::pins::reader::PinReader;
 use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::placement::{Placement, n_closer};
 

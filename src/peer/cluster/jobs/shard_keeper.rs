@@ -22,9 +22,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use super::parts;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
+use crate::cluster::pins::parts;
 use crate::cluster::uploads::running::RunningUploads;
 use crate::cluster::writes::{Change, PinWriter, Request, UPLOAD_LIFETIME};
 use crate::pinset_sync::PinsetSync;
