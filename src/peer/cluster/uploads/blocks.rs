@@ -39,11 +39,24 @@ const DESTINATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// the content through IPFS later.
 const TIME_PER_BATCH: Duration = Duration::from_millis(100);
 
-/// The error for a destination that was too slow.
-const TOO_SLOW: &str = "takes no more blocks";
-
 /// Maximum number of failed destinations that are named in the error of an upload.
 const MAX_REASONS: usize = 3;
+
+/// Why a destination did not store the blocks of an upload.
+#[derive(Debug, thiserror::Error)]
+enum DestinationError {
+    #[error("takes no more blocks")]
+    TooSlow,
+    /// This peer's IPFS daemon has failed.
+    #[error(transparent)]
+    Daemon(#[from] kubo::Error),
+    /// The same, while the blocks were protected. [`Hold::store`] returns only a message.
+    #[error("{0}")]
+    Hold(String),
+    /// The call of another peer has failed, or that peer has reported the failure of its daemon.
+    #[error(transparent)]
+    Peer(#[from] rpc::Error),
+}
 
 /// The queue of block batches for one peer that receives an upload.
 enum Queue {
@@ -140,7 +153,7 @@ impl BlockSender {
             queues.push((*peer, queue, cut.clone(), WaitBudget::new(TIME_PER_BATCH)));
             ends.push(async move {
                 let ended = cut.run_until_cancelled_owned(end).await;
-                (*peer, ended.unwrap_or_else(|| Err(TOO_SLOW.to_owned())))
+                (*peer, ended.unwrap_or(Err(DestinationError::TooSlow)))
             });
         }
         // If all destinations have failed, the remaining blocks are read and discarded so that the
@@ -176,7 +189,7 @@ impl BlockSender {
                 queues.retain(|(peer, _, cut, _)| match outcome.next() {
                     Some(PushOutcome::Accepted) => true,
                     Some(PushOutcome::TimedOut) => {
-                        error!(target: "adder", "{peer} {TOO_SLOW}");
+                        error!(target: "adder", "{peer} {}", DestinationError::TooSlow);
                         // Cancel the block stream, or the destination peer would mistake its closed
                         // queue for the normal end of the upload.
                         cut.cancel();
@@ -204,13 +217,13 @@ impl BlockSender {
         let mut n_succeeded = 0;
         let mut is_stored_elsewhere = false;
         let mut failures = Vec::new();
-        let mut count = |(peer, ended): (PeerId, Result<(), String>)| match ended {
+        let mut count = |(peer, ended): (PeerId, Result<(), DestinationError>)| match ended {
             Ok(()) if fully_fed.contains(&peer) => {
                 is_stored_elsewhere |= peer != self.peer;
                 1
             }
             Ok(()) => {
-                failures.push((peer, TOO_SLOW.to_owned()));
+                failures.push((peer, DestinationError::TooSlow));
                 0
             }
             Err(cause) => {
@@ -264,7 +277,7 @@ impl BlockSender {
 
     /// Builds the error for an upload that no destination stored, including the destinations'
     /// reasons.
-    fn all_failed_error(&self, failures: &[(PeerId, String)]) -> Error {
+    fn all_failed_error(&self, failures: &[(PeerId, DestinationError)]) -> Error {
         let named = failures.iter().take(MAX_REASONS).map(|(peer, cause)| {
             let name = if *peer == self.peer {
                 self.config.peername.clone()
@@ -291,23 +304,19 @@ impl BlockSender {
         &self,
         hold: Option<Arc<dyn Hold>>,
         blocks: mpsc::Receiver<Batch>,
-    ) -> Result<(), String> {
+    ) -> Result<(), DestinationError> {
         let stored = match hold {
-            Some(hold) => hold.store(blocks).await,
-            None => self
-                .ipfs
-                .block_stream(blocks)
-                .await
-                .map_err(|cause| cause.to_string()),
+            Some(hold) => hold.store(blocks).await.map_err(DestinationError::Hold),
+            None => self.ipfs.block_stream(blocks).await.map_err(Into::into),
         };
-        log_failure(&self.peer, stored)
+        stored.inspect_err(|cause| log_failure(&self.peer, cause))
     }
 
     async fn send_to(
         &self,
         peer: PeerId,
         blocks: mpsc::Receiver<Vec<Bytes>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), DestinationError> {
         let batches = stream::unfold(blocks, |mut blocks| async move {
             Some((blocks.recv().await?, blocks))
         });
@@ -325,7 +334,9 @@ impl BlockSender {
             ended = ended => ended,
             () = self.members.wait_until_offline(&peer) => Err(rpc::Error::Gone),
         };
-        log_failure(&peer, ended)
+        ended
+            .map_err(DestinationError::Peer)
+            .inspect_err(|cause| log_failure(&peer, cause))
     }
 }
 
@@ -360,10 +371,31 @@ impl Queue {
     }
 }
 
-/// Logs the error of a block stream, if any, and converts it to a string.
-fn log_failure<E: std::fmt::Display>(peer: &PeerId, ended: Result<(), E>) -> Result<(), String> {
-    ended.map_err(|cause| {
-        error!(target: "adder", "error streaming blocks to {peer}: {cause}");
-        cause.to_string()
-    })
+fn log_failure(peer: &PeerId, cause: &DestinationError) {
+    error!(target: "adder", "error streaming blocks to {peer}: {cause}");
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_compat::api::is_no_space;
+
+    use super::*;
+
+    #[test]
+    fn clients_recognise_a_full_disk_in_the_message_of_every_destination() {
+        let full = "write blocks/x.data: no space left on device";
+        let daemon = kubo::Error::Reply(full.to_owned());
+        let peer = rpc::Error::Method(full.to_owned());
+        let failures = [
+            (daemon.to_string(), DestinationError::Daemon(daemon)),
+            (peer.to_string(), DestinationError::Peer(peer)),
+            (full.to_owned(), DestinationError::Hold(full.to_owned())),
+        ];
+
+        for (message, failure) in failures {
+            assert_eq!(failure.to_string(), message);
+            assert!(is_no_space(&message), "{message}");
+        }
+        assert!(!is_no_space(&DestinationError::TooSlow.to_string()));
+    }
 }
