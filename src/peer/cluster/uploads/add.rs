@@ -123,6 +123,40 @@ impl Uploads {
                 .boxed()
         })
     }
+
+    /// Releases and removes the parts that the failed upload `party` has pinned. `done` is sent a
+    /// value once that has succeeded, and is dropped otherwise.
+    async fn roll_back(&self, party: Party, cids: Vec<Cid>, done: oneshot::Sender<()>) {
+        // Without a Raft leader each write would time out, so the client gets its error without
+        // waiting for them.
+        let raft = self.consensus.health(false).await;
+        let has_leader = raft.is_none_or(|raft| raft.leader.is_some());
+        let done = has_leader.then_some(done);
+
+        if let Err(cause) = self.release_parts(&party, &cids).await {
+            warn!(target: "adder", "the shards of a failed add stay pinned: {cause}");
+        } else if let Some(done) = done {
+            // The receiver is closed if the import was cancelled.
+            let _ = done.send(());
+        }
+
+        for cid in &cids {
+            self.ipfs.on_unpinned(cid);
+        }
+    }
+
+    async fn release_parts(&self, party: &Party, cids: &[Cid]) -> api::Result<()> {
+        for cid in cids {
+            info!(target: "adder", "releasing {cid}: its add has failed");
+            let request = Request::new(*cid, party.clone(), Change::Release);
+            if let Err(cause) = self.writer.apply(request).await
+                && cause.kind != ErrorKind::NotFound
+            {
+                return Err(cause);
+            }
+        }
+        parts::remove_unused(&self.writer, cids.to_vec()).await
+    }
 }
 
 /// Who uploads, and how the roots are pinned.
@@ -159,63 +193,59 @@ impl LocalDestination {
     /// Protects the blocks of an upload until the tracker has pinned `roots`.
     async fn protect(&self, roots: &[Cid], may_lack: bool) -> Result<(), kubo::Error> {
         let Uploads {
-            ipfs,
-            tracker,
-            writer,
-            consensus,
-            ..
+            tracker, writer, ..
         } = &*self.uploads;
-        self.guards.lock().extend(
-            roots
-                .iter()
-                .map(|root| (*root, writer.protector.guard(*root))),
-        );
-        if !may_lack
-            && !self.needs_pin
-            && self
-                .ingest
-                .store_in_window(&writer.protector.windows, roots)
-                .await?
-        {
-            roots
-                .iter()
-                .for_each(|root| tracker.protect_later(&Pin::new(*root)));
+        let guards = roots
+            .iter()
+            .map(|root| (*root, writer.protector.guard(*root)));
+        self.guards.lock().extend(guards);
+
+        let windows = &writer.protector.windows;
+        let may_use_window = !may_lack && !self.needs_pin;
+        if may_use_window && self.ingest.store_in_window(windows, roots).await? {
+            self.protect_later(roots);
             return Ok(());
         }
+
         // Kubo would drop and recreate an existing pin, and needs long to read a large DAG. It
         // cannot pin a partial one.
-        if !may_lack && (self.needs_pin || self.ingest.is_short()) {
-            let n_pins = consensus
-                .pinset()
-                .len()
-                .ok()
-                .and_then(|n_pins| usize::try_from(n_pins).ok());
-            if ipfs
-                .unpinned_among(roots.to_vec(), n_pins.unwrap_or(usize::MAX))
-                .await
-                .len()
-                == roots.len()
-            {
-                self.guards
-                    .lock()
-                    .values_mut()
-                    .for_each(|guard| guard.on_daemon_pin(false));
-                return tracker
-                    .protect_with(roots, self.ingest.pin_roots(roots))
-                    .await;
+        let may_pin = !may_lack && (self.needs_pin || self.ingest.is_short());
+        if may_pin && self.are_all_unpinned(roots).await {
+            for guard in self.guards.lock().values_mut() {
+                guard.on_daemon_pin(false);
             }
+            return tracker
+                .protect_with(roots, self.ingest.pin_roots(roots))
+                .await;
         }
-        self.ingest
-            .keep_until(AwaitedPins {
-                cids: roots,
-                is_remote: false,
-            })
-            .await?
-            .submitted();
-        roots
-            .iter()
-            .for_each(|root| tracker.protect_later(&Pin::new(*root)));
+
+        let pins = AwaitedPins {
+            cids: roots,
+            is_remote: false,
+        };
+        self.ingest.keep_until(pins).await?.submitted();
+        self.protect_later(roots);
         Ok(())
+    }
+
+    fn protect_later(&self, roots: &[Cid]) {
+        for root in roots {
+            self.uploads.tracker.protect_later(&Pin::new(*root));
+        }
+    }
+
+    /// Returns whether the local daemon is known to pin none of `roots`.
+    async fn are_all_unpinned(&self, roots: &[Cid]) -> bool {
+        let n_pins = match self.uploads.consensus.pinset().len() {
+            Ok(n_pins) => usize::try_from(n_pins).unwrap_or(usize::MAX),
+            Err(_) => usize::MAX,
+        };
+        let unpinned = self
+            .uploads
+            .ipfs
+            .unpinned_among(roots.to_vec(), n_pins)
+            .await;
+        unpinned.len() == roots.len()
     }
 
     /// Handles a failure to protect the blocks in the local daemon. The upload fails unless another
@@ -264,19 +294,18 @@ impl adder::Hold for LocalDestination {
     }
 
     async fn keep_until(&self, pin: Cid) -> Result<Box<dyn adder::Guard>, Error> {
-        match self
-            .ingest
-            .keep_until(AwaitedPins {
-                cids: &[pin],
-                is_remote: false,
-            })
-            .await
-        {
-            Ok(protected) => Ok(Box::new(TempPinGuard(Some(protected)))),
-            Err(cause) => self
-                .on_protection_failure(&cause)
-                .map(|()| Box::new(TempPinGuard(None)) as Box<dyn adder::Guard>),
-        }
+        let pins = AwaitedPins {
+            cids: &[pin],
+            is_remote: false,
+        };
+        let protected = match self.ingest.keep_until(pins).await {
+            Ok(protected) => Some(protected),
+            Err(cause) => {
+                self.on_protection_failure(&cause)?;
+                None
+            }
+        };
+        Ok(Box::new(TempPinGuard(protected)))
     }
 }
 
@@ -312,37 +341,25 @@ impl UploadHost {
     }
 
     async fn write_pin(&self, pin: Pin) -> Result<Pin, Error> {
-        let cid = pin.cid;
         if let Some(restored) = &self.restored {
-            if cid != restored.cid {
-                let text = format!(
-                    "the CAR file has the root {cid} instead of {}",
-                    restored.cid
-                );
-                return Err(api::Error::bad_request(text).into());
-            }
-            let change = Change::Restore(Box::new(Pin {
-                allocations: pin.allocations,
-                ..restored.clone()
-            }));
-            return Ok(self.uploads.writer.apply(self.request(cid, change)).await?);
+            return self.write_restored(restored, pin).await;
         }
+
+        let cid = pin.cid;
         let change = match pin.pin_type {
             PinType::Meta => return self.pin_meta(pin).await,
             PinType::Shard | PinType::ClusterDag => {
                 self.parts.lock().insert(cid);
-                for peer in pin
-                    .allocations
-                    .iter()
-                    .flatten()
-                    .filter(|_| pin.pin_type == PinType::Shard)
-                {
-                    *self.sent.lock().entry(*peer).or_default() += pin.options.shard_size;
+                if pin.pin_type == PinType::Shard {
+                    for peer in pin.allocations.iter().flatten() {
+                        *self.sent.lock().entry(*peer).or_default() += pin.options.shard_size;
+                    }
                 }
                 Change::ClaimPart(Box::new(pin), self.party.clone())
             }
             _ => Change::Claim(Box::new(pin), self.client.options),
         };
+
         let request = self.request(cid, change);
         Ok(match &self.client.draft {
             Some(draft) => Box::pin(draft.write(request)).await?,
@@ -350,15 +367,30 @@ impl UploadHost {
         })
     }
 
+    /// Writes an archived pin, with the allocations of the `uploaded` root.
+    async fn write_restored(&self, restored: &Pin, uploaded: Pin) -> Result<Pin, Error> {
+        let cid = uploaded.cid;
+        if cid != restored.cid {
+            let text = format!(
+                "the CAR file has the root {cid} instead of {}",
+                restored.cid
+            );
+            return Err(api::Error::bad_request(text).into());
+        }
+
+        let change = Change::Restore(Box::new(Pin {
+            allocations: uploaded.allocations,
+            ..restored.clone()
+        }));
+        Ok(self.uploads.writer.apply(self.request(cid, change)).await?)
+    }
+
     /// Writes a meta pin. Then ends the claims of this upload on its parts.
     async fn pin_meta(&self, meta: Pin) -> Result<Pin, Error> {
         let writer = &self.uploads.writer;
-        let pin = writer
-            .apply(self.request(
-                meta.cid,
-                Change::Claim(Box::new(meta.clone()), self.client.options),
-            ))
-            .await?;
+        let claim = Change::Claim(Box::new(meta.clone()), self.client.options);
+        let pin = writer.apply(self.request(meta.cid, claim)).await?;
+
         let cleanup = async {
             writer.reader.get_submitted(&meta.cid).await?;
             for cid in writer.shards.parts_of(&meta).await? {
@@ -373,8 +405,14 @@ impl UploadHost {
             }
             Ok::<_, api::Error>(())
         };
+
         if let Err(cause) = cleanup.await {
-            warn!(target: "adder", "the shards of {} keep the claim of their upload for now: {}", pin.cid, cause.message);
+            warn!(
+            target: "adder",
+            "the shards of {} keep the claim of their upload for now: {}",
+            pin.cid,
+            cause.message
+            );
         }
         Ok(pin)
     }
@@ -403,6 +441,7 @@ impl Host for UploadHost {
             connect_daemons,
             ..
         } = &*self.uploads;
+
         let sent = self.sent.lock().clone();
         let without_self = match self.client.local {
             LocalBlocks::Only => return Ok(vec![allocator.local_destination()?]),
@@ -412,6 +451,7 @@ impl Host for UploadHost {
                 .ok(),
             _ => None,
         };
+
         // The client may read the content through the local daemon next, and a destination that
         // fails must fetch it.
         connect_daemons.notify_one();
@@ -448,22 +488,23 @@ impl Host for UploadHost {
             && self.client.local != LocalBlocks::Never
             && !destinations.is_empty()
             && destinations.iter().all(is_go);
-        if !destinations.contains(&self.uploads.peer)
-            && !has_only_go_peers
-            && self.client.local != LocalBlocks::Always
-        {
+        let is_destination = destinations.contains(&self.uploads.peer)
+            || has_only_go_peers
+            || self.client.local == LocalBlocks::Always;
+        if !is_destination {
             return None;
         }
+
         let uploads = Arc::clone(&self.uploads);
+        let is_kubo_mode = uploads
+            .writer
+            .protector
+            .is_kubo_mode
+            .load(Ordering::Relaxed);
         Some(Arc::new(LocalDestination {
             ingest: Ingest::new(uploads.ipfs.clone(), uploads.tasks.clone()),
             is_alone: AtomicBool::new(false),
-            needs_pin: self.client.options == Options::Merge
-                && uploads
-                    .writer
-                    .protector
-                    .is_kubo_mode
-                    .load(Ordering::Relaxed),
+            needs_pin: self.client.options == Options::Merge && is_kubo_mode,
             guards: Arc::clone(&self.guards),
             uploads,
         }))
@@ -488,7 +529,7 @@ impl Host for UploadHost {
         let mut files = self.files.lock();
         match files.get_mut(&root) {
             Some(first) if first.other_names.len() < MAX_FILE_NAMES => {
-                first.other_names.push(file.name)
+                first.other_names.push(file.name);
             }
             Some(_) => {}
             None => drop(files.insert(root, file)),
@@ -500,9 +541,13 @@ impl Host for UploadHost {
         let pinset = self.uploads.consensus.pinset();
         let party = &self.client.party;
         let mut file = self.files.lock().remove(&cid);
+
         // Everybody sees the file names of a pin. So a restricted party that shares the pin, or
         // that sees only its own claims, has its file name in its claim instead.
-        let is_shared = || matches!(pinset.get(&cid), Ok(Some(pin)) if pin.claims().iter().any(|claim| claim.party != *party));
+        let is_shared = || match pinset.get(&cid) {
+            Ok(Some(pin)) => pin.claims().iter().any(|claim| claim.party != *party),
+            _ => false,
+        };
         if let Some(file) = &mut file
             && self.client.draft.is_none()
             && (self.client.is_own_only || party.is_restricted() && is_shared())
@@ -513,6 +558,7 @@ impl Host for UploadHost {
                 pin.options.name = name;
             }
         }
+
         let was_removed = matches!(
             (pinset.contains(&cid), pinset.is_known(&cid)),
             (Ok(false), Ok(true))
@@ -542,36 +588,7 @@ impl Host for UploadHost {
         self.uploads
             .tasks
             .spawn("taking back the pins of a failed add", async move {
-                // Without a Raft leader each write would time out, so the client gets its error
-                // without waiting for them.
-                let has_leader = uploads
-                    .consensus
-                    .health(false)
-                    .await
-                    .is_none_or(|raft| raft.leader.is_some());
-                let done = Some(done).filter(|_| has_leader);
-                let writer = &uploads.writer;
-                let rollback = async {
-                    for cid in &cids {
-                        info!(target: "adder", "releasing {cid}: its add has failed");
-                        if let Err(cause) = writer
-                            .apply(Request::new(*cid, party.clone(), Change::Release))
-                            .await
-                            && cause.kind != ErrorKind::NotFound
-                        {
-                            return Err(cause);
-                        }
-                    }
-                    parts::remove_unused(writer, cids.clone()).await
-                };
-                match rollback.await {
-                    // The receiver is closed if the import was cancelled.
-                    Ok(()) => drop(done.map(|done| done.send(()))),
-                    Err(cause) => {
-                        warn!(target: "adder", "the shards of a failed add stay pinned: {cause}")
-                    }
-                }
-                cids.iter().for_each(|cid| uploads.ipfs.on_unpinned(cid));
+                uploads.roll_back(party, cids, done).await;
             });
         end
     }

@@ -11,7 +11,7 @@ use base::observe::metrics;
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::config;
-use cluster_compat::types::{PeerId, TrackerStatus};
+use cluster_compat::types::PeerId;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -20,6 +20,7 @@ use net::rpc;
 use net::rpc::Call;
 use state::consensus::Consensus;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
@@ -62,6 +63,62 @@ enum DestinationError {
 enum Queue {
     Own(mpsc::Sender<Batch>),
     Other(mpsc::Sender<Vec<Bytes>>),
+}
+
+/// A peer that has accepted every batch of an upload so far.
+struct Destination {
+    peer: PeerId,
+    queue: Queue,
+    /// Cancels the stream of blocks to the peer.
+    cut: CancellationToken,
+    budget: WaitBudget,
+}
+
+/// Collects the results of the destinations after the last batch has been queued.
+#[derive(Default)]
+struct Tally {
+    /// The destinations that accepted every batch. Only these can succeed.
+    fully_fed: Vec<PeerId>,
+    n_trusted_running: usize,
+    stored_by: Vec<PeerId>,
+    failures: Vec<(PeerId, DestinationError)>,
+    untrusted_deadline: Option<Instant>,
+}
+
+impl Tally {
+    fn record(&mut self, peer: PeerId, is_trusted: bool, ended: Result<(), DestinationError>) {
+        if is_trusted {
+            self.n_trusted_running = self.n_trusted_running.saturating_sub(1);
+        }
+
+        match ended {
+            Ok(()) if self.fully_fed.contains(&peer) => self.stored_by.push(peer),
+            Ok(()) => self.failures.push((peer, DestinationError::TooSlow)),
+            Err(cause) => self.failures.push((peer, cause)),
+        }
+    }
+
+    /// Returns the time by which the next destination must finish. There is no limit while a
+    /// trusted destination may be the first to succeed.
+    fn deadline(&mut self) -> Option<Instant> {
+        let is_stored = !self.stored_by.is_empty();
+        if self.n_trusted_running > 0 {
+            return is_stored.then(|| Instant::now() + DESTINATION_TIMEOUT);
+        }
+
+        // All untrusted destinations share one deadline, which starts when the last trusted
+        // destination has finished.
+        let limit = if is_stored {
+            REQUEST_TIMEOUT
+        } else {
+            DESTINATION_TIMEOUT
+        };
+        Some(
+            *self
+                .untrusted_deadline
+                .get_or_insert_with(|| Instant::now() + limit),
+        )
+    }
 }
 
 /// Streams the blocks of uploads to their destinations.
@@ -107,6 +164,7 @@ impl BlockSender {
         for peer in others {
             slots.push(self.transfers.take(peer, Transfer::Upload).await);
         }
+
         let (respond_to, response) = oneshot::channel();
         let this = Arc::clone(self);
         let stop = CancellationToken::new();
@@ -131,16 +189,17 @@ impl BlockSender {
         mut blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error> {
         if destinations == [self.peer] {
-            hold.iter().for_each(|hold| hold.on_only_replica());
+            if let Some(hold) = &hold {
+                hold.on_only_replica();
+            }
             let ended = self.send_to_own(hold, blocks).await;
             return ended.map_err(|cause| self.all_failed_error(&[(self.peer, cause)]));
         }
-        let is_trusted = |peer: &PeerId| self.consensus.is_trusted(peer);
-        let mut queues = Vec::new();
+
+        let mut open = Vec::new();
         let mut ends = FuturesUnordered::new();
-        for peer in destinations {
-            let cut = CancellationToken::new();
-            let (queue, end) = if *peer == self.peer {
+        for &peer in destinations {
+            let (queue, end) = if peer == self.peer {
                 let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
                 (
                     Queue::Own(tx),
@@ -148,156 +207,164 @@ impl BlockSender {
                 )
             } else {
                 let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
-                (Queue::Other(tx), self.send_to(*peer, rx).right_future())
+                (Queue::Other(tx), self.send_to(peer, rx).right_future())
             };
-            queues.push((*peer, queue, cut.clone(), WaitBudget::new(TIME_PER_BATCH)));
+
+            let cut = CancellationToken::new();
+            open.push(Destination {
+                peer,
+                queue,
+                cut: cut.clone(),
+                budget: WaitBudget::new(TIME_PER_BATCH),
+            });
             ends.push(async move {
                 let ended = cut.run_until_cancelled_owned(end).await;
-                (*peer, ended.unwrap_or(Err(DestinationError::TooSlow)))
+                (peer, ended.unwrap_or(Err(DestinationError::TooSlow)))
             });
         }
-        // If all destinations have failed, the remaining blocks are read and discarded so that the
-        // upload ends normally.
-        let feed = async {
-            while let Some(batch) = blocks.recv().await {
-                let needs_bytes = queues
-                    .iter()
-                    .any(|(_, queue, ..)| matches!(queue, Queue::Other(_)));
-                let encoded: Vec<Bytes> = if needs_bytes {
-                    batch
-                        .iter()
-                        .map(|block| wire::add::encode(block).into())
-                        .collect()
-                } else {
-                    Vec::new()
-                };
-                let is_alone = queues.len() == 1;
-                let has_trusted = queues.iter().any(|(peer, ..)| is_trusted(peer));
-                let mut pushes = Vec::new();
-                for (peer, queue, _, budget) in &mut queues {
-                    let pushed = queue.push(&batch, &encoded, is_alone);
-                    let is_optional = has_trusted && !is_trusted(peer);
-                    pushes.push(async move {
-                        if is_optional {
-                            budget.wait(pushed).await.unwrap_or(PushOutcome::TimedOut)
-                        } else {
-                            pushed.await
-                        }
-                    });
-                }
-                let mut outcome = join_all(pushes).await.into_iter();
-                queues.retain(|(peer, _, cut, _)| match outcome.next() {
-                    Some(PushOutcome::Accepted) => true,
-                    Some(PushOutcome::TimedOut) => {
-                        error!(target: "adder", "{peer} {}", DestinationError::TooSlow);
-                        // Cancel the block stream, or the destination peer would mistake its closed
-                        // queue for the normal end of the upload.
-                        cut.cancel();
-                        false
-                    }
-                    // No error is recorded here, because the future that sends to this destination
-                    // returns the reason for the failure.
-                    Some(PushOutcome::Closed) | None => false,
-                });
-            }
-            // Only the destinations that accepted every batch can succeed.
-            queues
-                .into_iter()
-                .map(|(peer, ..)| peer)
-                .collect::<Vec<PeerId>>()
-        };
-        let mut feed = pin!(feed);
-        let mut ended = Vec::new();
+
+        let mut feed = pin!(self.feed(open, &mut blocks));
+        let mut ended_early = Vec::new();
         let fully_fed = loop {
             tokio::select! {
                 fully_fed = &mut feed => break fully_fed,
-                Some(end) = ends.next() => ended.push(end),
+                Some(end) = ends.next() => ended_early.push(end),
             }
         };
-        let mut n_succeeded = 0;
-        let mut is_stored_elsewhere = false;
-        let mut failures = Vec::new();
-        let mut count = |(peer, ended): (PeerId, Result<(), DestinationError>)| match ended {
-            Ok(()) if fully_fed.contains(&peer) => {
-                is_stored_elsewhere |= peer != self.peer;
-                1
-            }
-            Ok(()) => {
-                failures.push((peer, DestinationError::TooSlow));
-                0
-            }
-            Err(cause) => {
-                failures.push((peer, cause));
-                0
-            }
+
+        let is_trusted = |peer: &PeerId| self.consensus.is_trusted(peer);
+        let mut tally = Tally {
+            fully_fed,
+            n_trusted_running: destinations.iter().filter(|peer| is_trusted(peer)).count(),
+            ..Tally::default()
         };
-        let mut n_trusted = destinations.iter().filter(|peer| is_trusted(peer)).count();
-        for end in ended {
-            n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
-            n_succeeded += count(end);
+        for (peer, ended) in ended_early {
+            tally.record(peer, is_trusted(&peer), ended);
         }
-        // All untrusted destinations share one deadline, which starts when the last trusted
-        // destination has finished.
-        let mut deadline = None;
         loop {
-            let next = match (n_trusted, n_succeeded) {
-                (0, _) => {
-                    let limit = if n_succeeded > 0 {
-                        REQUEST_TIMEOUT
-                    } else {
-                        DESTINATION_TIMEOUT
-                    };
-                    let at = deadline.get_or_insert_with(|| tokio::time::Instant::now() + limit);
-                    tokio::time::timeout_at(*at, ends.next()).await
-                }
-                (_, 0) => Ok(ends.next().await),
-                _ => tokio::time::timeout(DESTINATION_TIMEOUT, ends.next()).await,
+            let next = match tally.deadline() {
+                Some(deadline) => timeout_at(deadline, ends.next()).await,
+                None => Ok(ends.next().await),
             };
             match next {
-                Ok(Some(end)) => {
-                    n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
-                    n_succeeded += count(end);
-                }
+                Ok(Some((peer, ended))) => tally.record(peer, is_trusted(&peer), ended),
                 Ok(None) => break,
-                Err(_) => {
-                    error!(target: "adder", "{} block transfers did not finish and were cancelled", ends.len());
+                Err(_elapsed) => {
+                    error!(
+                        target: "adder",
+                        "{} block transfers did not finish and were cancelled",
+                        ends.len()
+                    );
                     break;
                 }
             }
         }
-        if n_succeeded == 0 {
-            return Err(self.all_failed_error(&failures));
+
+        if tally.stored_by.is_empty() {
+            return Err(self.all_failed_error(&tally.failures));
         }
-        hold.iter()
-            .filter(|_| !is_stored_elsewhere)
-            .for_each(|hold| hold.on_only_replica());
-        metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - n_succeeded) as u64);
+        let is_only_here = tally.stored_by.iter().all(|peer| *peer == self.peer);
+        if is_only_here && let Some(hold) = &hold {
+            hold.on_only_replica();
+        }
+        metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - tally.stored_by.len()) as u64);
         Ok(())
+    }
+
+    /// Pushes each batch to the `open` destinations, and returns those that accepted every batch.
+    /// If all have failed, the remaining blocks are discarded so that the upload ends normally.
+    async fn feed(
+        &self,
+        mut open: Vec<Destination>,
+        blocks: &mut mpsc::Receiver<Batch>,
+    ) -> Vec<PeerId> {
+        while let Some(batch) = blocks.recv().await {
+            let mut outcomes = self.push_to_all(&mut open, &batch).await.into_iter();
+            open.retain(|destination| match outcomes.next() {
+                Some(PushOutcome::Accepted) => true,
+                Some(PushOutcome::TimedOut) => {
+                    error!(target: "adder", "{} {}", destination.peer, DestinationError::TooSlow);
+                    // Cancel the block stream, or the destination peer would mistake its closed
+                    // queue for the normal end of the upload.
+                    destination.cut.cancel();
+                    false
+                }
+                // No error is recorded here, because the future that sends to this destination
+                // returns the reason for the failure.
+                Some(PushOutcome::Closed) | None => false,
+            });
+        }
+
+        open.into_iter()
+            .map(|destination| destination.peer)
+            .collect()
+    }
+
+    /// Pushes one batch to all destinations concurrently, and returns the outcomes in their order.
+    async fn push_to_all(&self, open: &mut [Destination], batch: &Batch) -> Vec<PushOutcome> {
+        let needs_bytes = open
+            .iter()
+            .any(|destination| matches!(destination.queue, Queue::Other(_)));
+        let encoded: Vec<Bytes> = if needs_bytes {
+            batch
+                .iter()
+                .map(|block| wire::add::encode(block).into())
+                .collect()
+        } else {
+            Vec::new()
+        };
+
+        let is_alone = open.len() == 1;
+        let has_trusted = open
+            .iter()
+            .any(|destination| self.consensus.is_trusted(&destination.peer));
+        let mut pushes = Vec::new();
+        for Destination {
+            peer,
+            queue,
+            budget,
+            ..
+        } in open
+        {
+            let pushed = queue.push(batch, &encoded, is_alone);
+            let is_optional = has_trusted && !self.consensus.is_trusted(peer);
+            pushes.push(async move {
+                if is_optional {
+                    budget.wait(pushed).await.unwrap_or(PushOutcome::TimedOut)
+                } else {
+                    pushed.await
+                }
+            });
+        }
+        join_all(pushes).await
     }
 
     /// Builds the error for an upload that no destination stored, including the destinations'
     /// reasons.
     fn all_failed_error(&self, failures: &[(PeerId, DestinationError)]) -> Error {
-        let named = failures.iter().take(MAX_REASONS).map(|(peer, cause)| {
-            let name = if *peer == self.peer {
-                self.config.peername.clone()
-            } else {
-                self.members
-                    .status_from_ping(peer, TrackerStatus::UNDEFINED, String::new())
-                    .peername
-            };
-            let name = if name.is_empty() {
-                peer.to_string()
-            } else {
-                name
-            };
-            format!("{name}: {cause}")
-        });
-        let mut reasons: Vec<String> = named.collect();
+        let mut reasons: Vec<String> = failures
+            .iter()
+            .take(MAX_REASONS)
+            .map(|(peer, cause)| format!("{}: {cause}", self.name_or_id(peer)))
+            .collect();
         if failures.len() > MAX_REASONS {
             reasons.push(format!("{} more", failures.len() - MAX_REASONS));
         }
         Error::AllDestinationsFailed(reasons.join("; "))
+    }
+
+    fn name_or_id(&self, peer: &PeerId) -> String {
+        let name = if *peer == self.peer {
+            self.config.peername.clone()
+        } else {
+            self.members.last_ping(peer).peer_name
+        };
+
+        if name.is_empty() {
+            peer.to_string()
+        } else {
+            name
+        }
     }
 
     async fn send_to_own(
@@ -322,6 +389,7 @@ impl BlockSender {
         });
         let blocks = batches.flat_map(stream::iter);
         let mut replies = self.rpc.stream(peer, Call::BlockStream, blocks.boxed());
+
         // The block stream needs no timeout: an offline peer is detected by its expired pings, and
         // a slow peer by its full send queue.
         let ended = async {
@@ -355,6 +423,7 @@ impl Queue {
                 Self::Other(tx) => tx.send(encoded.to_vec()).await.is_ok(),
             }
         };
+
         let outcome = match self {
             // If the local daemon is the only destination, no timeout is needed here, because the
             // IPFS client has its own.
@@ -363,6 +432,7 @@ impl Queue {
                 tokio::time::timeout(DESTINATION_TIMEOUT, pushed).await
             }
         };
+
         match outcome {
             Ok(true) => PushOutcome::Accepted,
             Ok(false) => PushOutcome::Closed,

@@ -105,6 +105,7 @@ impl Ingest {
         {
             self.record(Ok(sealed))?;
         }
+
         let mut first = blocks.recv().await.ok_or(Error::NoBlocks)?;
         let is_start = {
             let segments = self.segments.lock();
@@ -115,19 +116,23 @@ impl Ingest {
             && size_of_batch(&first) <= MAX_SMALL_BYTES
         {
             let Some(batch) = blocks.recv().await else {
-                let is_stored = !self.ipfs.continues_burst();
-                if is_stored {
-                    self.ipfs.put_blocks(first.clone()).await?;
-                }
-                self.segments.lock().small = Some(SmallUpload {
-                    blocks: first,
-                    is_stored,
-                });
-                return Ok(());
+                return self.store_small(first).await;
             };
             first.extend(batch);
         }
+
         self.store_locked(first, blocks).await
+    }
+
+    /// Keeps the blocks of a small upload in memory. Unless the upload is part of a burst, they are
+    /// also written now, without the GC lock.
+    async fn store_small(&self, blocks: Batch) -> Result<(), Error> {
+        let is_stored = !self.ipfs.continues_burst();
+        if is_stored {
+            self.ipfs.put_blocks(blocks.clone()).await?;
+        }
+        self.segments.lock().small = Some(SmallUpload { blocks, is_stored });
+        Ok(())
     }
 
     /// Writes `first` and the remaining blocks in segments.
@@ -146,6 +151,7 @@ impl Ingest {
                 stored = &mut stored => return stored,
                 () = segment.feed(first, &mut blocks, tx) => {}
             }
+
             // Create the temporary pin for the previous run of blocks while the daemon finishes
             // storing this one.
             tokio::try_join!(stored, self.seal_last())?;
@@ -164,6 +170,7 @@ impl Ingest {
         let Some(SmallUpload { blocks, is_stored }) = self.segments.lock().small.take() else {
             return Ok(None);
         };
+
         let unstored = blocks
             .iter()
             .filter(|block| !is_stored && !block.is_spare)
@@ -174,14 +181,16 @@ impl Ingest {
         match pin(segment).await {
             Ok(pinned) => return Ok(Some(pinned)),
             Err(cause) => {
-                debug!(target: "adder", "writing the blocks again under the GC lock: {cause}")
+                debug!(target: "adder", "writing the blocks again under the GC lock: {cause}");
             }
         }
+
         let no_more = mpsc::channel(1).1;
-        let stored = Box::pin(self.store_locked(blocks, no_more)).await;
-        stored
-            .inspect_err(|cause| self.segments.lock().failure = Some(cause.clone()))
-            .map(|()| None)
+        if let Err(cause) = Box::pin(self.store_locked(blocks, no_more)).await {
+            self.segments.lock().failure = Some(cause.clone());
+            return Err(cause);
+        }
+        Ok(None)
     }
 
     /// Returns whether the upload has needed no temporary pin so far.
@@ -196,19 +205,14 @@ impl Ingest {
         windows: &Arc<GcWindows>,
         roots: &[Cid],
     ) -> Result<bool, Error> {
-        let unstored = self
-            .segments
-            .lock()
-            .small
-            .as_ref()
-            .filter(|small| !small.is_stored)
-            .map(|small| small.blocks.clone());
-        let Some(mut blocks) = unstored else {
-            return Ok(false);
+        let mut blocks = match &self.segments.lock().small {
+            Some(small) if !small.is_stored => small.blocks.clone(),
+            _ => return Ok(false),
         };
         let Some(window) = windows.held().await else {
             return Ok(false);
         };
+
         blocks.retain(|block| !block.is_spare);
         self.ipfs.put_blocks(blocks).await?;
         Ok(roots.iter().all(|root| window.add_stored(*root)))
@@ -222,11 +226,13 @@ impl Ingest {
         if self.pin_small(pin).await?.is_some() {
             return Ok(true);
         }
+
         if self.is_short()
             && let Some(segment) = self.claim_last().await?
         {
             return pin(segment).await.map(|()| true);
         }
+
         // Traversing a large DAG takes a long time, so pin with `pin/add`, which reports progress,
         // rather than `dag/import`, which does not.
         self.seal_last().await?;
@@ -237,12 +243,11 @@ impl Ingest {
                 // The daemon is busy. The temporary pins protect the blocks until the tracker has
                 // pinned the roots.
                 Err(_) => {
-                    self.keep_until(AwaitedPins {
+                    let pins = AwaitedPins {
                         cids: roots,
                         is_remote: false,
-                    })
-                    .await?
-                    .submitted();
+                    };
+                    self.keep_until(pins).await?.submitted();
                     return Ok(false);
                 }
             }
@@ -256,6 +261,7 @@ impl Ingest {
         if let Some(sealed) = self.pin_small(|segment| segment.seal(pins)).await? {
             return Ok(sealed);
         }
+
         let open = self.claim_last().await?;
         let mut earlier = std::mem::take(&mut self.segments.lock().sealed);
         let last = match open {
@@ -275,6 +281,7 @@ impl Ingest {
             unclaimed: Arc::clone(&unclaimed),
             sealed,
         });
+
         self.tasks
             .spawn_until_stopped("sealing a segment of an upload", async move {
                 tokio::select! {
@@ -298,13 +305,14 @@ impl Ingest {
             if let Some(segment) = last.unclaimed.lock().take() {
                 return Ok(Some(segment));
             }
-            self.record(
-                last.sealed
-                    .await
-                    .unwrap_or(Err(Error::Limit(kubo::Cause::Canceled))),
-            )?;
+            let sealed = last.sealed.await;
+            self.record(sealed.unwrap_or(Err(Error::Limit(kubo::Cause::Canceled))))?;
         }
-        self.segments.lock().failure.clone().map_or(Ok(None), Err)
+
+        match &self.segments.lock().failure {
+            Some(cause) => Err(cause.clone()),
+            None => Ok(None),
+        }
     }
 
     async fn seal_last(&self) -> Result<(), Error> {
@@ -355,6 +363,7 @@ impl Segment {
                 // drops this future.
                 return std::future::pending().await;
             }
+
             if Instant::now() >= self.deadline {
                 return;
             }

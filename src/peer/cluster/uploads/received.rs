@@ -24,6 +24,7 @@ pub(crate) async fn store_blocks(
     let ingest = Ingest::new(ipfs.clone(), tasks.clone());
     let (tx, rx) = mpsc::channel(QUEUE_BLOCKS);
     let mut root_finder = RootFinder::default();
+
     let feed = async {
         while let Some(argument) = arguments.next().await {
             let block = wire::add::decode(&argument?)?;
@@ -35,6 +36,7 @@ pub(crate) async fn store_blocks(
         drop(tx);
         Ok::<_, Failure>(())
     };
+
     let failed = |cause: kubo::Error| Failure::Method(cause.to_string());
     {
         let mut stored = std::pin::pin!(ingest.store(rx));
@@ -45,6 +47,7 @@ pub(crate) async fn store_blocks(
         }
         stored.await.map_err(failed)?;
     }
+
     let pins = AwaitedPins {
         cids: &root_finder.into_roots(),
         is_remote: true,

@@ -65,6 +65,7 @@ impl Coordinators {
         if request.is_forwarded || !needs_coordinator {
             return Vec::new();
         }
+
         let membership = self.placement.membership();
         // Until their next periodic refresh, the peers would disagree about a member that has just
         // joined.
@@ -72,6 +73,7 @@ impl Coordinators {
         let mut members = membership.live_members();
         let connected = self.network.connected_peers();
         members.retain(|peer| *peer == self.peer || connected.contains(peer));
+
         let all = members.clone();
         members.sort_by_cached_key(|peer| n_closer(cid, peer, &all));
         members
@@ -86,30 +88,10 @@ impl Coordinators {
         let cid = request.cid;
         let version = self.version_of(&request.cid)?;
         let sent_height = version.height;
-        let (call, argument) = match (&request.change, request.party.upper_peer()) {
-            (Change::Edit(edit), _) => (
-                Call::Edit,
-                wire::edit::encode_request(&EditRequest {
-                    cid,
-                    edit: edit.clone(),
-                    version,
-                }),
-            ),
-            (_, Some(through)) => {
-                let pin = request.wanted().cloned().unwrap_or_else(|| Pin::new(cid));
-                let is_release = request.wanted().is_none();
-                (
-                    Call::PinForUpper,
-                    wire::edit::encode_upper(&UpperRequest {
-                        pin,
-                        through,
-                        is_release,
-                        version,
-                    }),
-                )
-            }
-            _ => return Ok(None),
+        let Some((call, argument)) = encode_call(request, version) else {
+            return Ok(None);
         };
+
         for peer in peers {
             let response = async {
                 let reply = self
@@ -118,6 +100,7 @@ impl Coordinators {
                     .await?;
                 Ok::<_, rpc::Error>(wire::edit::decode_response(&reply)?)
             };
+
             match response.await {
                 Ok(Some((pin, new))) => {
                     self.consensus.refresh().await;
@@ -130,7 +113,7 @@ impl Coordinators {
                     return Ok(Some(pin));
                 }
                 Ok(None) => {
-                    debug!(target: "cluster", "{peer} declines to coordinate a write of {cid}")
+                    debug!(target: "cluster", "{peer} declines to coordinate a write of {cid}");
                 }
                 Err(rpc::Error::Method(cause)) if cause == PIN_NOT_FOUND => {
                     return Err(Error::not_found());
@@ -139,7 +122,10 @@ impl Coordinators {
                 // These requests are idempotent, so it does not matter whether the failed peer has
                 // applied it.
                 Err(cause) => {
-                    debug!(target: "cluster", "{peer} does not coordinate a write of {cid}: {cause}")
+                    debug!(
+                    target: "cluster",
+                    "{peer} does not coordinate a write of {cid}: {cause}"
+                    );
                 }
             }
         }
@@ -160,12 +146,14 @@ impl Coordinators {
         // An older peer sends only a height, which never arrives if this peer has just removed the
         // pin.
         let is_required = matches!(request.change, Change::Edit(_)) || !version.nodes.is_empty();
+        let is_height_reached = |own| own >= version.height;
+        let is_caught_up = self
+            .catch_up(&request.cid, version, None, is_height_reached)
+            .await;
+
         // The heads that stand for an absent pin depend on all other writes, so a busy peer can
         // miss the time limit.
-        self.catch_up(&request.cid, version, None, |own| own >= version.height)
-            .await
-            || !is_required
-            || version.height == 0
+        is_caught_up || !is_required || version.height == 0
     }
 
     /// Waits until this peer has seen the writes of a pin that another peer has seen. Returns
@@ -184,19 +172,42 @@ impl Coordinators {
             Some(own) if version.height == 0 => own == 0,
             Some(_) => self.consensus.has_merged(&version.nodes),
         };
+
         let polled = pin!(async {
             while !is_reached() {
                 sleep(VERSION_POLL_EVERY).await;
             }
         });
         let fetched = pin!(async {
-            match version.nodes.is_empty() {
-                true => future::pending().await,
-                false => self.consensus.merge_heads(source, &version.nodes).await,
+            if version.nodes.is_empty() {
+                future::pending().await
+            } else {
+                self.consensus.merge_heads(source, &version.nodes).await;
             }
         });
+
         timeout(VERSION_TIMEOUT, future::select(polled, fetched))
             .await
             .is_ok()
     }
+}
+
+/// Returns the method and the argument that forward a request, or `None` if it is neither an edit
+/// nor the request of an upper cluster.
+fn encode_call(request: &Request, version: PinVersion) -> Option<(Call, Vec<u8>)> {
+    let cid = request.cid;
+    if let Change::Edit(edit) = &request.change {
+        let edit = edit.clone();
+        let argument = wire::edit::encode_request(&EditRequest { cid, edit, version });
+        return Some((Call::Edit, argument));
+    }
+
+    let through = request.party.upper_peer()?;
+    let upper = UpperRequest {
+        pin: request.wanted().cloned().unwrap_or_else(|| Pin::new(cid)),
+        through,
+        is_release: request.wanted().is_none(),
+        version,
+    };
+    Some((Call::PinForUpper, wire::edit::encode_upper(&upper)))
 }

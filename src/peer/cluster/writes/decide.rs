@@ -7,8 +7,8 @@ use cluster_compat::api::{Error, Result};
 use cluster_compat::go::time::Duration;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    Claim, Party, PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType, VersionClaim, is_mark,
-    larger_factors, later_expiry,
+    Cid, Claim, Party, PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType, VersionClaim,
+    is_mark, larger_factors, later_expiry,
 };
 use wire::pin_pb::encode;
 
@@ -64,127 +64,136 @@ type Decision = Result<(Pin, Action)>;
 
 pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
     let party = &request.party;
-    let existing = match (&request.change, facts.existing) {
-        (Change::Claim(pin, options), _) => return claim::claim(request, pin, *options, facts),
-        (Change::ClaimPart(pin, upload), _) => {
-            return claim_part(party, Pin::clone(pin), upload, facts);
+    match (&request.change, facts.existing) {
+        (Change::Claim(pin, options), _) => claim::claim(request, pin, *options, facts),
+        (Change::ClaimPart(pin, upload), _) => claim_part(party, Pin::clone(pin), upload, facts),
+        (Change::KeepPart(pin), existing) => Ok(keep_part(pin, existing)),
+        (Change::Restore(pin), None) => Ok(restore_pin(pin, request.source, facts.now)),
+        (Change::Restore(pin), Some(existing)) => Ok(restore_claims(existing, pin, facts)),
+        (_, None) => Err(Error::not_found()),
+        (Change::Edit(_), Some(existing)) if is_part(existing) => Err(Error::internal(format!(
+            "{} is a part of a sharded pin",
+            existing.cid
+        ))),
+        (Change::Edit(edit) | Change::EditPart(edit), Some(existing)) => {
+            self::edit(existing, edit, facts)
         }
-        (Change::KeepPart(_), Some(existing)) => {
-            return Ok((
-                existing.clone(),
-                if is_part(existing) {
-                    Action::Write
-                } else {
-                    Action::None
-                },
-            ));
+        (Change::Refill, Some(existing)) if has_replicas(existing) => {
+            Ok((existing.clone(), Action::Allocate { is_required: false }))
         }
-        (Change::KeepPart(pin), None) => {
-            let action = if has_replicas(pin) {
-                Action::Allocate { is_required: true }
-            } else {
-                Action::Write
-            };
-            return Ok((
-                Pin {
-                    allocations: Some(Vec::new()),
-                    ..Pin::clone(pin)
-                },
-                action,
-            ));
+        (change, Some(existing)) => {
+            let claims = claims_after(change, party, existing, facts)?;
+            Ok(with_claims(existing.clone(), claims, facts))
         }
-        // A pin from an archive keeps its time, and its peers have been chosen for its content. A
-        // part gets the present time, or it would look abandoned until its root is restored.
-        (Change::Restore(pin), None) if request.source == Source::Upload => {
-            let timestamp = if is_part(pin) {
-                facts.now
-            } else {
-                pin.timestamp
-            };
-            return Ok((
-                Pin {
-                    timestamp,
-                    ..Pin::clone(pin)
-                },
-                Action::Write,
-            ));
-        }
-        (Change::Restore(pin), None) => {
-            let mut pin = Pin {
-                timestamp: facts.now,
-                ..Pin::clone(pin)
-            };
-            pin.options.user_allocations.clone_from(&pin.allocations);
-            let action = if has_replicas(&pin) {
-                Action::Allocate { is_required: false }
-            } else {
-                Action::Write
-            };
-            return Ok((pin, action));
-        }
-        (_, existing) => existing.ok_or_else(Error::not_found)?,
+    }
+}
+
+/// Writes a part of a sharded pin again, or writes `part` if the pinset lacks it.
+fn keep_part(part: &Pin, existing: Option<&Pin>) -> (Pin, Action) {
+    if let Some(existing) = existing {
+        let action = if is_part(existing) {
+            Action::Write
+        } else {
+            Action::None
+        };
+        return (existing.clone(), action);
+    }
+
+    let action = if has_replicas(part) {
+        Action::Allocate { is_required: true }
+    } else {
+        Action::Write
     };
+    let pin = Pin {
+        allocations: Some(Vec::new()),
+        ..part.clone()
+    };
+    (pin, action)
+}
+
+/// Restores a pin that the pinset lacks.
+fn restore_pin(earlier: &Pin, source: Source, now: Time) -> (Pin, Action) {
+    let mut pin = earlier.clone();
+
+    // A pin from an archive keeps its time, and its peers have been chosen for its content. A part
+    // gets the present time, or it would look abandoned until its root is restored.
+    if source == Source::Upload {
+        if is_part(&pin) {
+            pin.timestamp = now;
+        }
+        return (pin, Action::Write);
+    }
+
+    pin.timestamp = now;
+    pin.options.user_allocations.clone_from(&pin.allocations);
+    let action = if has_replicas(&pin) {
+        Action::Allocate { is_required: false }
+    } else {
+        Action::Write
+    };
+    (pin, action)
+}
+
+/// Adds to an existing pin those claims of its `earlier` version that it lacks.
+fn restore_claims(existing: &Pin, earlier: &Pin, facts: Facts<'_>) -> (Pin, Action) {
+    let mut restored = existing.clone();
+    if earlier.max_depth != 0 && existing.pin_type == PinType::Data {
+        restored.max_depth = earlier.max_depth;
+        restored.options.mode = PinMode::Recursive;
+    }
+
+    // A claim that has expired only awaits its removal, so it gives way to a restored one.
     let mut claims = existing.claims();
-    let is_released =
-        |claim: &Claim| claim.party == *party || is_users(party) && claim.party.is_client();
-    match &request.change {
-        Change::Claim(..) | Change::ClaimPart(..) | Change::KeepPart(_) => {}
-        Change::Edit(_) if is_part(existing) => {
-            return Err(Error::internal(format!(
-                "{} is a part of a sharded pin",
-                existing.cid
-            )));
-        }
-        Change::Edit(edit) | Change::EditPart(edit) => return self::edit(existing, edit, facts),
-        Change::Refill if has_replicas(existing) => {
-            return Ok((existing.clone(), Action::Allocate { is_required: false }));
-        }
-        Change::Refill => {}
+    let mut missing = earlier.claims();
+    claims.retain(|own| {
+        !own.is_expired_at(facts.now) || missing.iter().all(|other| other.party != own.party)
+    });
+
+    // A version that the archive has as active needs no further replicas to become current.
+    for mut version in earlier.version_claims().filter(|version| version.is_active) {
+        version.is_active = false;
+        activate(&mut claims, &version.party(&earlier.cid), earlier);
+    }
+
+    missing.retain(|claim| {
+        claims
+            .iter()
+            .all(|other| !other.party.is_equivalent(&claim.party))
+    });
+    with_claims(restored, [claims, missing].concat(), facts)
+}
+
+/// Returns the claims that an existing pin has after a change that affects nothing but its claims.
+/// No claims mean that the pin is removed.
+fn claims_after(
+    change: &Change,
+    party: &Party,
+    existing: &Pin,
+    facts: Facts<'_>,
+) -> Result<Vec<Claim>> {
+    let mut claims = existing.claims();
+    let is_released = |claim: &Claim| is_released_by(party, claim);
+    let is_content = matches!(existing.pin_type, PinType::Data | PinType::Meta);
+
+    match change {
+        // `decide` handles these itself, except for a refill that has nothing to allocate.
+        Change::Claim(..)
+        | Change::ClaimPart(..)
+        | Change::KeepPart(_)
+        | Change::Restore(_)
+        | Change::Edit(_)
+        | Change::EditPart(_)
+        | Change::Refill => {}
         Change::RemovePart(seen) => {
-            let is_needed = |claim: &Claim| {
+            let is_uploading = claims.iter().any(|claim| {
                 claim.party.kind() == PartyKind::Upload && !claim.is_expired_at(facts.now)
-            };
-            if is_part(existing)
-                && encode(existing) == encode(seen)
-                && !claims.iter().any(is_needed)
-            {
+            });
+            if is_part(existing) && encode(existing) == encode(seen) && !is_uploading {
                 claims.clear();
             }
         }
-        Change::Restore(pin) => {
-            let mut restored = existing.clone();
-            if pin.max_depth != 0 && existing.pin_type == PinType::Data {
-                restored.max_depth = pin.max_depth;
-                restored.options.mode = PinMode::Recursive;
-            }
-            // A claim that has expired only awaits its removal, so it gives way to a restored one.
-            let mut missing = pin.claims();
-            claims.retain(|own| {
-                !own.is_expired_at(facts.now)
-                    || missing.iter().all(|other| other.party != own.party)
-            });
-            // A version that the archive has as active needs no further replicas to become current.
-            for mut version in pin.version_claims().filter(|version| version.is_active) {
-                version.is_active = false;
-                activate(&mut claims, &version.party(&pin.cid), pin);
-            }
-            missing.retain(|claim| {
-                claims
-                    .iter()
-                    .all(|other| !other.party.is_equivalent(&claim.party))
-            });
-            return Ok(with_claims(restored, [claims, missing].concat(), facts));
-        }
-        _ if party.kind() != PartyKind::Upload
-            && !matches!(existing.pin_type, PinType::Data | PinType::Meta) =>
-        {
-            return Err(Error::internal(match existing.pin_type {
-                PinType::Shard => "cannot unpin a shard directly. Unpin content root CID instead",
-                PinType::ClusterDag => {
-                    "cannot unpin a Cluster DAG directly. Unpin content root CID instead"
-                }
-                _ => "unrecognized pin type",
-            }));
+        _ if !is_content && party.kind() != PartyKind::Upload => {
+            return Err(cannot_unpin(existing.pin_type));
         }
         Change::Join if claims.iter().any(|claim| claim.party == *party) => {}
         Change::Join => claims.push(new_claim(party, PinOptions::default(), facts)),
@@ -192,7 +201,7 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             return Err(Error::not_found());
         }
         Change::Release if is_users(party) && !claims.iter().any(is_released) => {
-            refuse_version(existing)?
+            refuse_version(existing)?;
         }
         Change::Release => claims.retain(|claim| !is_released(claim)),
         Change::Supersede { .. } if !claims.iter().any(is_released) => {}
@@ -200,20 +209,13 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
             successor,
             keeps_claims,
         } => {
-            let own = claims
-                .iter()
-                .find(|claim| claim.party == *party && party.is_restricted());
-            let mut options = own.map_or(&existing.options, |own| &own.options).clone();
-            // A restricted party must not get around its size budget this way.
-            options.metadata.take_if(|_| own.is_some());
-            let mut claim = Claim::new(Party::successor(*successor), options);
-            claim.options.clear_owners();
-            claims.retain(|other| *keeps_claims || !is_released(other));
-            claim.supersedes = claims
-                .iter()
-                .filter(|other| is_released(other))
-                .map(|other| other.party.clone())
-                .collect();
+            let mut claim = successor_claim(*successor, party, existing, &claims);
+            if *keeps_claims {
+                let superseded = claims.iter().filter(|other| is_released(other));
+                claim.supersedes = superseded.map(|other| other.party.clone()).collect();
+            } else {
+                claims.retain(|other| !is_released(other));
+            }
             add_successor(&mut claims, claim);
         }
         Change::Succeed => {
@@ -223,27 +225,64 @@ pub(super) fn decide(request: &Request, facts: Facts<'_>) -> Decision {
         }
         Change::Activate => activate(&mut claims, party, existing),
         Change::Expire(now) => claims.retain(|claim| !claim.is_expired_at(*now)),
-        // A pin that only MFS's links keep is removed too, because their peer may be lost.
         Change::Remove => {
             let n_claims = claims.len();
-            claims.retain(|claim| {
-                claim.party.kind() == PartyKind::MfsLink && !existing.is_internal()
-                    || VersionClaim::of(&claim.party, &existing.cid).is_some()
-            });
+            claims.retain(|claim| survives_removal(claim, existing));
             if claims.len() == n_claims {
                 refuse_version(existing)?;
             }
         }
     }
-    Ok(with_claims(existing.clone(), claims, facts))
+    Ok(claims)
+}
+
+/// Returns whether a release by `party` ends a claim. The users also end those of other clients.
+fn is_released_by(party: &Party, claim: &Claim) -> bool {
+    claim.party == *party || is_users(party) && claim.party.is_client()
+}
+
+/// Returns whether a claim stays after [`Change::Remove`]. A pin that only MFS's links keep is
+/// removed too, because their peer may be lost.
+fn survives_removal(claim: &Claim, pin: &Pin) -> bool {
+    let is_kept_link = claim.party.kind() == PartyKind::MfsLink && !pin.is_internal();
+    is_kept_link || VersionClaim::of(&claim.party, &pin.cid).is_some()
+}
+
+fn cannot_unpin(pin_type: PinType) -> Error {
+    Error::internal(match pin_type {
+        PinType::Shard => "cannot unpin a shard directly. Unpin content root CID instead",
+        PinType::ClusterDag => {
+            "cannot unpin a Cluster DAG directly. Unpin content root CID instead"
+        }
+        _ => "unrecognized pin type",
+    })
+}
+
+/// Returns the claim that keeps a pin until `successor` is replicated. It has the options of a
+/// restricted party's own claim, or else those of the pin.
+fn successor_claim(successor: Cid, party: &Party, existing: &Pin, claims: &[Claim]) -> Claim {
+    let options = match claims.iter().find(|claim| claim.party == *party) {
+        // A restricted party must not get around its size budget this way.
+        Some(own) if party.is_restricted() => PinOptions {
+            metadata: None,
+            ..own.options.clone()
+        },
+        _ => existing.options.clone(),
+    };
+
+    let mut claim = Claim::new(Party::successor(successor), options);
+    claim.options.clear_owners();
+    claim
 }
 
 /// Adds the claim of a successor. Parties that name the same successor share one claim, which must
 /// satisfy them all.
 fn add_successor(claims: &mut Vec<Claim>, new: Claim) {
     let Some(shared) = claims.iter_mut().find(|claim| claim.party == new.party) else {
-        return claims.push(new);
+        claims.push(new);
+        return;
     };
+
     shared
         .options
         .set_factors(larger_factors(shared.factors(), new.factors()));
@@ -275,11 +314,13 @@ fn activate(claims: &mut Vec<Claim>, party: &Party, pin: &Pin) {
     if claims.iter().all(|claim| claim.party != *party) {
         return;
     }
+
     claims.retain(|claim| {
         let is_earlier =
             |other: VersionClaim| other.is_same_version(&version) && other.stamp <= version.stamp;
         claim.party == *party || !VersionClaim::of(&claim.party, &pin.cid).is_some_and(is_earlier)
     });
+
     version.is_active = true;
     for claim in claims.iter_mut().filter(|claim| claim.party == *party) {
         claim.party = version.party(&pin.cid);
@@ -321,48 +362,47 @@ fn complete_factors(options: &mut PinOptions, (min, max): (i64, i64)) -> Result<
 /// Gives an existing pin other claims. It keeps its allocations unless its replication factors
 /// change.
 fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, Action) {
-    let Some(existing) = facts.existing.filter(|_| !claims.is_empty()) else {
-        return (pin, Action::Delete);
+    let existing = match facts.existing {
+        Some(existing) if !claims.is_empty() => existing,
+        _ => return (pin, Action::Delete),
     };
+
     let before = existing.claims();
-    if pin.max_depth == existing.max_depth
-        && claims.len() == before.len()
-        && claims.iter().zip(&before).all(|(a, b)| a.is_same(b))
-    {
+    let has_same_claims =
+        claims.len() == before.len() && claims.iter().zip(&before).all(|(a, b)| a.is_same(b));
+    if has_same_claims && pin.max_depth == existing.max_depth {
         return (existing.clone(), Action::None);
     }
+
     // A claim gets its peers back when the pin is no longer needed everywhere.
     let is_everywhere = claims.iter().any(|claim| claim.factors().1 < 0);
     let mut peers = Vec::new();
     for claim in claims.iter_mut().filter(|claim| claim.factors().1 > 0) {
         if is_everywhere {
-            claim.peers.extend(existing.allocations.iter().flatten())
+            claim.peers.extend(existing.allocations.iter().flatten());
         } else {
-            peers.append(&mut claim.peers)
+            peers.append(&mut claim.peers);
         }
     }
+
     pin.set_claims(claims);
     if !peers.is_empty() {
         let mut seen = std::collections::HashSet::new();
         peers.retain(|peer| seen.insert(*peer));
         pin.options.user_allocations = Some(peers);
     }
-    pin.allocations = existing.allocations.clone().map(|peers| {
-        if pin.is_pin_everywhere() {
-            Vec::new()
-        } else {
-            peers
-        }
-    });
+    pin.allocations = match &existing.allocations {
+        Some(_) if pin.is_pin_everywhere() => Some(Vec::new()),
+        allocations => allocations.clone(),
+    };
+
     let is_moved = has_replicas(&pin) && pin.options.factors() != existing.options.factors();
-    (
-        pin,
-        if is_moved {
-            Action::Allocate { is_required: false }
-        } else {
-            Action::Write
-        },
-    )
+    let action = if is_moved {
+        Action::Allocate { is_required: false }
+    } else {
+        Action::Write
+    };
+    (pin, action)
 }
 
 /// Writes a part of a sharded pin. Another sharded pin may use the same part, so its options never
@@ -370,25 +410,15 @@ fn with_claims(mut pin: Pin, mut claims: Vec<Claim>, facts: Facts<'_>) -> (Pin, 
 fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> Decision {
     complete_factors(&mut pin.options, facts.default_factors)?;
     pin.options.check_expiry().map_err(Error::internal)?;
+
     let mut claims = facts.existing.map(Pin::claims).unwrap_or_default();
-    if let Some((existing, shared)) = facts.existing.zip(claims.first().map(|lead| &lead.options)) {
+    if let Some(existing) = facts.existing
+        && let Some(lead) = claims.first()
+    {
         check_repin(existing, &pin)?;
-        let wanted = pin.options.factors();
-        let expire_at = pin.options.expire_at;
-        let factors = larger_factors(wanted, shared.factors());
-        if factors.1 != wanted.1 || party.is_restricted() && factors == shared.factors() {
-            pin.allocations.clone_from(&existing.allocations);
-        }
-        if party.is_restricted() {
-            pin.options = shared.clone();
-        }
-        pin.options.set_factors(factors);
-        pin.options.expire_at = if expire_at == shared.expire_at {
-            expire_at
-        } else {
-            Time::ZERO
-        };
+        share_part(party, &mut pin, existing, &lead.options);
     }
+
     claims.retain(|claim| {
         !is_users(&claim.party) && claim.party != *upload && !claim.is_expired_at(facts.now)
     });
@@ -402,27 +432,87 @@ fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> 
     ]);
     pin.set_claims(claims);
     pin.timestamp = facts.now;
-    pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);
+    clear_allocations_if_everywhere(&mut pin);
+
     let needs_peers = has_replicas(&pin) && pin.allocations.as_ref().is_none_or(Vec::is_empty);
-    Ok((
-        pin,
-        if needs_peers {
-            Action::Allocate { is_required: true }
-        } else {
-            Action::Write
-        },
-    ))
+    let action = if needs_peers {
+        Action::Allocate { is_required: true }
+    } else {
+        Action::Write
+    };
+    Ok((pin, action))
+}
+
+/// Makes the new version of a part satisfy the sharded pins that use it already. `shared` are the
+/// options of the existing part.
+fn share_part(party: &Party, pin: &mut Pin, existing: &Pin, shared: &PinOptions) {
+    let wanted = pin.options.factors();
+    let expire_at = pin.options.expire_at;
+    let factors = larger_factors(wanted, shared.factors());
+
+    let has_larger_max = factors.1 != wanted.1;
+    if has_larger_max || party.is_restricted() && factors == shared.factors() {
+        pin.allocations.clone_from(&existing.allocations);
+    }
+    if party.is_restricted() {
+        pin.options = shared.clone();
+    }
+
+    pin.options.set_factors(factors);
+    pin.options.expire_at = if expire_at == shared.expire_at {
+        expire_at
+    } else {
+        Time::ZERO
+    };
+}
+
+fn clear_allocations_if_everywhere(pin: &mut Pin) {
+    if pin.is_pin_everywhere() {
+        pin.allocations = Some(Vec::new());
+    }
 }
 
 /// Applies an edit. One that only repeats the replication factors reallocates the pin, which
 /// replaces offline peers.
 fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
-    let mut pin = existing.clone();
     let mut claims = existing.claims();
-    let sets_factors =
-        edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
-    if edit.expire_at.is_some()
-        && !claims.iter().any(|claim| claim.party.is_client())
+    if edit.expire_at.is_some() {
+        prepare_expiry(existing, &mut claims)?;
+    }
+    edit_claims(&mut claims, edit, facts.default_factors)?;
+
+    let mut pin = existing.clone();
+    if edit.metadata.keys().any(|key| is_mark(key)) {
+        edit.apply(&mut pin.options);
+    } else {
+        pin.set_claims(claims);
+    }
+    check_growth(Some(existing), &pin)?;
+    clear_allocations_if_everywhere(&mut pin);
+
+    let other_changes = PinEdit {
+        replication_factor_min: None,
+        replication_factor_max: None,
+        ..edit.clone()
+    };
+    let has_new_factors = pin.options.factors() != existing.options.factors();
+    let is_moved =
+        sets_factors(edit) && has_replicas(&pin) && (has_new_factors || other_changes.is_empty());
+    let action = if is_moved {
+        Action::Allocate { is_required: true }
+    } else {
+        Action::Write
+    };
+    Ok((pin, action))
+}
+
+fn sets_factors(edit: &PinEdit) -> bool {
+    edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some()
+}
+
+/// Makes sure that the first claim is one that an edit may give an expiry.
+fn prepare_expiry(existing: &Pin, claims: &mut Vec<Claim>) -> Result<()> {
+    if !claims.iter().any(|claim| claim.party.is_client())
         && let Some(VersionClaim { name, number, .. }) = existing.version_claims().next()
     {
         return Err(Error::bad_request(format!(
@@ -431,90 +521,67 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
             existing.cid
         )));
     }
+
     // Neither MFS nor an upper cluster nor a successor has asked for an expiry, so it needs a claim
     // of the users.
-    if let Some(lead) = claims
-        .first()
-        .filter(|lead| !lead.party.is_client() && edit.expire_at.is_some())
+    if let Some(lead) = claims.first()
+        && !lead.party.is_client()
     {
         let mut options = lead.options.clone();
         options.set_factors(existing.options.factors());
         claims.insert(0, Claim::new(Party::users(), options));
     }
+    Ok(())
+}
+
+/// Applies an edit to the first claim. If the users have none, the restricted parties follow.
+fn edit_claims(claims: &mut [Claim], edit: &PinEdit, default_factors: (i64, i64)) -> Result<()> {
     let has_users = claims.iter().any(|claim| is_users(&claim.party));
     for (n, claim) in claims.iter_mut().enumerate() {
-        if n == 0 || !has_users && claim.party.is_restricted() {
+        if n == 0 {
+            edit.apply(&mut claim.options);
+        } else if !has_users && claim.party.is_restricted() {
             // The other tokens must follow in what decides the pin's fate, but they keep their
             // names and metadata.
-            let PinOptions {
-                name,
-                metadata,
-                origins,
-                ..
-            } = claim.options.clone();
+            let before = claim.options.clone();
             edit.apply(&mut claim.options);
-            if n > 0 {
-                claim.options = PinOptions {
-                    name,
-                    metadata,
-                    origins,
-                    ..claim.options.clone()
-                };
-            }
-            if edit.expire_at.is_some() {
-                claim.options.check_expiry().map_err(Error::internal)?;
-            }
-            if sets_factors {
-                complete_factors(&mut claim.options, facts.default_factors)?;
-            }
+            claim.options.name = before.name;
+            claim.options.metadata = before.metadata;
+            claim.options.origins = before.origins;
+        } else {
+            continue;
+        }
+
+        if edit.expire_at.is_some() {
+            claim.options.check_expiry().map_err(Error::internal)?;
+        }
+        if sets_factors(edit) {
+            complete_factors(&mut claim.options, default_factors)?;
         }
     }
-    if edit.metadata.keys().any(|key| is_mark(key)) {
-        edit.apply(&mut pin.options)
-    } else {
-        pin.set_claims(claims)
-    }
-    check_growth(Some(existing), &pin)?;
-    pin.allocations = pin.is_pin_everywhere().then(Vec::new).or(pin.allocations);
-    let others = PinEdit {
-        replication_factor_min: None,
-        replication_factor_max: None,
-        ..edit.clone()
-    };
-    let is_moved = sets_factors
-        && has_replicas(&pin)
-        && (pin.options.factors() != existing.options.factors() || others.is_empty());
-    Ok((
-        pin,
-        if is_moved {
-            Action::Allocate { is_required: true }
-        } else {
-            Action::Write
-        },
-    ))
+    Ok(())
 }
 
 /// Limits the size of the lead claim. One that already exceeds the limit may be changed, but must
 /// not grow.
 fn check_growth(existing: Option<&Pin>, pin: &Pin) -> Result<()> {
-    let text_bytes = |pin: &Pin| {
-        let entries = pin
-            .options
-            .metadata
-            .iter()
-            .flatten()
-            .filter(|(key, _)| !is_mark(key));
-        pin.options.name.len()
-            + entries
-                .map(|(key, value)| key.len() + value.len())
-                .sum::<usize>()
-    };
     if text_bytes(pin) <= existing.map_or(0, text_bytes) {
         return Ok(());
     }
+
     let mut lead = pin.clone();
     lead.options.clear_owners();
     check_size(&lead)
+}
+
+/// Returns the size of a pin's name and of the metadata that clients have set.
+fn text_bytes(pin: &Pin) -> usize {
+    let entries = pin.options.metadata.iter().flatten();
+    let metadata_bytes: usize = entries
+        .filter(|(key, _)| !is_mark(key))
+        .map(|(key, value)| key.len() + value.len())
+        .sum();
+    pin.options.name.len() + metadata_bytes
 }
 
 /// Rejects a repin that changes the pin's type or turns a recursive pin into a direct one, or whose
@@ -528,6 +595,7 @@ fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
             existing.pin_type.as_str()
         )));
     }
+
     if existing.options.mode == PinMode::Recursive
         && pin.options.mode == PinMode::Direct
         && pin.max_depth == 0
@@ -537,6 +605,11 @@ fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
              direct). Unpin it first.",
         ));
     }
+
+    let has_allocations = pin
+        .allocations
+        .as_ref()
+        .is_some_and(|peers| !peers.is_empty());
     let message = match pin.pin_type {
         PinType::Data if pin.reference.is_some() => "data pins should not reference other pins",
         PinType::Shard if pin.max_depth != 1 => "must pin shards go depth 1",
@@ -544,14 +617,7 @@ fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
         PinType::ClusterDag if pin.reference.is_none() => {
             "clusterDAG pins should reference a Meta pin"
         }
-        PinType::Meta
-            if pin
-                .allocations
-                .as_ref()
-                .is_some_and(|peers| !peers.is_empty()) =>
-        {
-            "meta pin should not specify allocations"
-        }
+        PinType::Meta if has_allocations => "meta pin should not specify allocations",
         PinType::Meta if pin.reference.is_none() => "metaPins should reference a ClusterDAG",
         PinType::Bad => "unrecognized pin type",
         _ => return Ok(()),

@@ -117,35 +117,44 @@ impl PinFetcher {
         if let Origin::Client(author) = origin {
             write.author = author;
         }
+
         // Refuse what the cluster would refuse before a download of any size is started.
         let existing = operation(self.writer.check(&mut write)).await?;
         let mut guard = self.writer.protector.guard(pin.cid);
+
         if !self.has_replica(existing.as_ref(), pin).await {
             let fetch = self.fetch(pin, limits.is_offline, &mut guard, &mut progress);
-            let fetched = timeout(limits.timeout.unwrap_or(Duration::MAX), fetch).await;
-            if let Err(cause) = fetched.map_err(|_| Error::internal(TIMED_OUT))? {
+            let Ok(fetched) = timeout(limits.timeout.unwrap_or(Duration::MAX), fetch).await else {
+                return Err(Error::internal(TIMED_OUT));
+            };
+
+            if let Err(cause) = fetched {
                 let is_down = matches!(cause, kubo::Error::Unreachable { .. });
-                if may_forward && (is_down || limits.is_offline) {
-                    let forwarded = self.forward(request, started_at, &mut progress).await;
-                    if let Some(ended) = forwarded.filter(|ended| is_down || ended.is_ok()) {
-                        return ended;
-                    }
+                let should_forward = may_forward && (is_down || limits.is_offline);
+                if should_forward
+                    && let Some(ended) = self.forward(request, started_at, &mut progress).await
+                    && (is_down || ended.is_ok())
+                {
+                    return ended;
                 }
                 return Err(daemon_error(cause));
             }
+
             // A lower cluster may have put the content on other daemons than the one that this peer
             // can check.
             if !self.ipfs.is_cluster() {
                 write.source = Source::LocalDag;
             }
         }
-        // The write runs in its own task, because a client that leaves now must not interrupt it.
+
+        write.protection = Some(guard);
+        self.write_in_task(write).await
+    }
+
+    /// Applies the write in its own task, because a client that leaves now must not interrupt it.
+    async fn write_in_task(&self, write: Request) -> Result<()> {
         let (respond_to, response) = oneshot::channel();
         let writer = Arc::clone(&self.writer);
-        let write = Request {
-            protection: Some(guard),
-            ..write
-        };
         self.tasks
             .spawn_until_stopped("pinning fetched content", async move {
                 let _ = respond_to.send(operation(writer.apply(write)).await);
@@ -153,6 +162,7 @@ impl PinFetcher {
         let pin = response
             .await
             .map_err(|_| Error::internal("the peer is shutting down"))??;
+
         // With CRDT batching, this commits the write, so that the client's next command sees it.
         self.writer.reader.get_submitted(&pin.cid).await.map(drop)
     }
@@ -180,54 +190,71 @@ impl PinFetcher {
     ) -> Result<(), kubo::Error> {
         let cid = pin.cid;
         let depth = pin.max_depth;
-        let is_pinned = async |cid: Cid, depth: i64| {
-            Ok::<_, kubo::Error>(self.ipfs.pin_ls_cid(&cid, depth).await?.is_pinned(depth))
-        };
+
         // Kubo drops an existing pin while it pins the CID again, so that request must not be sent.
-        let was_recursive = is_pinned(cid, -1).await?;
-        let was_direct = !was_recursive && is_pinned(cid, 0).await?;
-        if !was_recursive && (depth != 0 || !was_direct) {
+        let was_recursive = self.is_pinned(cid, -1).await?;
+        let was_direct = !was_recursive && self.is_pinned(cid, 0).await?;
+        let is_covered = was_recursive || was_direct && depth == 0;
+        if !is_covered {
             let command = match pin.options.pin_update {
-                Some(from) if is_pinned(from, -1).await? => {
+                Some(from) if self.is_pinned(from, -1).await? => {
                     format!("pin/update?arg={from}&arg={cid}&unpin=false")
                 }
                 _ => format!("pin/add?arg={cid}&recursive={}&progress=true", depth != 0),
             };
+
             self.ipfs.before_pin(&cid).await?;
             guard.on_daemon_pin(was_direct);
             self.daemons.prepare_read();
-            let output = self
-                .ipfs
-                .run(&format!("{command}&offline={is_offline}"))
+            self.run_pin_command(&format!("{command}&offline={is_offline}"), progress)
                 .await?;
-            let mut lines = documents::<ProgressLine>(output.body.map_err(daemon_error).boxed());
-            let mut is_confirmed = false;
-            while let Some(line) = lines
-                .try_next()
-                .await
-                .map_err(|cause| kubo::Error::Reply(cause.message))?
-            {
-                is_confirmed |= line.pins.is_some();
-                if line.progress > 0 {
-                    let _ = progress.try_send(FetchProgress {
-                        n_blocks: line.progress,
-                        n_bytes: line.bytes,
-                    });
-                }
-            }
-            if !is_confirmed {
-                return Err(kubo::Error::Reply(kubo::PIN_UNCONFIRMED.to_owned()));
+        }
+
+        self.wait_for_lower_cluster(cid, depth).await
+    }
+
+    async fn is_pinned(&self, cid: Cid, depth: i64) -> Result<bool, kubo::Error> {
+        Ok(self.ipfs.pin_ls_cid(&cid, depth).await?.is_pinned(depth))
+    }
+
+    /// Runs `pin/add` or `pin/update` and passes its progress on. Fails unless the daemon confirms
+    /// the pin.
+    async fn run_pin_command(
+        &self,
+        command: &str,
+        progress: &mut mpsc::Sender<FetchProgress>,
+    ) -> Result<(), kubo::Error> {
+        let output = self.ipfs.run(command).await?;
+        let mut lines = documents::<ProgressLine>(output.body.map_err(daemon_error).boxed());
+
+        let mut is_confirmed = false;
+        while let Some(line) = lines.next().await {
+            let line = line.map_err(|cause| kubo::Error::Reply(cause.message))?;
+            is_confirmed |= line.pins.is_some();
+            if line.progress > 0 {
+                let _ = progress.try_send(FetchProgress {
+                    n_blocks: line.progress,
+                    n_bytes: line.bytes,
+                });
             }
         }
-        // The proxy of a lower cluster may accept a pin before it has the content. That of a Go
-        // cluster never tells.
+
+        if !is_confirmed {
+            return Err(kubo::Error::Reply(kubo::PIN_UNCONFIRMED.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Waits until a lower cluster has the content, because its proxy may accept a pin before that.
+    /// The proxy of a Go cluster never tells.
+    async fn wait_for_lower_cluster(&self, cid: Cid, depth: i64) -> Result<(), kubo::Error> {
         while self.ipfs.merges_pins() {
             match self.ipfs.pin_state(&cid, depth).await? {
                 (IpfsPinStatus::Below(TrackerStatus::PIN_ERROR), reason) => {
                     return Err(kubo::Error::Reply(reason));
                 }
                 (IpfsPinStatus::Below(TrackerStatus::PIN_QUEUED | TrackerStatus::PINNING), _) => {
-                    sleep(POLL_EVERY).await
+                    sleep(POLL_EVERY).await;
                 }
                 _ => break,
             }
@@ -245,12 +272,11 @@ impl PinFetcher {
     ) -> Option<Result<()>> {
         let mut ended = None;
         for peer in self.daemons.peers().into_iter().skip(1) {
-            if !matches!(
-                timeout(PEER_TIMEOUT, self.daemons.query(peer, "version")).await,
-                Ok(Ok(_))
-            ) {
+            let probe = timeout(PEER_TIMEOUT, self.daemons.query(peer, "version"));
+            if !matches!(probe.await, Ok(Ok(_))) {
                 continue;
             }
+
             let left = || {
                 request
                     .limits
@@ -261,20 +287,16 @@ impl PinFetcher {
             let Ok(_slot) = timeout(left().unwrap_or(Duration::MAX), slot).await else {
                 return Some(Err(Error::internal(TIMED_OUT)));
             };
+
             let limits = FetchLimits {
                 timeout: left(),
                 ..request.limits
             };
-            let result = self
-                .fetch_on(
-                    peer,
-                    &FetchRequest {
-                        limits,
-                        ..request.clone()
-                    },
-                    progress,
-                )
-                .await;
+            let forwarded = FetchRequest {
+                limits,
+                ..request.clone()
+            };
+            let result = self.fetch_on(peer, &forwarded, progress).await;
             if result.is_ok() || !limits.is_offline {
                 return Some(result);
             }
@@ -296,10 +318,12 @@ impl PinFetcher {
             Call::FetchAndPin,
             vec![wire::daemon::encode_fetch(request)],
         );
+
         while let Some(reply) = replies.try_next().await.map_err(peer_error)? {
-            let _ =
-                progress.try_send(wire::daemon::decode_progress(&reply).map_err(internal_error)?);
+            let report = wire::daemon::decode_progress(&reply).map_err(internal_error)?;
+            let _ = progress.try_send(report);
         }
+
         // The client's next command should see the pin. It has been written, so a timeout is not an
         // error.
         let until = Instant::now() + PEER_TIMEOUT;

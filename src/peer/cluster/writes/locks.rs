@@ -35,6 +35,7 @@ impl CidLocks {
                 .entry(cid)
                 .or_insert_with(|| Arc::new(Semaphore::new(1))),
         );
+
         // Acquiring fails only if the semaphore is closed, which never happens.
         guard.permit = semaphore.acquire_owned().await.ok();
         guard
@@ -44,6 +45,7 @@ impl CidLocks {
 impl Drop for CidGuard<'_> {
     fn drop(&mut self) {
         self.permit = None;
+
         let mut locks = self.locks.0.lock();
         if locks
             .get(&self.cid)

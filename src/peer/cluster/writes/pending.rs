@@ -63,6 +63,7 @@ impl PendingWrites {
     ) {
         let value = pin.map(pin_pb::encode);
         let author = author.to_owned();
+
         let mut writes = self.writes.lock();
         if writes.len() >= MAX_WRITES {
             writes.clear();
@@ -129,6 +130,7 @@ impl PendingWrites {
             write.replaced = pin.cloned().map(Box::new);
             return Applied::default();
         }
+
         let Some(Write {
             author,
             at,
@@ -139,24 +141,36 @@ impl PendingWrites {
         else {
             return Applied::default();
         };
-        let lost = seen
-            .zip(replaced)
-            .filter(|_| at.elapsed() < MAX_RACE)
-            .and_then(|(mut seen, mut replaced)| {
-                // The last write of a party wins.
-                seen.extend(
-                    pin.iter()
-                        .flat_map(|pin| pin.claims())
-                        .map(|claim| claim.party),
-                );
-                let mut claims = replaced.claims();
-                claims.retain(|claim| !seen.contains(&claim.party));
-                let is_lost = !claims.is_empty();
-                replaced.set_claims(claims);
-                is_lost.then_some(replaced)
-            });
+
+        let lost = match (seen, replaced) {
+            (Some(seen), Some(replaced)) if at.elapsed() < MAX_RACE => {
+                unseen_claims(replaced, seen, pin)
+            }
+            _ => None,
+        };
         Applied { author, lost }
     }
+}
+
+/// Reduces a replaced pin to the claims whose parties the writer has neither `seen` nor `written`.
+/// Returns `None` if there are none.
+fn unseen_claims(
+    mut replaced: Box<Pin>,
+    mut seen: Vec<Party>,
+    written: Option<&Pin>,
+) -> Option<Box<Pin>> {
+    // The last write of a party wins.
+    if let Some(written) = written {
+        seen.extend(written.claims().into_iter().map(|claim| claim.party));
+    }
+
+    let mut claims = replaced.claims();
+    claims.retain(|claim| !seen.contains(&claim.party));
+    if claims.is_empty() {
+        return None;
+    }
+    replaced.set_claims(claims);
+    Some(replaced)
 }
 
 #[cfg(test)]

@@ -82,6 +82,7 @@ impl Protector {
         if source == Source::Upload || pin.pin_type == PinType::Meta {
             return Ok(());
         }
+
         // Pinning a raw block or a block alone reads no DAG.
         let is_whole = source == Source::LocalDag
             || source == Source::LocalBlock
@@ -90,25 +91,23 @@ impl Protector {
         if is_whole || !self.windows.add(pin).await {
             content = Box::pin(self.pin_in_daemon(pin, guard)).await;
         }
+
         if source == Source::LocalBlock
             && content.is_none_or(|content| content == LocalContent::Incomplete)
         {
             // The rest of the DAG may be elsewhere, but only this daemon has the root block.
-            content = match self.ipfs.has_pin(&pin.cid).await {
-                Ok(true) => Some(LocalContent::WasPinned),
-                _ => {
-                    Box::pin(self.pin_in_daemon(
-                        &Pin {
-                            max_depth: 0,
-                            ..pin.clone()
-                        },
-                        guard,
-                    ))
-                    .await
-                }
+            content = if matches!(self.ipfs.has_pin(&pin.cid).await, Ok(true)) {
+                Some(LocalContent::WasPinned)
+            } else {
+                let direct = Pin {
+                    max_depth: 0,
+                    ..pin.clone()
+                };
+                Box::pin(self.pin_in_daemon(&direct, guard)).await
             };
             self.tracker.protect_later(pin);
         }
+
         match (source, content) {
             (Source::LocalBlock, None | Some(LocalContent::Absent))
             | (Source::LocalDag, Some(LocalContent::Absent | LocalContent::Incomplete)) => {
@@ -152,12 +151,15 @@ impl Drop for Protection {
         let cid = self.cid;
         let was_direct = self.was_direct;
         if self.is_committed {
-            return this.pending.remove_guard(&cid);
+            this.pending.remove_guard(&cid);
+            return;
         }
         if was_direct.is_none() && !this.pending.is_written(&cid) {
             this.pending.remove_guard(&cid);
-            return this.ipfs.on_unpinned(&cid);
+            this.ipfs.on_unpinned(&cid);
+            return;
         }
+
         self.protector
             .tasks
             .spawn_until_stopped("undoing the protection of a pin", async move {
@@ -165,12 +167,14 @@ impl Drop for Protection {
                 // replica.
                 this.consensus.wait_for_pending_writes().await;
                 tokio::time::sleep(CANCEL_DELAY).await;
+
                 let _lock = this.locks.lock(cid).await;
                 // Without a quorum, the local pinset is the best available evidence.
                 let _ = this.consensus.refresh_pin(&cid).await;
                 if let Some(was_direct) = was_direct {
                     this.tracker.unprotect(&cid, was_direct).await;
                 }
+
                 this.pending.remove(&cid);
                 this.pending.remove_guard(&cid);
                 this.ipfs.on_unpinned(&cid);

@@ -89,14 +89,12 @@ pub(crate) enum Source {
 
 impl Request {
     pub(crate) fn new(cid: Cid, party: Party, change: Change) -> Self {
-        let source = Source::Network;
-        let author = String::new();
         Self {
             cid,
             party,
             change,
-            source,
-            author,
+            source: Source::Network,
+            author: String::new(),
             is_forwarded: false,
             may_remove: false,
             protection: None,
@@ -136,28 +134,11 @@ impl Request {
         // A token with the scope `own` reads no marks. Accepting a correct guess would tell it who
         // else has the pin.
         let visible = existing.filter(|_| !self.may_remove);
-        let shown = |key: &str| {
-            visible?
-                .options
-                .metadata
-                .as_ref()?
-                .get(key)
-                .map(String::as_str)
-        };
+
         match &mut self.change {
             Change::Claim(pin, _) | Change::ClaimPart(pin, _) => {
-                let own = format!("{CLAIM_PREFIX}{party}");
-                let is_forged =
-                    |(key, value): &(&str, &str)| *key != own && shown(key) != Some(*value);
-                if let Some((key, _)) = pin
-                    .options
-                    .owners()
-                    .find(is_forged)
-                    .filter(|_| party.is_restricted())
-                {
-                    return Err(Error::forbidden(format!(
-                        "{party} may not set the metadata key {key:?}"
-                    )));
+                if party.is_restricted() {
+                    refuse_forged_marks(party, pin, visible)?;
                 }
                 // Clients copy pins together with their metadata, so the marks of the users'
                 // requests are only dropped.
@@ -171,24 +152,46 @@ impl Request {
                 Err(Error::forbidden(format!("{party} may only add pins")))
             }
             // Peers of the last release change their marks with edits.
-            Change::Edit(edit) if !self.is_forwarded => {
-                let has_marks = existing.is_some_and(|pin| pin.options.has_marks());
-                edit.metadata.retain(|key, value| {
-                    let is_ours = |value: &str| {
-                        has_marks && is_reserved(key, value) && shown(key) == Some(value)
-                    };
-                    !value.as_deref().is_some_and(is_ours)
-                });
-                match edit.metadata.keys().find(|key| is_mark(key)) {
-                    Some(key) => Err(Error::bad_request(format!(
-                        "the metadata key {key:?} records who needs the pin and cannot be \
-                         edited; leave it out"
-                    ))),
-                    None => Ok(()),
-                }
-            }
+            Change::Edit(edit) if !self.is_forwarded => remove_marks(edit, visible),
             _ => Ok(()),
         }
+    }
+}
+
+fn metadata_value<'a>(pin: Option<&'a Pin>, key: &str) -> Option<&'a str> {
+    pin?.options.metadata.as_ref()?.get(key).map(String::as_str)
+}
+
+/// Fails if `pin` has the mark of another party, unless it is a copy from the `visible` pin.
+fn refuse_forged_marks(party: &Party, pin: &Pin, visible: Option<&Pin>) -> Result<()> {
+    let own = format!("{CLAIM_PREFIX}{party}");
+    for (key, value) in pin.options.owners() {
+        if key != own && metadata_value(visible, key) != Some(value) {
+            return Err(Error::forbidden(format!(
+                "{party} may not set the metadata key {key:?}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Removes the reserved entries that an edit only repeats from the `visible` pin. Fails if it would
+/// change a mark.
+fn remove_marks(edit: &mut PinEdit, visible: Option<&Pin>) -> Result<()> {
+    if visible.is_some_and(|pin| pin.options.has_marks()) {
+        edit.metadata.retain(|key, value| {
+            let is_repeated = value.as_deref().is_some_and(|value| {
+                is_reserved(key, value) && metadata_value(visible, key) == Some(value)
+            });
+            !is_repeated
+        });
+    }
+
+    match edit.metadata.keys().find(|key| is_mark(key)) {
+        Some(key) => Err(Error::bad_request(format!(
+            "the metadata key {key:?} records who needs the pin and cannot be edited; leave it out"
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use cluster_compat::api::{Error, ErrorKind, Result};
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PartyKind, Pin, PinType, Purpose, Threshold};
+use cluster_compat::types::{Cid, Party, PartyKind, PeerId, Pin, PinType, Purpose, Threshold};
 use futures::future::BoxFuture;
 use state::Stored;
-use state::consensus::{Consensus, Replacement, operation};
+use state::consensus::{self, Consensus, Replacement, operation};
 use tokio::sync::Notify;
 use tracing::info;
 use tracker::Tracker;
@@ -18,7 +18,7 @@ use wire::pin_pb;
 use super::coordinator::Coordinators;
 use super::decide::{Action, Facts, ShardState, decide};
 use super::pending::PendingWrites;
-use super::protection::Protector;
+use super::protection::{Protection, Protector};
 use super::request::{Change, Options, Request, Source};
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::members::MemberClient;
@@ -81,32 +81,56 @@ impl PinWriter {
     async fn run(&self, mut request: Request) -> Result<Pin> {
         refuse_follower(&self.config)?;
         self.authorise(&mut request)?;
+
         let cid = request.cid;
         let is_claim = request.wanted().is_some();
         let mut guard = request
             .protection
             .take()
             .or_else(|| is_claim.then(|| self.protector.guard(cid)));
+
         let coordinators = self.coordinators.of(&request).await;
-        if !coordinators.is_empty() {
-            // The coordinator's refusal would reach the client as a server error.
-            if let Err(cause) = Box::pin(self.plan(&request)).await
-                && cause.kind == ErrorKind::BadRequest
-            {
-                return Err(cause);
+        if !coordinators.is_empty()
+            && let Some(pin) = self
+                .forward(&request, &coordinators, guard.as_mut())
+                .await?
+        {
+            if let Some(guard) = guard {
+                self.connect_daemons.notify_one();
+                self.tracker.resync(cid).await;
+                guard.commit(&pin);
             }
-            if let Some((pin, guard)) = request.wanted().zip(guard.as_mut()) {
-                self.protector.protect(pin, request.source, guard).await?;
-            }
-            if let Some(pin) = Box::pin(self.coordinators.forward(&request, &coordinators)).await? {
-                if let Some(guard) = guard {
-                    self.connect_daemons.notify_one();
-                    self.tracker.resync(cid).await;
-                    guard.commit(&pin);
-                }
-                return Ok(pin);
-            }
+            return Ok(pin);
         }
+
+        self.apply_here(&request, guard).await
+    }
+
+    /// Protects the content of a request, and sends the request to the first of `coordinators` that
+    /// accepts it. Returns `None` if none does.
+    async fn forward(
+        &self,
+        request: &Request,
+        coordinators: &[PeerId],
+        guard: Option<&mut Protection>,
+    ) -> Result<Option<Pin>> {
+        // The coordinator's refusal would reach the client as a server error.
+        if let Err(cause) = Box::pin(self.plan(request)).await
+            && cause.kind == ErrorKind::BadRequest
+        {
+            return Err(cause);
+        }
+
+        if let Some((pin, guard)) = request.wanted().zip(guard) {
+            self.protector.protect(pin, request.source, guard).await?;
+        }
+        Box::pin(self.coordinators.forward(request, coordinators)).await
+    }
+
+    /// Applies a request under the lock of its CID. It starts again whenever the pin has changed
+    /// between the read and the commit.
+    async fn apply_here(&self, request: &Request, mut guard: Option<Protection>) -> Result<Pin> {
+        let cid = request.cid;
         if self.protector.locks.is_held(&cid) {
             // Without a quorum, the requests for one CID must time out together, and not one after
             // the other.
@@ -116,8 +140,9 @@ impl PinWriter {
                 .map_err(internal_error)?;
         }
         let _lock = self.protector.locks.lock(cid).await;
+
         for _ in 0..MAX_ATTEMPTS {
-            let (read, mut pin, action) = self.plan(&request).await?;
+            let (read, mut pin, action) = self.plan(request).await?;
             let existing = read.as_ref().map(|read| &read.pin);
             self.allocate(&mut pin, existing, action).await?;
             if let (Change::Restore(removed), None, Action::Allocate { .. }) =
@@ -125,33 +150,39 @@ impl PinWriter {
             {
                 self.keep_former_holders(&mut pin, removed);
             }
+
             if let Some(guard) = &mut guard {
                 self.protector.protect(&pin, request.source, guard).await?;
             }
-            let sharded = existing
+            let is_removal = action == Action::Delete;
+            let sharded_root = existing
                 .filter(|existing| existing.pin_type == PinType::Meta)
                 .cloned();
-            if let Some(root) = sharded.as_ref().filter(|_| action != Action::Delete) {
+            if !is_removal && let Some(root) = &sharded_root {
                 Box::pin(parts::prepare(self, root, &pin, &request.change)).await?;
             }
-            let removed = existing
-                .filter(|_| matches!(request.change, Change::Remove))
-                .cloned();
-            if self.commit(&request, read, &pin, action).await? {
-                if let Some(guard) = guard {
-                    self.connect_daemons.notify_one();
-                    guard.commit(&pin);
-                }
-                let is_resharded =
-                    |root: &Pin| pin.pin_type == PinType::Meta && pin.reference != root.reference;
-                if let Some(root) =
-                    sharded.filter(|root| action == Action::Delete || is_resharded(root))
-                {
+
+            let removed = match request.change {
+                Change::Remove => existing.cloned(),
+                _ => None,
+            };
+            if !self.commit(request, read, &pin, action).await? {
+                continue;
+            }
+
+            if let Some(guard) = guard {
+                self.connect_daemons.notify_one();
+                guard.commit(&pin);
+            }
+            if let Some(root) = sharded_root {
+                let is_resharded = pin.pin_type == PinType::Meta && pin.reference != root.reference;
+                if is_removal || is_resharded {
                     Box::pin(parts::release(self, &root)).await;
                 }
-                return Ok(removed.unwrap_or(pin));
             }
+            return Ok(removed.unwrap_or(pin));
         }
+
         Err(Error::internal(format!(
             "the pin of {cid} kept changing during the write; try again"
         )))
@@ -173,6 +204,7 @@ impl PinWriter {
         {
             return Ok(None);
         }
+
         let pin = operation(self.apply(Request {
             is_forwarded: true,
             ..request
@@ -209,6 +241,7 @@ impl PinWriter {
         let cid = &request.cid;
         let pinset = self.consensus.pinset();
         let mut read = pinset.stored(cid).map_err(internal_error)?;
+
         // The users' new pin does not depend on what it replaces, so it need not wait for a quorum
         // or a batch.
         let is_independent = matches!(request.change, Change::Claim(_, Options::Replace))
@@ -221,28 +254,25 @@ impl PinWriter {
             self.consensus.settle(cid).await.map_err(internal_error)?;
             read = pinset.stored(cid).map_err(internal_error)?;
         }
+
         let from: Option<Cid> = match &request.change {
             Change::Claim(pin, _) => pin.options.pin_update.filter(|from| from != cid),
             _ => None,
         };
         let updated = match from {
-            Some(from) => Some(
-                Box::pin(self.reader.get_fresh(&from))
-                    .await?
-                    .ok_or_else(Error::not_found)?,
-            ),
+            Some(from) => {
+                let found = Box::pin(self.reader.get_fresh(&from)).await?;
+                Some(found.ok_or_else(Error::not_found)?)
+            }
             None => None,
         };
         let shards = match (&request.change, &read) {
             (Change::Claim(..), Some(read)) if read.pin.pin_type == PinType::Meta => {
-                match self.replicas.count(&read.pin, Purpose::Report).await {
-                    count if count.has(Threshold::One) => ShardState::Stored,
-                    count if count.lost && !count.error.is_empty() => ShardState::Incomplete,
-                    _ => ShardState::Unavailable,
-                }
+                self.shard_state(&read.pin).await
             }
             _ => ShardState::Stored,
         };
+
         let facts = Facts {
             shards,
             existing: read.as_ref().map(|read| &read.pin),
@@ -258,25 +288,30 @@ impl PinWriter {
         Ok((read, pin, action))
     }
 
+    async fn shard_state(&self, root: &Pin) -> ShardState {
+        let count = self.replicas.count(root, Purpose::Report).await;
+        if count.has(Threshold::One) {
+            ShardState::Stored
+        } else if count.lost && !count.error.is_empty() {
+            ShardState::Incomplete
+        } else {
+            ShardState::Unavailable
+        }
+    }
+
     async fn allocate(&self, pin: &mut Pin, existing: Option<&Pin>, action: Action) -> Result<()> {
         match (action, existing) {
             (Action::Allocate { is_required }, _) => {
                 let existing = existing.filter(|existing| existing.pin_type == pin.pin_type);
-                match self
+                let chosen = self
                     .allocator
                     .reallocate(&pin.cid, existing, &pin.options)
-                    .await
-                {
-                    Ok(peers) => pin.allocations = Some(peers),
-                    Err(cause) if is_required => return Err(cause),
-                    Err(_) => {
-                        if let Some(existing) = existing {
-                            pin.allocations.clone_from(&existing.allocations);
-                            if existing.is_pin_everywhere() {
-                                pin.options.set_factors(existing.options.factors());
-                            }
-                        }
-                    }
+                    .await;
+                match (chosen, existing) {
+                    (Ok(peers), _) => pin.allocations = Some(peers),
+                    (Err(cause), _) if is_required => return Err(cause),
+                    (Err(_), Some(existing)) => keep_placement(pin, existing),
+                    (Err(_), None) => {}
                 }
             }
             (Action::WriteCopy, Some(existing)) => {
@@ -315,10 +350,9 @@ impl PinWriter {
     ) -> Result<bool> {
         let cid = pin.cid;
         let is_claim = request.wanted().is_some();
+        let is_removal = action == Action::Delete;
         let is_unchanged = |read: &Stored| {
-            !is_claim
-                && action != Action::Delete
-                && pin_pb::encode(&read.pin) == pin_pb::encode(pin)
+            !is_claim && !is_removal && pin_pb::encode(&read.pin) == pin_pb::encode(pin)
         };
         if action == Action::None || read.as_ref().is_some_and(is_unchanged) {
             if is_claim {
@@ -327,70 +361,76 @@ impl PinWriter {
             }
             return Ok(true);
         }
-        let seen = read
-            .iter()
-            .flat_map(|read| read.pin.claims())
-            .map(|claim| claim.party);
-        let seen = (!matches!(request.change, Change::Remove)).then(|| seen.collect());
+
         let is_edit =
             |read: &Stored| !is_claim || read.pin.options.has_marks() || pin.options.has_marks();
         let written = match read {
-            Some(read) if action != Action::Delete && is_edit(&read) => {
+            Some(read) if !is_removal && is_edit(&read) => {
                 info!(target: "cluster", "changing the pin of {cid} for {}", request.party);
                 self.pending.insert(cid, Some(pin), &request.author, None);
-                self.consensus
-                    .edit(Replacement {
-                        read,
-                        pin: pin.clone(),
-                    })
-                    .await
+                let pin = pin.clone();
+                self.consensus.edit(Replacement { read, pin }).await
             }
-            read => {
-                let is_removal = action == Action::Delete;
-                self.pending.insert(
-                    cid,
-                    Some(pin).filter(|_| !is_removal),
-                    &request.author,
-                    seen,
-                );
-                // A write that has arrived since the read has no event left by which `pending`
-                // could notice it.
-                match self.consensus.pinset().stored(&cid) {
-                    Ok(now)
-                        if now.as_ref().map(|now| &now.bytes)
-                            != read.as_ref().map(|read| &read.bytes) =>
-                    {
-                        Ok(false)
-                    }
-                    _ => {
-                        log_write(pin, is_removal);
-                        self.consensus
-                            .log_if(read.as_ref(), pin.clone(), is_removal)
-                            .await
-                    }
-                }
-            }
+            read => self.overwrite(request, read, pin, is_removal).await,
         };
-        if !written
-            .as_ref()
-            .map_or_else(state::consensus::Error::may_take_effect, |is_written| {
-                *is_written
-            })
-        {
+
+        let may_have_event = match &written {
+            Ok(is_written) => *is_written,
+            Err(cause) => cause.may_take_effect(),
+        };
+        if !may_have_event {
             self.pending.remove(&cid);
         }
+
         let is_written = written.map_err(internal_error)?;
-        if is_written && action != Action::Delete {
+        if is_written && !is_removal {
             self.placement.finish_handover(pin);
-            if request.source == Source::Upload
-                && action == Action::Write
-                && !pin.is_pin_everywhere()
-            {
-                // The upload has chosen these peers as the destinations of its blocks.
+            // An upload has chosen the peers of its pin as the destinations of its blocks.
+            let has_chosen_peers = request.source == Source::Upload && action == Action::Write;
+            if has_chosen_peers && !pin.is_pin_everywhere() {
                 self.allocator.record_choice(&cid);
             }
         }
         Ok(is_written)
+    }
+
+    /// Writes or removes the whole pin, and records which claims the writer has seen. Returns
+    /// `false` if the pin is no longer as it was `read`.
+    async fn overwrite(
+        &self,
+        request: &Request,
+        read: Option<Stored>,
+        pin: &Pin,
+        is_removal: bool,
+    ) -> Result<bool, consensus::Error> {
+        let claims = read.iter().flat_map(|read| read.pin.claims());
+        let seen: Option<Vec<Party>> = match request.change {
+            Change::Remove => None,
+            _ => Some(claims.map(|claim| claim.party).collect()),
+        };
+        let value = if is_removal { None } else { Some(pin) };
+        self.pending.insert(pin.cid, value, &request.author, seen);
+
+        // A write that has arrived since the read has no event left by which `pending` could
+        // notice it.
+        if let Ok(now) = self.consensus.pinset().stored(&pin.cid)
+            && now.as_ref().map(|now| &now.bytes) != read.as_ref().map(|read| &read.bytes)
+        {
+            return Ok(false);
+        }
+
+        log_write(pin, is_removal);
+        self.consensus
+            .log_if(read.as_ref(), pin.clone(), is_removal)
+            .await
+    }
+}
+
+/// Leaves a pin where it is, because no peers could be chosen for its new replication factors.
+fn keep_placement(pin: &mut Pin, existing: &Pin) {
+    pin.allocations.clone_from(&existing.allocations);
+    if existing.is_pin_everywhere() {
+        pin.options.set_factors(existing.options.factors());
     }
 }
 

@@ -23,17 +23,20 @@ impl Uploads {
     ) -> Result<Pin> {
         check(&pin, car.is_some())?;
         revive(&mut pin, Time::now());
+
         let existing = self.writer.reader.get_fresh(&pin.cid).await?;
         let cid = pin.cid;
         let options = placement_of(existing.as_ref().unwrap_or(&pin));
         let mut host = self.host(client);
         host.restored = Some(pin.clone());
+
         let Some(car) = car else {
             if existing.is_none() && pin.pin_type != PinType::Meta && !pin.is_pin_everywhere() {
                 pin.allocations = Some(self.allocator.allocate_blocks(&options, &[]).await?);
             }
             return Ok(host.write_pin(pin).await?);
         };
+
         let params = AddParams {
             options,
             format: Format::Car,
@@ -42,32 +45,28 @@ impl Uploads {
         self.import(params, ImportOptions::default(), host, car)
             .try_for_each(|_| future::ok(()))
             .await?;
+
         let written = self.writer.reader.get_submitted(&cid).await?;
         written.ok_or_else(|| Error::internal(format!("{cid} was removed while it was restored")))
     }
 }
 
 fn check(pin: &Pin, has_content: bool) -> Result<()> {
-    let fault = match pin.pin_type {
-        PinType::Bad => "the pin has no valid type",
+    match pin.pin_type {
+        PinType::Bad => return Err(Error::bad_request("the pin has no valid type")),
         PinType::Meta | PinType::ClusterDag if pin.reference.is_none() => {
-            "the pin has no reference"
+            return Err(Error::bad_request("the pin has no reference"));
         }
         PinType::Meta if has_content => {
-            "the root of a sharded pin has no content of its own; restore its shards"
+            return Err(Error::bad_request(
+                "the root of a sharded pin has no content of its own; restore its shards",
+            ));
         }
-        _ => {
-            return pin
-                .options
-                .check_factors()
-                .map_err(Error::bad_request)
-                .and_then(|()| {
-                    wire::crdt_pb::check_value_size(wire::pin_pb::encode(pin).len())
-                        .map_err(Error::bad_request)
-                });
-        }
-    };
-    Err(Error::bad_request(fault))
+        _ => {}
+    }
+
+    pin.options.check_factors().map_err(Error::bad_request)?;
+    wire::crdt_pb::check_value_size(wire::pin_pb::encode(pin).len()).map_err(Error::bad_request)
 }
 
 /// Returns the options with which the peers for a pin are chosen. It stays with those of its peers
@@ -95,6 +94,7 @@ fn revive(pin: &mut Pin, now: Time) {
     {
         return;
     }
+
     if claims.iter().all(is_transient) {
         claims = claims
             .into_iter()
@@ -103,10 +103,11 @@ fn revive(pin: &mut Pin, now: Time) {
             .collect();
     }
     claims.retain(|claim| !is_transient(claim));
+
     if claims.iter().all(|claim| claim.is_expired_at(now)) {
-        claims
-            .iter_mut()
-            .for_each(|claim| claim.options.expire_at = Time::ZERO);
+        for claim in &mut claims {
+            claim.options.expire_at = Time::ZERO;
+        }
     }
     claims.retain(|claim| !claim.is_expired_at(now));
     pin.set_claims(claims);

@@ -48,6 +48,7 @@ pub(super) fn check(party: &Party, before: &[Claim], pin: &Pin) -> Result<()> {
     if !party.is_restricted() && party.kind() != PartyKind::Name {
         return Ok(());
     }
+
     let claims = pin.claims();
     let Some(budget) = claims
         .iter()
@@ -56,6 +57,7 @@ pub(super) fn check(party: &Party, before: &[Claim], pin: &Pin) -> Result<()> {
     else {
         return Ok(());
     };
+
     let limit = if budget == Budget::SmallClaims {
         SMALL_CLAIMS_BYTES
     } else {

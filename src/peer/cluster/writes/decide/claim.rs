@@ -69,6 +69,7 @@ pub(super) fn claim(
         claims: &before,
         facts,
     };
+
     let mut pin = shape(claiming, with_options(claiming, wanted.clone())?)?;
     check_growth(existing, &pin)?;
 
@@ -77,6 +78,7 @@ pub(super) fn claim(
     claims
         .iter_mut()
         .for_each(|claim| claim.supersedes.retain(|superseded| superseded != party));
+
     let mut new = new_claim(party, pin.options.clone(), facts);
     // A token that shares a pin keeps its own time, because the pin's time belongs to another party
     // or will soon.
@@ -89,6 +91,7 @@ pub(super) fn claim(
         }
         new.since = Some(facts.now.truncate_to_secs()).filter(|_| party.kind() == PartyKind::Token);
     }
+
     match claims.iter_mut().find(|claim| claim.party == *party) {
         Some(own) => {
             new.since = own.since;
@@ -96,6 +99,7 @@ pub(super) fn claim(
         }
         None => claims.push(new),
     }
+
     let is_placed = options != Options::Keep
         && (wanted.options.factors() != (0, 0)
             || wanted
@@ -106,6 +110,7 @@ pub(super) fn claim(
     // An upper cluster repeats a request to have its pin retried, so that pin is written again.
     let is_renewed =
         is_users(party) || claiming.is_alone() && party.kind() == PartyKind::UpperCluster;
+
     if let Some(existing) =
         existing.filter(|existing| !is_renewed && existing.pin_type == pin.pin_type)
     {
@@ -118,6 +123,7 @@ pub(super) fn claim(
             facts,
         );
         budget::check(party, &before, &pin)?;
+
         let is_required = is_placed && factors.0 > existing.options.replication_factor_min;
         return Ok((
             pin,
@@ -128,6 +134,7 @@ pub(super) fn claim(
             },
         ));
     }
+
     pin.set_claims(claims);
     pin.timestamp = facts.now;
     budget::check(party, &before, &pin)?;
@@ -144,6 +151,7 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
         ..
     } = claiming;
     let own = claiming.own();
+
     if let Some(from) = facts.updated {
         let copy = copy_of(from, &pin, party, facts.now)?;
         pin.options.pin_update = None;
@@ -155,6 +163,7 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
             pin.options.inherit(&copy.options);
         }
     }
+
     // The users' first claim starts from the options that they can see.
     let shown = claiming
         .claims
@@ -178,10 +187,12 @@ pub(super) fn with_options(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> 
         });
         pin.options.expire_at = given.expire_at;
     }
+
     if !claiming.is_copy() {
         complete_factors(&mut pin.options, facts.default_factors)?;
         pin.options.check_expiry().map_err(Error::internal)?;
     }
+
     if let Some(own) = own.filter(|_| party.is_restricted() && !claiming.may_remove) {
         // Otherwise a party that may not remove pins could do so with an expiry.
         pin.options
@@ -203,6 +214,7 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
     let Some(existing) = facts.existing else {
         return Ok(pin);
     };
+
     let may_reshape = is_users(party) && claiming.is_alone();
     let is_served = match existing.pin_type {
         PinType::Meta => {
@@ -212,12 +224,14 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
         PinType::Data if pin.pin_type == PinType::Meta => party.is_restricted(),
         pin_type => pin_type == pin.pin_type,
     };
+
     let has_content = matches!(source, Source::Upload | Source::LocalDag);
     let needs_own_content = match facts.shards {
         ShardState::Stored => false,
         ShardState::Unavailable => has_content,
         ShardState::Incomplete => true,
     };
+
     if is_served && needs_own_content && pin.reference != existing.reference {
         // The shards are kept until the new pin is stored, but only the users may change how
         // content is stored.
@@ -233,6 +247,7 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
         }
         return Ok(pin);
     }
+
     if is_served {
         pin.pin_type = existing.pin_type;
         pin.reference = existing.reference;
@@ -241,6 +256,7 @@ pub(super) fn shape(claiming: Claiming<'_>, mut pin: Pin) -> Result<Pin> {
         pin.allocations
             .take_if(|_| existing.pin_type == PinType::Meta);
     }
+
     check_repin(existing, &pin)?;
     Ok(pin)
 }
@@ -260,6 +276,7 @@ pub(super) fn allocation(
             .or(pin.allocations.take());
         return Action::Write;
     }
+
     let is_new = claiming
         .facts
         .existing
@@ -267,6 +284,7 @@ pub(super) fn allocation(
     let is_required =
         is_new || (claiming.replaces() || is_placed) && pin.options.factors() == factors;
     let n_given = i64::try_from(pin.allocations.as_ref().map_or(0, Vec::len)).unwrap_or(i64::MAX);
+
     if is_required && claiming.is_copy() {
         Action::WriteCopy
     } else if is_required && n_given > 0 && (is_new || claiming.replaces() || n_given == factors.1)
@@ -283,18 +301,21 @@ fn copy_of(from: &Pin, wanted: &Pin, party: &Party, now: Time) -> Result<Pin> {
     if from.pin_type != PinType::Data {
         return Err(Error::internal("this pin type cannot be updated"));
     }
+
     let mut pin = Pin {
         cid: wanted.cid,
         ..from.clone()
     };
     pin.options.clear_owners();
     pin.options.pin_update = Some(from.cid);
+
     if !wanted.options.name.is_empty() {
         pin.options.name.clone_from(&wanted.options.name);
     }
     if party.is_internal() {
         pin.options.metadata.clone_from(&wanted.options.metadata);
     }
+
     pin.options.expire_at = match from.claims().iter().find(|claim| claim.party == *party) {
         _ if wanted.options.expire_at > now || !party.is_client() => wanted.options.expire_at,
         own => own.map_or(from.options.expire_at, |own| own.options.expire_at),
