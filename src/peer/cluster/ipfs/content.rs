@@ -72,12 +72,8 @@ impl Content {
         path: &ContentPath,
     ) -> Result<Items<ContentEntry>> {
         let memory = self.admit(caller).await?;
-        Ok(holding(
-            memory,
-            self.reader(path, self.pins.get_local(&path.root)?, false)
-                .list()
-                .await?,
-        ))
+        let reader = self.reader(path, self.pins.get_local(&path.root)?, false);
+        Ok(holding(memory, reader.list().await?))
     }
 
     pub(crate) async fn read(
@@ -88,24 +84,24 @@ impl Content {
     ) -> Result<Items<Bytes>> {
         let memory = self.admit(caller).await?;
         let pin = self.pins.get_local(&path.root)?;
-        if format == ContentFormat::Car
-            && path.segments.is_empty()
-            && pin.as_ref().is_some_and(is_direct)
-        {
+
+        let is_root = path.segments.is_empty();
+        if format == ContentFormat::Car && is_root && pin.as_ref().is_some_and(is_direct) {
             format = ContentFormat::Blocks(vec![path.root]);
         }
         let mut reader = self.reader(path, pin, matches!(format, ContentFormat::Blocks(_)));
+
         // Denied content stays pinned, so the operators must be able to archive it. An archive
         // names no paths.
-        if caller.is_none_or(|token| token.scope == Scope::Admin)
-            && path.segments.is_empty()
-            && matches!(
-                format,
-                ContentFormat::Car | ContentFormat::Blocks(_) | ContentFormat::Raw
-            )
-        {
+        let is_admin = caller.is_none_or(|token| token.scope == Scope::Admin);
+        let is_archive_format = matches!(
+            format,
+            ContentFormat::Car | ContentFormat::Blocks(_) | ContentFormat::Raw
+        );
+        if is_admin && is_root && is_archive_format {
             reader.filter = None;
         }
+
         Ok(holding(memory, reader.read(format).await?))
     }
 
@@ -116,12 +112,8 @@ impl Content {
         from: &[u32],
     ) -> Result<Items<Bytes>> {
         let memory = self.admit(caller).await?;
-        Ok(holding(
-            memory,
-            self.reader(path, self.pins.get_local(&path.root)?, false)
-                .tree(from)
-                .await?,
-        ))
+        let reader = self.reader(path, self.pins.get_local(&path.root)?, false);
+        Ok(holding(memory, reader.tree(from).await?))
     }
 
     /// Checks that the caller may read content, and waits for the memory of its request.
@@ -142,9 +134,11 @@ impl Content {
             Some(pin) if names_blocks || is_direct(pin) => Fetchable::Block(pin.cid),
             Some(_) => Fetchable::Dag,
         };
+
         if let Some(pin) = &pin {
             peers.sort_by_key(|peer| pin.is_remote(peer));
         }
+
         let holders = Holders::new(
             Arc::new(Arc::clone(&self.daemons)),
             peers,

@@ -84,6 +84,7 @@ impl DaemonConnector {
         if delay.is_zero() {
             return;
         }
+
         self.connect_swarms_after(delay);
         self.tasks
             .spawn_until_stopped("connect daemons on demand", async move {
@@ -107,47 +108,51 @@ impl DaemonConnector {
         if members.is_empty() {
             return false;
         }
+
         if self.retain_unconnected(&mut members).await.is_err() {
             return true;
         }
         self.failures
             .lock()
             .retain(|peer, _| members.contains(peer));
-        let connect = async |peer: PeerId| {
-            let daemon = self.members.id_of(peer).await.map(|id| id.ipfs);
-            let is_other = |id: &Option<PeerId>| {
-                id.is_none() || *id != self.members.last_ping(&self.peer).ipfs_id
-            };
-            let mut addresses = daemon
-                .filter(|daemon| is_other(&daemon.id))
-                .and_then(|daemon| daemon.addresses)
-                .unwrap_or_default();
-            addresses.extend(guessed_addresses(
-                &addresses,
-                self.network.ips_of(&peer).into_iter(),
-            ));
-            // All addresses are dialled at once, because some of them may never respond.
-            let mut dials: FuturesUnordered<_> = addresses
-                .iter()
-                .map(|addr| self.ipfs.swarm_connect(addr))
-                .collect();
-            while let Some(outcome) = dials.next().await {
-                let Err(cause) = outcome else {
-                    self.failures.lock().remove(&peer);
-                    return;
-                };
-                debug!(target: "ipfshttp", "connecting to the daemon of {peer}: {cause}");
-            }
-            // There are no addresses if the member or its daemon is offline, which is logged
-            // elsewhere.
-            if !addresses.is_empty() {
-                self.record_failure(peer);
-            }
-        };
+
         stream::iter(members)
-            .for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, connect)
+            .for_each_concurrent(MAX_CONCURRENT_DAEMON_DIALS, |peer| {
+                self.connect_daemon_of(peer)
+            })
             .await;
         true
+    }
+
+    /// Dials the daemon of one member, and counts a failure if none of its addresses works.
+    async fn connect_daemon_of(&self, peer: PeerId) {
+        let daemon = self.members.id_of(peer).await.map(|id| id.ipfs);
+        let is_other =
+            |id: &Option<PeerId>| id.is_none() || *id != self.members.last_ping(&self.peer).ipfs_id;
+        let mut addresses = daemon
+            .filter(|daemon| is_other(&daemon.id))
+            .and_then(|daemon| daemon.addresses)
+            .unwrap_or_default();
+        let guessed = guessed_addresses(&addresses, self.network.ips_of(&peer).into_iter());
+        addresses.extend(guessed);
+
+        // All addresses are dialled at once, because some of them may never respond.
+        let mut dials: FuturesUnordered<_> = addresses
+            .iter()
+            .map(|addr| self.ipfs.swarm_connect(addr))
+            .collect();
+        while let Some(outcome) = dials.next().await {
+            let Err(cause) = outcome else {
+                self.failures.lock().remove(&peer);
+                return;
+            };
+            debug!(target: "ipfshttp", "connecting to the daemon of {peer}: {cause}");
+        }
+
+        // There are no addresses if the member or its daemon is offline, which is logged elsewhere.
+        if !addresses.is_empty() {
+            self.record_failure(peer);
+        }
     }
 
     /// Removes the members whose daemons are connected to the local one, or are the same daemon.
@@ -156,6 +161,7 @@ impl DaemonConnector {
         if let Some(own) = daemon_of(&self.peer) {
             members.retain(|peer| daemon_of(peer) != Some(own));
         }
+
         if !members.is_empty() {
             let connected = self.ipfs.swarm_peers().await?;
             members
@@ -173,6 +179,7 @@ impl DaemonConnector {
             .entry(peer)
             .and_modify(|n| *n = n.saturating_add(1))
             .or_insert(1);
+
         match n_failures {
             0..WARN_AFTER_FAILURES => self.connect_daemons.notify_one(),
             WARN_AFTER_FAILURES => warn!(
@@ -192,12 +199,13 @@ impl DaemonConnector {
                 tokio::time::sleep(delay).await;
                 let mut others = this.consensus.peers().await.unwrap_or_default();
                 others.retain(|peer| *peer != this.peer);
+
                 // Asking every member for its addresses is needless if all daemons are connected
                 // already.
-                if others.is_empty()
-                    || this.retain_unconnected(&mut others).await.is_err()
-                    || !others.is_empty()
-                {
+                let are_all_connected = !others.is_empty()
+                    && this.retain_unconnected(&mut others).await.is_ok()
+                    && others.is_empty();
+                if !are_all_connected {
                     this.connect_swarms().await;
                 }
             });
@@ -211,17 +219,19 @@ impl DaemonConnector {
                 debug!(target: "ipfshttp", "connecting the daemon to {addr}: {cause}");
             }
         };
+
         let mut members = self.directory.peers();
         let mut untrusted = Vec::new();
         while let Some(member) = members.next().await {
             let Some(member) = member.ok().filter(|id| id.error.is_empty()) else {
                 continue;
             };
+
             let addresses = member.ipfs.addresses.unwrap_or_default();
-            if member
+            let is_trusted = member
                 .id
-                .is_some_and(|peer| self.consensus.is_trusted(&peer))
-            {
+                .is_some_and(|peer| self.consensus.is_trusted(&peer));
+            if is_trusted {
                 for addr in addresses {
                     connect(addr).await;
                 }
@@ -229,6 +239,7 @@ impl DaemonConnector {
                 untrusted.extend(addresses.into_iter().take(MAX_UNTRUSTED_ADDRESSES));
             }
         }
+
         for addr in untrusted {
             connect(addr).await;
         }
@@ -240,21 +251,27 @@ impl DaemonConnector {
 /// the machine.
 fn guessed_addresses(listed: &[Multiaddr], ips: impl Iterator<Item = IpAddr>) -> Vec<Multiaddr> {
     let mut guessed = Vec::new();
-    for ip in ips.map(Protocol::from).filter(|ip| {
-        listed
+    for ip in ips.map(Protocol::from) {
+        let is_listed = listed
             .iter()
-            .all(|addr| addr.iter().next().as_ref() != Some(ip))
-    }) {
-        for addr in listed
-            .iter()
-            .filter(|addr| addr.iter().all(|part| part != Protocol::P2pCircuit))
-        {
-            let addr = addr.replace(0, |own| (own.tag() == ip.tag()).then(|| ip.clone()));
-            guessed.extend(
-                addr.filter(|addr| {
-                    !guessed.contains(addr) && guessed.len() < MAX_GUESSED_ADDRESSES
-                }),
-            );
+            .any(|addr| addr.iter().next().as_ref() == Some(&ip));
+        if is_listed {
+            continue;
+        }
+
+        for addr in listed {
+            let is_relayed = addr.iter().any(|part| part == Protocol::P2pCircuit);
+            if is_relayed {
+                continue;
+            }
+
+            let with_ip = addr.replace(0, |own| (own.tag() == ip.tag()).then(|| ip.clone()));
+            if let Some(addr) = with_ip
+                && !guessed.contains(&addr)
+                && guessed.len() < MAX_GUESSED_ADDRESSES
+            {
+                guessed.push(addr);
+            }
         }
     }
     guessed

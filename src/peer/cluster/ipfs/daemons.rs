@@ -136,6 +136,7 @@ impl Daemons {
         if self.is_preparing.swap(true, Ordering::Relaxed) {
             return;
         }
+
         self.connect_daemons.notify_one();
         let this = Arc::clone(self);
         self.tasks.spawn_until_stopped("empty block", async move {
@@ -152,13 +153,15 @@ impl Daemons {
         if peer == self.peer {
             return self.query_own(command).await;
         }
+
         let (name, options) = command.split_once('?').unwrap_or((command, ""));
-        let (memory, transfer) =
-            if DOWNLOADS.contains(&name) || (name == "pin/ls" && !options.contains("arg=")) {
-                (self.memory.take(TRANSFER_BYTES).await, Transfer::Download)
-            } else {
-                (Share::default(), Transfer::Lookup)
-            };
+        let is_download =
+            DOWNLOADS.contains(&name) || (name == "pin/ls" && !options.contains("arg="));
+        let (memory, transfer) = if is_download {
+            (self.memory.take(TRANSFER_BYTES).await, Transfer::Download)
+        } else {
+            (Share::default(), Transfer::Lookup)
+        };
         self.query_other(peer, command, memory, transfer).await
     }
 
@@ -175,6 +178,7 @@ impl Daemons {
             .members
             .request_list(peer, Call::Query, vec![argument])
             .map_err(peer_error);
+
         let head = replies
             .try_next()
             .await?
@@ -183,6 +187,7 @@ impl Daemons {
             Ok(headers) => headers,
             Err(message) => return Ok(DaemonResponse::Failure(message)),
         };
+
         let header = |name| {
             Some((
                 HeaderName::from_static(name),
@@ -204,36 +209,29 @@ impl Daemons {
         if command == MFS_ROOT_QUERY {
             return Ok(match self.placement.own_mfs_root().await {
                 Ok(root) => {
-                    let json = serde_json::json!({ "Hash": root.as_ref().map(Cid::to_string) })
-                        .to_string();
-                    DaemonResponse::Output {
-                        headers: HeaderMap::new(),
-                        body: stream::iter([Ok(Bytes::from(json))]).boxed(),
-                    }
+                    let json = serde_json::json!({ "Hash": root.as_ref().map(Cid::to_string) });
+                    json_output(json.to_string())
                 }
                 Err(cause) => DaemonResponse::Failure(cause.message),
             });
         }
+
         // This is the only form of `files/stat` that is allowed, because others could read the
         // daemon's MFS.
         if let Some(cid) = wire::daemon::parse_size_query(command) {
-            return match self.ipfs.stored_size_of(&cid).await {
-                Ok(size) => {
-                    let json = Bytes::from(format!("{{\"CumulativeSize\":{size}}}\n"));
-                    Ok(DaemonResponse::Output {
-                        headers: HeaderMap::new(),
-                        body: stream::iter([Ok(json)]).boxed(),
-                    })
-                }
-                Err(cause) => Ok(DaemonResponse::Failure(daemon_error(cause).message)),
-            };
+            return Ok(match self.ipfs.stored_size_of(&cid).await {
+                Ok(size) => json_output(format!("{{\"CumulativeSize\":{size}}}\n")),
+                Err(cause) => DaemonResponse::Failure(daemon_error(cause).message),
+            });
         }
+
         let name = command.split_once('?').map_or(command, |(name, _)| name);
         if !COMMANDS.contains(&name) && command != IMPORT_SETTINGS {
             return Err(Error::bad_request(format!(
                 "the command {name:?} may not be run on a peer's daemon"
             )));
         }
+
         match self.ipfs.run(command).await {
             Ok(kubo::Output { headers, body }) => {
                 let header =
@@ -268,9 +266,11 @@ impl Daemons {
                     (Ok(headers.iter().filter_map(text).collect()), body)
                 }
             };
+
             let body = body.map_ok(|chunk| wire::daemon::encode_bytes(&chunk));
             Ok::<_, Error>(stream::iter([Ok(wire::daemon::encode_head(&head))]).chain(body))
         };
+
         replies
             .into_stream()
             .try_flatten()
@@ -287,6 +287,7 @@ impl Daemons {
         } else {
             format!("dag/stat?arg={cid}&progress=false&offline=true")
         };
+
         let has_all = async |peer: PeerId| match self.query(peer, &command).await {
             Ok(DaemonResponse::Output { body, .. }) => {
                 Some(body.try_for_each(|_| future::ok(())).await.is_ok())
@@ -294,16 +295,20 @@ impl Daemons {
             Ok(DaemonResponse::Failure(_)) => Some(false),
             Err(_) => None,
         };
+
         let online = self.peers();
         let is_absent = |peer: &PeerId| !online.contains(peer) && self.consensus.is_trusted(peer);
         let mut is_unknown = self.placement.membership().members().iter().any(is_absent);
+
         let mut responses: FuturesUnordered<_> = online.iter().copied().map(has_all).collect();
         while let Some(response) = responses.next().await {
             match response {
                 Some(true) => return ContentState::Present,
-                response => is_unknown |= response.is_none(),
+                Some(false) => {}
+                None => is_unknown = true,
             }
         }
+
         if is_unknown {
             ContentState::Unknown
         } else {
@@ -338,10 +343,12 @@ impl BlockReader for Arc<Daemons> {
                 self.query_own(&command).await
             }
         };
+
         let mut body = match response? {
             DaemonResponse::Output { body, .. } => body,
             DaemonResponse::Failure(message) => return Err(Error::internal(message)),
         };
+
         let mut block = Vec::new();
         while let Some(piece) = body.try_next().await? {
             if block.len() + piece.len() > MAX_BLOCK_BYTES {
@@ -352,6 +359,14 @@ impl BlockReader for Arc<Daemons> {
             block.extend_from_slice(&piece);
         }
         Ok(block.into())
+    }
+}
+
+/// Returns a response without headers whose body is `json`.
+fn json_output(json: String) -> DaemonResponse {
+    DaemonResponse::Output {
+        headers: HeaderMap::new(),
+        body: stream::iter([Ok(Bytes::from(json))]).boxed(),
     }
 }
 

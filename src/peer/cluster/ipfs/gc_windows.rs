@@ -93,12 +93,13 @@ type Local = (Cid, Option<u64>);
 
 impl Window {
     fn push(&self, root: Root) -> bool {
-        self.roots
-            .lock()
-            .as_mut()
-            .filter(|roots| roots.len() < MAX_ROOTS)
-            .map(|roots| roots.push(root))
-            .is_some()
+        match &mut *self.roots.lock() {
+            Some(roots) if roots.len() < MAX_ROOTS => {
+                roots.push(root);
+                true
+            }
+            _ => false,
+        }
     }
 
     fn is_open(&self) -> bool {
@@ -140,11 +141,13 @@ impl GcWindows {
             if lock == LockState::Unsupported {
                 return false;
             }
-            if window.push(Root {
+
+            let root = Root {
                 cid: pin.cid,
                 is_direct: pin.max_depth == 0,
                 is_complete: false,
-            }) {
+            };
+            if window.push(root) {
                 self.tracker.protect_later(pin);
                 return true;
             }
@@ -159,38 +162,16 @@ impl GcWindows {
 
     /// Returns the open window, or opens one. Waits briefly for its lock.
     async fn open(self: &Arc<Self>) -> (Arc<Window>, LockState) {
-        let open = || {
-            self.current
-                .lock()
-                .clone()
-                .filter(|window| window.is_open())
-        };
-        let window = match open() {
+        let current = self
+            .current
+            .lock()
+            .clone()
+            .filter(|window| window.is_open());
+        let window = match current {
             Some(window) => window,
-            None => {
-                let slot = Arc::clone(&self.slots).acquire_owned().await;
-                let mut current = self.current.lock();
-                current
-                    .clone()
-                    .filter(|window| window.is_open())
-                    .unwrap_or_else(|| {
-                        let lock = watch::Sender::new(LockState::Requested);
-                        let roots = Mutex::new(Some(Vec::new()));
-                        let window = Arc::clone(current.insert(Arc::new(Window {
-                            opened_at: Instant::now(),
-                            lock,
-                            roots,
-                        })));
-                        let this = Arc::clone(self);
-                        let running = Arc::clone(&window);
-                        self.tasks.spawn("window of the GC lock", async move {
-                            this.run(&running).await;
-                            drop(slot);
-                        });
-                        window
-                    })
-            }
+            None => self.start_window().await,
         };
+
         let mut lock = window.lock.subscribe();
         let _ = timeout_at(
             window.opened_at + MAX_WAIT,
@@ -201,6 +182,32 @@ impl GcWindows {
         (window, lock)
     }
 
+    /// Waits for a free slot and starts a window, unless another caller has started one meanwhile.
+    async fn start_window(self: &Arc<Self>) -> Arc<Window> {
+        let slot = Arc::clone(&self.slots).acquire_owned().await;
+        let mut current = self.current.lock();
+        if let Some(window) = &*current
+            && window.is_open()
+        {
+            return Arc::clone(window);
+        }
+
+        let window = Arc::new(Window {
+            opened_at: Instant::now(),
+            lock: watch::Sender::new(LockState::Requested),
+            roots: Mutex::new(Some(Vec::new())),
+        });
+        *current = Some(Arc::clone(&window));
+
+        let this = Arc::clone(self);
+        let running = Arc::clone(&window);
+        self.tasks.spawn("window of the GC lock", async move {
+            this.run(&running).await;
+            drop(slot);
+        });
+        window
+    }
+
     async fn run(&self, window: &Window) {
         let stop = self.tasks.token();
         let Some(lock) = stop
@@ -209,13 +216,16 @@ impl GcWindows {
         else {
             return;
         };
-        window
-            .lock
-            .send_replace(match (lock.is_held(), lock.is_unsupported()) {
-                (true, _) => LockState::Held,
-                (_, true) => LockState::Unsupported,
-                _ => LockState::Failed,
-            });
+
+        let state = if lock.is_held() {
+            LockState::Held
+        } else if lock.is_unsupported() {
+            LockState::Unsupported
+        } else {
+            LockState::Failed
+        };
+        window.lock.send_replace(state);
+
         let until = Instant::now() + WINDOW;
         let mut n_before = 0;
         while stop.run_until_cancelled(sleep(CHECK_EVERY)).await.is_some()
@@ -223,30 +233,39 @@ impl GcWindows {
             && window.is_open()
         {
             let roots = window.roots.lock().clone().unwrap_or_default();
-            if std::mem::replace(&mut n_before, roots.len()) == roots.len()
-                && !roots.iter().any(|root| self.is_exposed(root))
-            {
+            let has_grown = roots.len() != n_before;
+            n_before = roots.len();
+            if !has_grown && !roots.iter().any(|root| self.is_exposed(root)) {
                 break;
             }
         }
+
         let roots = window.roots.lock().take().unwrap_or_default();
         // A daemon that has not granted the lock is down or busy. The tracker pins the content as
         // soon as it can.
         if lock.is_held()
             && let Err(cause) = self.close(lock, roots).await
         {
-            warn!(target: "cluster", "the content of new pins is not protected from garbage \
-                collection until the IPFS daemon has pinned it: {cause}");
+            warn!(
+            target: "cluster",
+            "the content of new pins is not protected from garbage collection until the IPFS \
+                             daemon has pinned it: {cause}"
+            );
         }
     }
 
     /// Returns whether the pinset needs a root, or is about to, and the tracker has not pinned it
     /// yet.
     fn is_exposed(&self, root: &Root) -> bool {
-        self.pending.is_expected(&root.cid)
-            || self.pinset.get(&root.cid).map_or(true, |pin| {
-                pin.is_some_and(|pin| !self.tracker.has_pinned(&pin))
-            })
+        if self.pending.is_expected(&root.cid) {
+            return true;
+        }
+
+        match self.pinset.get(&root.cid) {
+            Ok(Some(pin)) => !self.tracker.has_pinned(&pin),
+            Ok(None) => false,
+            Err(_) => true,
+        }
     }
 
     /// Releases the lock with a temporary pin of the content that still needs it.
@@ -261,6 +280,7 @@ impl GcWindows {
         if local.is_empty() {
             return Ok(());
         }
+
         let mut links = TempPinBuilder::default();
         let mut n_bytes = 0_u64;
         for (cid, size) in &local {
@@ -270,6 +290,7 @@ impl GcWindows {
             }
             n_bytes = n_bytes.saturating_add(size.unwrap_or(0));
         }
+
         debug!(target: "cluster", "protecting {} new pins with a temporary pin", local.len());
         let cids: Vec<Cid> = local.iter().map(|(cid, _)| *cid).collect();
         lock.pin_temporarily(links.into_nodes(), &cids, n_bytes)
@@ -279,39 +300,36 @@ impl GcWindows {
 
     /// Finds out what the daemon has of a root, unless the tracker pins it first.
     async fn look_up(&self, root: Root) -> Result<Option<Local>, kubo::Error> {
-        let ipfs = &self.ipfs;
-        let cid = root.cid;
-        let lookup = async {
-            if root.is_complete {
-                return Ok(Some((cid, Some(0))));
-            }
-            if !ipfs.has_block(&cid).await.or_else(|cause| {
-                if matches!(cause, kubo::Error::Refused { .. }) {
-                    Ok(false)
-                } else {
-                    Err(cause)
-                }
-            })? {
-                return Ok(None);
-            }
-            if root.is_direct || cid.codec() == ipld::RAW {
-                return Ok(Some((cid, None)));
-            }
-            let n_bytes = ipfs.stored_size_of(&cid).await.unwrap_or(0);
-            Ok(Some((
-                cid,
-                ipfs.has_all(&cid, n_bytes).await.then_some(n_bytes),
-            )))
-        };
         let pinned = async {
             while self.is_exposed(&root) {
                 sleep(CHECK_EVERY).await;
             }
         };
         tokio::select! {
-            biased;
-            () = pinned => Ok(None),
-            local = lookup => local,
+                    biased;
+                    () = pinned => Ok(None),
+        local = self.find_local(root) => local,
         }
+    }
+
+    /// Asks the daemon what it has of a root. Returns `None` if it lacks even the root block.
+    async fn find_local(&self, root: Root) -> Result<Option<Local>, kubo::Error> {
+        let cid = root.cid;
+        if root.is_complete {
+            return Ok(Some((cid, Some(0))));
+        }
+
+        match self.ipfs.has_block(&cid).await {
+            Ok(true) => {}
+            Ok(false) | Err(kubo::Error::Refused { .. }) => return Ok(None),
+            Err(cause) => return Err(cause),
+        }
+        if root.is_direct || cid.codec() == ipld::RAW {
+            return Ok(Some((cid, None)));
+        }
+
+        let n_bytes = self.ipfs.stored_size_of(&cid).await.unwrap_or(0);
+        let has_all = self.ipfs.has_all(&cid, n_bytes).await;
+        Ok(Some((cid, has_all.then_some(n_bytes))))
     }
 }

@@ -115,6 +115,7 @@ impl Holders {
                 block = search.find(cid) => drop(respond_to.send(block)),
             }
         });
+
         response
             .map(|block| {
                 block.unwrap_or_else(|_| Err(read::Error::message("the peer is stopping")))
@@ -130,7 +131,11 @@ impl Holders {
             .iter()
             .position(|(other, _)| *other == cid)
             .and_then(|at| recent.remove(at));
-        let read = known.map_or_else(|| self.start(cid), |(_, read)| read);
+        let read = match known {
+            Some((_, read)) => read,
+            None => self.start(cid),
+        };
+
         if recent.len() == MAX_RECENT {
             recent.pop_front();
         }
@@ -146,7 +151,9 @@ impl BlockSource for Holders {
     }
 
     fn prefetch(&self, cids: &mut dyn Iterator<Item = Cid>) {
-        cids.for_each(|cid| drop(self.read(cid)));
+        for cid in cids {
+            drop(self.read(cid));
+        }
     }
 }
 
@@ -163,12 +170,16 @@ impl Search {
         let is_pinned = self.fetchable == Fetchable::Dag || self.fetchable == Fetchable::Block(cid);
         let mut waiting: VecDeque<Location> = self.order.lock().iter().copied().collect();
         waiting.retain(|location| is_pinned || *location != Location::Network);
+
         let mut running = FuturesUnordered::new();
         loop {
             // A slow holder is no reason to store another copy in the local daemon.
             let next =
                 waiting.pop_front_if(|next| *next != Location::Network || running.is_empty());
-            running.extend(next.map(|location| self.ask(location, cid)));
+            if let Some(location) = next {
+                running.push(self.ask(location, cid));
+            }
+
             match timeout(HEDGE_AFTER, running.next()).await {
                 Ok(Some(Some(block))) => return Ok(block),
                 Ok(Some(None)) | Err(_) => {}
@@ -189,6 +200,7 @@ impl Search {
         } else {
             READ_TIMEOUT
         };
+
         let in_process = self.daemons.in_process(location);
         let read = async {
             match in_process {
@@ -200,12 +212,15 @@ impl Search {
                     .map_err(|cause| cause.message),
             }
         };
-        let block = timeout(limit, read).await.ok()?;
-        let block = block
-            .inspect_err(
-                |cause| debug!(target: "cluster", "reading {cid} from {location:?}: {cause}"),
-            )
-            .ok()?;
+        let block = match timeout(limit, read).await {
+            Ok(Ok(block)) => block,
+            Ok(Err(cause)) => {
+                debug!(target: "cluster", "reading {cid} from {location:?}: {cause}");
+                return None;
+            }
+            Err(_elapsed) => return None,
+        };
+
         // Kubo does not verify what it reads from its disk. A hash function that only Kubo has
         // cannot be checked.
         if in_process.is_none()
@@ -214,6 +229,7 @@ impl Search {
             warn!(target: "cluster", "the block {cid} from {location:?} does not match its hash");
             return None;
         }
+
         self.order
             .lock()
             .sort_by_key(|other| (*other != location, *other == Location::Network));

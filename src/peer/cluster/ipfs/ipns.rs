@@ -71,7 +71,7 @@ impl Record {
         while let Some(field) = fields.next().ok()? {
             match field {
                 (1, Value::Bytes(value)) => {
-                    record.value = String::from_utf8_lossy(value).into_owned()
+                    record.value = String::from_utf8_lossy(value).into_owned();
                 }
                 (5, Value::Varint(sequence)) => record.sequence = sequence,
                 _ => {}
@@ -88,6 +88,7 @@ impl Record {
         if is_same || self.sequence > now_micros.saturating_add(MAX_STAMP_LEAD) {
             return Ok(());
         }
+
         Err(format!(
             "this peer lags behind: the record stands for a later version than {}, and stays as \
              it is. If the record was published by hand, publish a version or roll back",
@@ -194,16 +195,21 @@ impl IpnsPublisher {
             let previous = self.update(&name, |status| {
                 std::mem::replace(&mut status.error, error.clone())
             });
+
             let pause = if error.is_empty() {
                 backoff = FIRST_RETRY_PAUSE;
                 REFRESH_EVERY
             } else {
                 if error != previous {
-                    warn!(target: "cluster", "cannot publish the IPNS record of {name}, and will retry: {error}");
+                    warn!(
+                    target: "cluster",
+                    "cannot publish the IPNS record of {name}, and will retry: {error}"
+                    );
                 }
                 let next = (backoff * 2).min(MAX_RETRY_PAUSE);
                 std::mem::replace(&mut backoff, next)
             };
+
             let changed = async {
                 versions
                     .wait_for(|now| Target::of(now, &name) != target)
@@ -230,15 +236,18 @@ impl IpnsPublisher {
                 "the IPFS daemon has no key {key:?}; create it with \"ipfs key gen\", or import it"
             ));
         };
-        if self.update(name, |status| {
+
+        let previous_id = self.update(name, |status| {
             std::mem::replace(&mut status.name, id.clone())
-        }) != id
-        {
+        });
+        if previous_id != id {
             info!(target: "cluster", "the IPNS name of {name} is /ipns/{id}");
         }
+
         let Some(target @ Target { cid, sequence }) = target else {
             return Ok(());
         };
+
         // The content may be on other members only, so it is not resolved. A daemon without DHT
         // peers stores the record, and announces it later.
         let command = format!(
@@ -247,21 +256,18 @@ impl IpnsPublisher {
             escape(key),
             escape(&config.ipns_ttl.to_string()),
         );
-        let published = match self
-            .ipfs
-            .call::<IgnoredAny>(&format!("{command}&sequence={sequence}"))
-            .await
-        {
+        let numbered = format!("{command}&sequence={sequence}");
+        let published = match self.ipfs.call::<IgnoredAny>(&numbered).await {
             Err(kubo::Error::Daemon { message, .. }) if message.contains("sequence") => {
                 let now_micros = u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0);
-                self.record(&id)
-                    .await?
-                    .check_replaceable(target, now_micros)?;
+                let existing = self.record(&id).await?;
+                existing.check_replaceable(target, now_micros)?;
                 self.ipfs.call(&command).await
             }
             published => published,
         };
         published.map_err(describe)?;
+
         if self.update(name, |status| status.cid.replace(cid)) != Some(cid) {
             info!(target: "cluster", "/ipns/{id} of {name} points to {cid}");
         }
@@ -275,15 +281,15 @@ impl IpnsPublisher {
         for is_offline in [false, true] {
             let command = format!("routing/get?arg=/ipns/{}&offline={is_offline}", escape(id));
             match self.ipfs.call::<Routed>(&command).await {
-                Ok(found) => records.extend(
-                    STANDARD
-                        .decode(found.extra)
-                        .ok()
-                        .and_then(|bytes| Record::decode(&bytes)),
-                ),
+                Ok(found) => {
+                    if let Ok(bytes) = STANDARD.decode(found.extra) {
+                        records.extend(Record::decode(&bytes));
+                    }
+                }
                 Err(cause) => fault = describe(cause),
             }
         }
+
         let newest = records.into_iter().max_by_key(|record| record.sequence);
         newest.ok_or_else(|| {
             format!("cannot tell whether the existing record stands for a later version: {fault}")

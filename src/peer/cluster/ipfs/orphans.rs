@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::Items;
+use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
 use cluster_compat::types::{Orphan, PeerId};
 use futures::stream::BoxStream;
@@ -65,26 +65,20 @@ impl Orphans {
         if let Err(cause) = is_allowed.and_then(|()| self.sync.require()) {
             return stream::iter([Err(cause)]).boxed();
         }
+
         let this = Arc::clone(self);
         let rows = async move {
             let members = if local {
-                Ok(vec![this.peer])
+                vec![this.peer]
             } else {
-                this.members.visible_members().await
+                this.members.visible_members().await?
             };
-            match members {
-                Ok(members) => {
-                    let of = move |peer| this.orphans_of(peer, wanted);
-                    stream::iter(members)
-                        .map(of)
-                        .flatten_unordered(MAX_CONCURRENT_REQUESTS)
-                        .map(Ok)
-                        .boxed()
-                }
-                Err(cause) => stream::iter([Err(cause)]).boxed(),
-            }
+            let rows = stream::iter(members)
+                .map(move |peer| this.orphans_of(peer, wanted))
+                .flatten_unordered(MAX_CONCURRENT_REQUESTS);
+            Ok::<_, Error>(rows.map(Ok).boxed())
         };
-        stream::once(rows).flatten().boxed()
+        stream::once(rows).try_flatten().boxed()
     }
 
     /// Lists or removes the daemon pins that are not allocated to this peer. Removal first waits
@@ -104,11 +98,9 @@ impl Orphans {
                     .map_err(|cause| cause.message)?;
                 this.sync.catch_up().await.map_err(|cause| cause.message)?;
             }
-            Ok::<_, String>(
-                this.tracker
-                    .orphans(wanted)
-                    .map_err(|cause| cause.to_string()),
-            )
+
+            let orphans = this.tracker.orphans(wanted);
+            Ok::<_, String>(orphans.map_err(|cause| cause.to_string()))
         };
         stream::once(rows).try_flatten().boxed()
     }
@@ -117,41 +109,43 @@ impl Orphans {
     /// returned as a row with an error.
     fn orphans_of(self: &Arc<Self>, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
         let peername = self.placement.membership().name_of(&peer);
-        let error_row = {
-            let peername = peername.clone();
-            move |error: String| {
-                let name = String::new();
-                let peername = peername.clone();
-                Orphan {
-                    cid: None,
-                    name,
-                    peer,
-                    peername,
-                    from_cluster: false,
-                    error,
-                }
-            }
-        };
         let rows = if peer == self.peer {
-            self.own_orphans(wanted).left_stream()
+            self.own_orphans(wanted)
         } else {
-            let replies = self.members.request_list(
-                peer,
-                Call::Orphans,
-                vec![wire::orphan::encode_wanted(&wanted)],
-            );
-            // A member that refuses the call, as followers do, contributes no rows.
-            let replies = replies
-                .filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
-            let rows = replies.map(move |reply| match reply {
-                Ok(reply) => {
-                    wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())
-                }
-                Err(rpc::Error::Server(_)) => Err(UNSUPPORTED_BY_GO_PEER.to_owned()),
-                Err(cause) => Err(cause.to_string()),
-            });
-            rows.right_stream()
+            self.request_orphans(peer, peername.clone(), wanted)
+        };
+
+        let error_row = move |error: String| Orphan {
+            cid: None,
+            name: String::new(),
+            peer,
+            peername: peername.clone(),
+            from_cluster: false,
+            error,
         };
         rows.map(move |row| row.unwrap_or_else(&error_row)).boxed()
+    }
+
+    /// Calls another member. One that refuses the call, as followers do, contributes no rows.
+    fn request_orphans(
+        &self,
+        peer: PeerId,
+        peername: String,
+        wanted: Wanted,
+    ) -> BoxStream<'static, Result<Orphan, String>> {
+        let argument = wire::orphan::encode_wanted(&wanted);
+        let replies = self
+            .members
+            .request_list(peer, Call::Orphans, vec![argument])
+            .filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
+
+        let rows = replies.map(move |reply| match reply {
+            Ok(reply) => {
+                wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())
+            }
+            Err(rpc::Error::Server(_)) => Err(UNSUPPORTED_BY_GO_PEER.to_owned()),
+            Err(cause) => Err(cause.to_string()),
+        });
+        rows.boxed()
     }
 }

@@ -49,6 +49,7 @@ impl Reader {
             inlined: Default::default(),
         }))
         .filtered(filter);
+
         let segments = segments
             .iter()
             .map(|name| byte_text::from_bytes(name))
@@ -59,6 +60,7 @@ impl Reader {
             inlined: None,
             segments,
         };
+
         path::check_limits(&path.to_string())?;
         source.enter(&path)?;
         let resolved = path::resolve(&source, &path).await?;
@@ -84,6 +86,7 @@ impl Reader {
         let name = self.path.name();
         let (source, cid) = self.open().await.map_err(api_error)?;
         let entry = describe(&source, cid, &name).await.map_err(api_error)?;
+
         let entries = match entry.kind {
             FileKind::Directory => Entries::open(&source, cid).await.map_err(api_error)?,
             _ => None,
@@ -91,14 +94,14 @@ impl Reader {
         let entries = entries.ok_or_else(|| {
             api::Error::bad_request(format!("{:?} is not a directory", entry.name))
         })?;
+
         let links = stream::try_unfold(entries, |mut entries| async move {
             Ok::<_, Error>(entries.next().await?.map(|link| (link, entries)))
         });
-        Ok(items(
-            links
-                .map_ok(move |link| describe_link(source.clone(), link))
-                .try_buffered(CONCURRENT_READS),
-        ))
+        let described = links
+            .map_ok(move |link| describe_link(source.clone(), link))
+            .try_buffered(CONCURRENT_READS);
+        Ok(items(described))
     }
 
     /// Streams the blocks of the tree at the path, from a position on.
@@ -113,6 +116,7 @@ impl Reader {
     pub(super) async fn read(self, format: ContentFormat) -> api::Result<Items<Bytes>> {
         let name = self.path.name();
         let (source, cid) = self.open().await.map_err(api_error)?;
+
         match format {
             ContentFormat::File { offset, length } => {
                 let entry = describe(&source, cid, &name).await.map_err(api_error)?;
@@ -127,6 +131,7 @@ impl Reader {
                 if entry.kind == FileKind::Other {
                     entry.require_file().map_err(api::Error::bad_request)?;
                 }
+
                 let entry = unixfs::stat(&source, cid).await.map_err(api_error)?;
                 let times = tar::Times {
                     now: Time::now().unix(),
@@ -138,6 +143,7 @@ impl Reader {
                 // The header needs no block, so a missing root would otherwise be noticed only
                 // after the response began.
                 source.block(cid).await.map_err(api_error)?;
+
                 let spec = ExportSpec {
                     root: cid,
                     path_blocks: Vec::new(),
@@ -149,23 +155,28 @@ impl Reader {
                 };
                 Ok(items(car::write(source, spec)))
             }
-            ContentFormat::Blocks(cids) => {
-                let read = move |cid: Cid| {
-                    let source = source.clone();
-                    async move {
-                        Ok::<_, Error>(car::section(&cid.to_bytes(), &source.block(cid).await?))
-                    }
-                };
-                let mut sections = items(stream::iter(cids).map(read).buffered(CONCURRENT_READS));
-                let first = sections.try_next().await?;
-                let header = car::section(&ipld::car::header(&[cid]), &[]);
-                Ok(stream::iter([header].into_iter().chain(first).map(Ok))
-                    .chain(sections)
-                    .boxed())
-            }
+            ContentFormat::Blocks(cids) => car_of_blocks(source, cid, cids).await,
             ContentFormat::Raw => Ok(items(stream::iter([source.block(cid).await]))),
         }
     }
+}
+
+/// Streams a CAR file with the root `root` that contains exactly the blocks `cids`. It fails before
+/// the header if the first block cannot be read.
+async fn car_of_blocks(source: Source, root: Cid, cids: Vec<Cid>) -> api::Result<Items<Bytes>> {
+    let read = move |cid: Cid| {
+        let source = source.clone();
+        async move {
+            let block = source.block(cid).await?;
+            Ok::<_, Error>(car::section(&cid.to_bytes(), &block))
+        }
+    };
+    let mut sections = items(stream::iter(cids).map(read).buffered(CONCURRENT_READS));
+    let first = sections.try_next().await?;
+
+    let header = car::section(&ipld::car::header(&[root]), &[]);
+    let start = stream::iter([header].into_iter().chain(first).map(Ok));
+    Ok(start.chain(sections).boxed())
 }
 
 /// Adds to a [`BlockSource`] the blocks that are inlined in identity CIDs, which daemons do not
@@ -190,11 +201,13 @@ impl BlockSource for Blocks {
             Some(data) => data,
             None => self.blocks.block(cid).await?,
         };
+
         let found = ipld::stored_apart(&Block {
             cid,
             data: data.clone(),
             is_spare: false,
         });
+
         let mut inlined = self.inlined.lock();
         if inlined.len() + found.len() > MAX_INLINED {
             inlined.clear();
@@ -215,6 +228,7 @@ async fn describe(source: &Source, cid: Cid, name: &[u8]) -> Result<ContentEntry
         let n_bytes = source.block(cid).await?.len() as u64;
         return Ok(ContentEntry::new(name, cid, FileKind::Other, n_bytes));
     };
+
     let (kind, target) = match &entry.kind {
         unixfs::EntryKind::File => (FileKind::File, None),
         unixfs::EntryKind::Directory => (FileKind::Directory, None),
@@ -239,6 +253,7 @@ async fn describe_link(source: Source, link: PbLink) -> Result<ContentEntry, Err
             link.tsize,
         ));
     }
+
     match describe(&source, link.cid, &link.name).await {
         Err(Error::NotFound(_) | Error::Denied) => Ok(ContentEntry::new(
             &link.name,

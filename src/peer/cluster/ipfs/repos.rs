@@ -45,10 +45,12 @@ impl Repos {
                 peer_map: [(own.to_string(), self.gc_local().await?)].into(),
             });
         }
+
         let members = self.consensus.peers().await.map_err(internal_error)?;
         let (trusted, untrusted): (Vec<_>, Vec<_>) = members
             .into_iter()
             .partition(|peer| self.consensus.is_trusted(peer));
+
         let in_turn = async {
             let mut collected = Vec::new();
             for peer in trusted {
@@ -61,20 +63,33 @@ impl Repos {
             .map(|peer| self.gc_member(peer))
             .collect();
         let (trusted, untrusted) = tokio::join!(in_turn, future::join_all(at_once));
+
         let mut all = GlobalRepoGc::default();
         for (peer, collected) in trusted.into_iter().chain(untrusted).flatten() {
-            let row = collected.unwrap_or_else(|error| {
-                error!(target: "cluster", "{own}: error in broadcast response from {peer}: {error}");
-                let peername = if peer == own {
-                    self.config.peername.clone()
-                } else {
-                    self.members.status_from_ping(&peer, TrackerStatus::UNDEFINED, String::new()).peername
-                };
-                RepoGc { peer, peername, keys: Some(Vec::new()), error }
-            });
+            let row = collected.unwrap_or_else(|error| self.failed_gc_row(peer, error));
             all.peer_map.insert(peer.to_string(), row);
         }
         Ok(all)
+    }
+
+    /// Logs that a member's garbage collection has failed, and returns its row of the response.
+    fn failed_gc_row(&self, peer: PeerId, error: String) -> RepoGc {
+        let own = self.peer;
+        error!(target: "cluster", "{own}: error in broadcast response from {peer}: {error}");
+
+        let peername = if peer == own {
+            self.config.peername.clone()
+        } else {
+            self.members
+                .status_from_ping(&peer, TrackerStatus::UNDEFINED, String::new())
+                .peername
+        };
+        RepoGc {
+            peer,
+            peername,
+            keys: Some(Vec::new()),
+            error,
+        }
     }
 
     /// Runs garbage collection on one member's IPFS daemon. Returns `None` if the member refuses
@@ -83,6 +98,7 @@ impl Repos {
         if peer == self.peer {
             return Some((peer, self.gc_local().await.map_err(|cause| cause.message)));
         }
+
         match self.gc_remote(peer).await {
             Err(cause) if cause.is_refusal() => {
                 debug!(target: "cluster", %peer, "{cause}");
@@ -125,6 +141,7 @@ impl Repos {
             .buffer_unordered(MAX_CONCURRENT_REQUESTS)
             .collect()
             .await;
+
         let mut sum = None::<IpfsRepoStat>;
         let mut last_failure = None;
         for (peer, response) in responses {
@@ -141,6 +158,7 @@ impl Repos {
                 }
             }
         }
+
         match (sum, last_failure) {
             (None, Some(failure)) => Err(internal_error(failure)),
             (sum, _) => Ok(sum.unwrap_or_default()),
@@ -155,6 +173,7 @@ impl Repos {
                 .await
                 .map_err(|cause| cause.to_string());
         }
+
         let requests = async {
             let reply = self
                 .members

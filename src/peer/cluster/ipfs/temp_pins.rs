@@ -47,19 +47,21 @@ impl TempPinReleaser {
         let this = Arc::clone(self);
         let stop = self.tasks.token();
         self.tasks.spawn("keepers", async move {
-            stop.run_until_cancelled(async {
-                loop {
-                    for temp_pin in this.ipfs.take_due_temp_pins(false) {
-                        if !this.is_needed(&temp_pin).await {
-                            this.ipfs.release_temp_pin(&temp_pin.root).await;
-                        }
-                    }
-                    tokio::time::sleep(MIN_PAUSE).await;
-                    this.ipfs.temp_pin_due().await;
-                }
-            })
-            .await;
+            stop.run_until_cancelled(this.release_due()).await;
         });
+    }
+
+    async fn release_due(&self) {
+        loop {
+            for temp_pin in self.ipfs.take_due_temp_pins(false) {
+                if !self.is_needed(&temp_pin).await {
+                    self.ipfs.release_temp_pin(&temp_pin.root).await;
+                }
+            }
+
+            tokio::time::sleep(MIN_PAUSE).await;
+            self.ipfs.temp_pin_due().await;
+        }
     }
 
     /// Whether a temporary pin is still needed, because one of the pins that it protects is not
@@ -74,34 +76,29 @@ impl TempPinReleaser {
                 _ => return true,
             }
         }
+
         // A peer that does not know the pinset cannot tell an abandoned upload from a pin that it
         // has yet to hear of.
         has_absent_pins && (temp_pin.is_submitted || !self.sync.is_synced())
     }
 
     async fn needs_protection(&self, pin: &Pin) -> bool {
-        let Self {
-            ipfs,
-            peer,
-            tracker,
-            ..
-        } = self;
-        let cid = &pin.cid;
         if pin.pin_type == PinType::Meta {
             return false;
         }
-        let depth = if pin.max_depth == 0 { 0 } else { -1 };
-        let is_safe = match pin.is_remote(peer) {
+
+        let is_safe = if pin.is_remote(&self.peer) {
             // The temporary pin may protect the only replica, so it stays until the allocated peers
             // confirm that they have the content.
-            true => tracker.retention_of(pin).await.is_none(),
-            false => ipfs
-                .pin_ls_cid(cid, depth)
-                .await
-                .is_ok_and(|status| status.is_pinned(depth)),
+            self.tracker.retention_of(pin).await.is_none()
+        } else {
+            let depth = if pin.max_depth == 0 { 0 } else { -1 };
+            let status = self.ipfs.pin_ls_cid(&pin.cid, depth).await;
+            status.is_ok_and(|status| status.is_pinned(depth))
         };
+
         if is_safe {
-            ipfs.on_replicated(cid);
+            self.ipfs.on_replicated(&pin.cid);
         }
         !is_safe
     }

@@ -80,6 +80,7 @@ pub(super) async fn copy(ipfs: &kubo::Client, root: Cid) -> Result<()> {
         .flatten()
         .map(|entry| (entry.name, entry.hash))
         .collect();
+
     entries.retain(|entry| local.get(&entry.name) != Some(&entry.hash));
     if let Some(Entry { name, .. }) = entries.iter().find(|entry| local.contains_key(&entry.name)) {
         return Err(Error::bad_request(format!(
@@ -87,6 +88,7 @@ pub(super) async fn copy(ipfs: &kubo::Client, root: Cid) -> Result<()> {
              it first"
         )));
     }
+
     for Entry { name, hash, .. } in entries {
         let command = format!("files/cp?arg=/ipfs/{hash}&arg=/{}", escape(&name));
         let copied = ipfs.call::<serde::de::IgnoredAny>(&command).await;
@@ -121,6 +123,8 @@ impl Pruner<'_> {
             if before == Some(cid) || self.complete.contains(&cid) {
                 return Ok(Some(cid));
             }
+
+            // Comparing two directories is cheaper than reading the whole DAG.
             let earlier = self.entries(before).await?;
             let mut entries = if earlier.is_some() {
                 self.entries(Some(cid)).await?
@@ -129,51 +133,68 @@ impl Pruner<'_> {
             };
             if entries.is_none() {
                 if self.daemons.find_content(cid, false).await == ContentState::Present {
-                    self.complete
-                        .extend(Some(cid).filter(|_| self.complete.len() < MAX_COMPLETE));
+                    if self.complete.len() < MAX_COMPLETE {
+                        self.complete.insert(cid);
+                    }
                     return Ok(Some(cid));
                 }
                 entries = self.entries(Some(cid)).await?;
             }
-            let Some(entries) = entries.filter(|_| path.matches('/').count() < MAX_DEPTH) else {
-                self.gaps.push(path);
-                return Ok(None);
-            };
-            let earlier: HashMap<String, String> = earlier
-                .into_iter()
-                .flatten()
-                .map(|entry| (entry.name, entry.hash))
-                .collect();
-            let n_gaps = self.gaps.len();
-            let mut kept = Vec::new();
-            for Entry { name, hash, size } in entries {
-                let before = earlier.get(&name).and_then(|hash| parse_cid(hash).ok());
-                let child = self
-                    .prune(
-                        parse_cid(&hash).map_err(Error::internal)?,
-                        before,
-                        format!("{path}/{name}"),
-                    )
-                    .await?;
-                kept.extend(child.map(|cid| DirectoryEntry {
-                    name: name.into_bytes(),
-                    cid,
-                    tsize: size,
-                }));
+
+            let depth = path.matches('/').count();
+            match entries {
+                Some(entries) if depth < MAX_DEPTH => {
+                    let earlier = earlier.unwrap_or_default();
+                    self.prune_directory(cid, entries, earlier, &path).await
+                }
+                _ => {
+                    self.gaps.push(path);
+                    Ok(None)
+                }
             }
-            if self.gaps.len() == n_gaps {
-                return Ok(Some(cid));
-            }
-            let blocks: Vec<_> = directory_of(kept, 1, "sha2-256")
-                .map_err(internal_error)?
-                .into_iter()
-                .map(|(block, _)| block)
-                .collect();
-            let root = blocks.last().map(|block| block.cid);
-            self.ipfs.put_blocks(blocks).await.map_err(internal_error)?;
-            Ok(root)
         };
         pruned.boxed()
+    }
+
+    /// Prunes each of the `entries` of the directory `cid`, which had the entries `earlier` in the
+    /// replicated root. Returns `cid` if nothing was left out, or else a newly stored directory.
+    async fn prune_directory(
+        &mut self,
+        cid: Cid,
+        entries: Vec<Entry>,
+        earlier: Vec<Entry>,
+        path: &str,
+    ) -> Result<Option<Cid>> {
+        let earlier: HashMap<String, String> = earlier
+            .into_iter()
+            .map(|entry| (entry.name, entry.hash))
+            .collect();
+
+        let n_gaps = self.gaps.len();
+        let mut kept = Vec::new();
+        for Entry { name, hash, size } in entries {
+            let before = earlier.get(&name).and_then(|hash| parse_cid(hash).ok());
+            let child = parse_cid(&hash).map_err(Error::internal)?;
+            if let Some(pruned) = self.prune(child, before, format!("{path}/{name}")).await? {
+                kept.push(DirectoryEntry {
+                    name: name.into_bytes(),
+                    cid: pruned,
+                    tsize: size,
+                });
+            }
+        }
+        if self.gaps.len() == n_gaps {
+            return Ok(Some(cid));
+        }
+
+        let blocks: Vec<_> = directory_of(kept, 1, "sha2-256")
+            .map_err(internal_error)?
+            .into_iter()
+            .map(|(block, _)| block)
+            .collect();
+        let root = blocks.last().map(|block| block.cid);
+        self.ipfs.put_blocks(blocks).await.map_err(internal_error)?;
+        Ok(root)
     }
 
     /// Lists a directory. Returns `None` if it is not one, or if the local daemon cannot list it
@@ -185,12 +206,14 @@ impl Pruner<'_> {
                 .ipfs
                 .call(&format!("files/stat?arg=/ipfs/{cid}&offline=true"))
                 .await?;
+
             if stat.r#type == "directory" {
                 list(self.ipfs, cid, true).await.map(Some)
             } else {
                 Ok(None)
             }
         };
+
         match listed.await {
             Err(kubo::Error::Daemon { .. }) => Ok(None),
             listed => listed.map_err(internal_error),

@@ -22,14 +22,11 @@ pub(super) struct History {
 }
 
 fn fingerprint(root: Option<Cid>) -> u32 {
-    root.map_or(0, |root| {
-        root.hash()
-            .digest()
-            .last_chunk()
-            .copied()
-            .map_or(1, u32::from_be_bytes)
-            .max(1)
-    })
+    let Some(root) = root else { return 0 };
+    match root.hash().digest().last_chunk() {
+        Some(tail) => u32::from_be_bytes(*tail).max(1),
+        None => 1,
+    }
 }
 
 impl History {
@@ -42,11 +39,13 @@ impl History {
     /// That is the case if MFS has become empty, has returned to an earlier root, or has changed
     /// while it `was_unwatched`.
     pub(super) fn may_be_rollback(&self, root: Option<Cid>, was_unwatched: bool) -> bool {
-        !self.is_current(root)
-            && !self.pinned.is_empty()
-            && (root.is_none()
-                || self.seen.contains(&fingerprint(root))
-                || was_unwatched && !self.has_writes)
+        if self.is_current(root) || self.pinned.is_empty() {
+            return false;
+        }
+
+        let was_seen = self.seen.contains(&fingerprint(root));
+        let is_unexplained = was_unwatched && !self.has_writes;
+        root.is_none() || was_seen || is_unexplained
     }
 
     pub(super) fn observe(&mut self, root: Option<Cid>) {

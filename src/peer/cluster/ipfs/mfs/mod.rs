@@ -96,6 +96,15 @@ struct Progress {
     reported: Option<Cid>,
 }
 
+impl Progress {
+    /// Discards what was learned while the root had no replica.
+    fn forget_stall(&mut self) {
+        self.stalled_since = None;
+        self.complete = HashSet::new();
+        self.gaps = String::new();
+    }
+}
+
 impl MfsReplicator {
     pub(crate) fn new(
         handles: &Handles,
@@ -143,6 +152,7 @@ impl MfsReplicator {
         if self.config.follower_mode || self.is_started.swap(true, Ordering::Relaxed) {
             return;
         }
+
         self.placement.protect_mfs();
         let this = Arc::clone(self);
         self.tasks
@@ -168,6 +178,7 @@ impl MfsReplicator {
                 }
             };
             backoff = CHECK_EVERY.min(backoff * 2);
+
             if timeout(pause, self.written.notified()).await.is_ok() {
                 let until = Instant::now() + MAX_DEBOUNCE;
                 while Instant::now() < until
@@ -180,8 +191,11 @@ impl MfsReplicator {
 
     /// Handles a client's write to MFS.
     pub(crate) async fn on_write(&self, write: MfsWrite) {
+        if !self.is_started.load(Ordering::Relaxed) {
+            return;
+        }
+
         match write {
-            _ if !self.is_started.load(Ordering::Relaxed) => {}
             MfsWrite::Starting if self.has_writes.load(Ordering::Relaxed) => {}
             MfsWrite::Starting => {
                 if let Err(cause) = self.prepare_write().await {
@@ -200,41 +214,46 @@ impl MfsReplicator {
     async fn prepare_write(&self) -> Result<()> {
         let root = read_mfs_root(&self.ipfs).await?;
         let mut history = self.history()?;
-        if history
+        let is_known = history
             .as_ref()
-            .is_none_or(|history| !history.is_current(root))
-        {
+            .is_some_and(|history| history.is_current(root));
+        if !is_known {
             self.sync().await?;
             history = self.history()?;
         }
+
         // A synchronisation that is running may have read the history already, and takes its time.
         let turn = self.turn.try_acquire();
-        match history
-            .filter(|history| !history.has_writes && turn.is_ok())
-            .and(self.history()?)
-        {
-            Some(mut history) => {
+        let must_record = turn.is_ok() && history.is_some_and(|history| !history.has_writes);
+        match self.history()? {
+            Some(mut history) if must_record => {
                 history.has_writes = true;
                 self.save(&history).await
             }
-            None => Ok(()),
+            _ => Ok(()),
         }
     }
 
     /// Keeps the pin of content that a client has linked into MFS, until a root that includes the
     /// link is replicated.
     pub(crate) async fn on_link(&self, cid: Cid) {
-        if self.is_started.load(Ordering::Relaxed)
-            && matches!(self.writer.reader.get_submitted(&cid).await, Ok(Some(pin)) if !pin.is_internal())
-        {
-            let claimed = async {
-                self.apply(cid, &self.parties().await?.1, Change::Join)
-                    .await
-            };
-            if let Err(cause) = claimed.await {
-                warn!(target: "cluster", "{cid} is in MFS, but is not protected until the MFS root \
-                    is replicated: {cause}");
-            }
+        if !self.is_started.load(Ordering::Relaxed) {
+            return;
+        }
+        let existing = self.writer.reader.get_submitted(&cid).await;
+        if !existing.is_ok_and(|pin| pin.is_some_and(|pin| !pin.is_internal())) {
+            return;
+        }
+
+        let claimed = async {
+            let (_, link_party) = self.parties().await?;
+            self.apply(cid, &link_party, Change::Join).await
+        };
+        if let Err(cause) = claimed.await {
+            warn!(
+            target: "cluster",
+            "{cid} is in MFS, but is not protected until the MFS root is replicated: {cause}"
+            );
         }
     }
 
@@ -262,35 +281,39 @@ impl MfsReplicator {
     pub(crate) async fn flush(&self) -> Result<()> {
         let started_at = Instant::now();
         while self.is_started.load(Ordering::Relaxed) {
-            match self.sync().await {
+            let pending = match self.sync().await {
+                Ok(Some(pin)) => pin,
                 Ok(None) => break,
-                Ok(Some(_)) if started_at.elapsed() < REPLICATION_TIMEOUT => {
-                    sleep(FIRST_BACKOFF).await
-                }
-                Ok(Some(pin))
-                    if self.has_replicas(&pin, Threshold::One).await
-                        || self.ipfs.has_pin(&pin.cid).await == Ok(true) =>
-                {
-                    break;
-                }
-                Ok(Some(_)) if started_at.elapsed() < FIRST_REPLICA_TIMEOUT => {
-                    sleep(DEBOUNCE).await
-                }
-                Ok(Some(pin)) => {
-                    return Err(Error::internal(format!(
-                        "no daemon has all of the MFS root {} yet, so a garbage collection could \
-                         remove files from MFS; try again later, or remove unavailable files \
-                         from MFS",
-                        pin.cid
-                    )));
-                }
                 // Pinning also fails if the disks are full, and then a garbage collection is the
                 // remedy.
                 Err(cause) => {
-                    warn!(target: "cluster", "collecting garbage although the MFS root is not replicated: {cause}");
+                    warn!(
+                    target: "cluster",
+                    "collecting garbage although the MFS root is not replicated: {cause}"
+                    );
                     break;
                 }
+            };
+
+            if started_at.elapsed() < REPLICATION_TIMEOUT {
+                sleep(FIRST_BACKOFF).await;
+                continue;
             }
+
+            // From now on, one complete replica is enough.
+            let has_replica = self.has_replicas(&pending, Threshold::One).await
+                || self.ipfs.has_pin(&pending.cid).await == Ok(true);
+            if has_replica {
+                break;
+            }
+            if started_at.elapsed() >= FIRST_REPLICA_TIMEOUT {
+                return Err(Error::internal(format!(
+                    "no daemon has all of the MFS root {} yet, so a garbage collection could \
+                     remove files from MFS; try again later, or remove unavailable files from MFS",
+                    pending.cid
+                )));
+            }
+            sleep(DEBOUNCE).await;
         }
         Ok(())
     }
@@ -304,30 +327,37 @@ impl MfsReplicator {
         // explain a change.
         let has_writes = self.has_writes.swap(false, Ordering::Relaxed);
         let was_watching = std::mem::take(&mut self.progress.lock().is_watching);
+
         let (party, link_party) = self.parties().await?;
         // These links were made before the root is read, so the root includes them.
         let links = self.claimed_by(&link_party).await?;
         let root = read_mfs_root(&self.ipfs).await?;
+
         let synced = async {
             let mut history = self
                 .update_history(&party, root, has_writes, was_watching)
                 .await?;
             self.progress.lock().is_watching = true;
             let (pending, is_complete) = self.replicate(&party, root, &mut history).await?;
+
             let is_covered = match &pending {
                 Some(pin) => !is_complete && self.has_replicas(pin, Threshold::Minimum).await,
                 None => true,
             };
-            for link in links.iter().filter(|_| is_covered) {
-                if is_complete || self.has_replicas(link, Threshold::One).await {
-                    self.apply(link.cid, &link_party, Change::Release).await?;
+            if is_covered {
+                for link in &links {
+                    if is_complete || self.has_replicas(link, Threshold::One).await {
+                        self.apply(link.cid, &link_party, Change::Release).await?;
+                    }
                 }
             }
             Ok(pending)
         };
+
         let synced: Result<Option<Pin>> = synced.await;
-        self.has_writes
-            .fetch_or(has_writes && synced.is_err(), Ordering::Relaxed);
+        if has_writes && synced.is_err() {
+            self.has_writes.store(true, Ordering::Relaxed);
+        }
         synced
     }
 
@@ -343,31 +373,36 @@ impl MfsReplicator {
         claimed.sort_by_key(|pin| pin.timestamp);
         let stored = self.history()?;
         let mut history = stored.clone().unwrap_or_default();
+
         if stored.is_none()
             && let Some(current) = claimed.iter().find(|pin| Some(pin.cid) == root)
         {
             // The last release kept no history.
-            claimed
+            for pin in claimed
                 .iter()
                 .filter(|pin| pin.timestamp <= current.timestamp)
-                .for_each(|pin| history.add(pin.cid));
+            {
+                history.add(pin.cid);
+            }
         } else if !has_writes
             && history.may_be_rollback(root, !was_watching)
             && !self.is_written_soon().await
         {
             history.abandon();
         }
+
         history.observe(root);
-        root.into_iter().for_each(|root| history.add(root));
+        if let Some(root) = root {
+            history.add(root);
+        }
         history.has_writes = self.has_writes.load(Ordering::Relaxed);
         if stored.as_ref() != Some(&history) {
             self.save(&history).await?;
         }
+
         let own = history.pinned();
-        if let Some(other) = claimed
-            .iter()
-            .rfind(|pin| !own.contains(&pin.cid))
-            .map(|pin| pin.cid)
+        let newest_other = claimed.iter().rfind(|pin| !own.contains(&pin.cid));
+        if let Some(other) = newest_other.map(|pin| pin.cid)
             && self.progress.lock().reported.replace(other) != Some(other)
         {
             warn!(
@@ -389,85 +424,43 @@ impl MfsReplicator {
         history: &mut History,
     ) -> Result<(Option<Pin>, bool)> {
         let before = history.clone();
-        let mut older = Vec::new();
-        for cid in history
-            .pinned()
-            .into_iter()
-            .filter(|cid| Some(*cid) != root)
-        {
-            match self.writer.reader.get_submitted(&cid).await? {
-                Some(pin) => older.push(pin),
-                None => history.remove(cid),
-            }
-        }
+        let older = self.older_roots(root, history).await?;
         let fallback = self.newest_with_replica(&older).await;
-        let mut pending = None;
-        if let Some(root) = root {
-            let pin_update = fallback
-                .filter(|pin| pin.is_only_mfs_root())
-                .map(|pin| pin.cid);
-            let pin = self
-                .pin(
-                    party,
-                    root,
-                    PinOptions {
-                        pin_update,
-                        ..PinOptions::default()
-                    },
-                    Source::Network,
-                )
-                .await?;
-            if !self.has_replicas(&pin, Threshold::Minimum).await {
-                pending = Some(pin);
-            }
-        }
+        let mut pending = match root {
+            Some(root) => self.pin_root(party, root, fallback).await?,
+            None => None,
+        };
+
         let mut kept = Vec::new();
-        let mut is_complete = true;
+        let mut pruned_root = None;
         if let Some(pin) = &pending {
-            // The newest root with a replica may be only on this peer, so the newest replicated one
-            // is kept too.
-            kept.extend(fallback.or(older.last()).map(|pin| pin.cid));
-            for pin in &older {
-                if self.has_replicas(pin, Threshold::Minimum).await {
-                    kept.push(pin.cid);
-                    break;
-                }
-            }
-            kept.extend(
-                older
-                    .last()
-                    .filter(|_| kept.len() < 2)
-                    .map(|pin| pin.cid)
-                    .into_iter()
-                    .chain(history.complete()),
-            );
+            kept = self.roots_to_keep(&older, fallback, history).await;
             if let Some((pruned, gaps)) = self.prune(pin, fallback).await? {
                 history.add(pruned);
                 self.save(history).await?;
+
                 let options = PinOptions {
                     metadata: Some([(GAPS_KEY.to_owned(), gaps)].into()),
                     ..PinOptions::default()
                 };
-                pending = Some(self.pin(party, pruned, options, Source::LocalBlock).await?);
-                is_complete = false;
+                let pin = self.pin(party, pruned, options, Source::LocalBlock).await?;
                 kept.push(pruned);
+                pruned_root = Some(pin.cid);
+                pending = Some(pin);
             }
         } else {
             history.set_complete(root);
-            let progress = &mut *self.progress.lock();
-            *progress = Progress {
-                is_watching: progress.is_watching,
-                reported: progress.reported,
-                ..Progress::default()
-            };
+            self.progress.lock().forget_stall();
         }
-        let pruned = pending.as_ref().filter(|_| !is_complete).map(|pin| pin.cid);
-        self.placement.set_pruned_mfs_root(root.zip(pruned));
-        if let Some(root) = root.filter(|_| !is_complete) {
+
+        let is_complete = pruned_root.is_none();
+        self.placement.set_pruned_mfs_root(root.zip(pruned_root));
+        if !is_complete && let Some(root) = root {
             // MFS protects the root block itself. A temporary pin for it would count as a retained
             // replica forever.
             self.ipfs.on_replicated(&root);
         }
+
         for pin in older.iter().filter(|pin| !kept.contains(&pin.cid)) {
             self.apply(pin.cid, party, Change::Release).await?;
             history.remove(pin.cid);
@@ -476,6 +469,72 @@ impl MfsReplicator {
             self.save(history).await?;
         }
         Ok((pending, is_complete))
+    }
+
+    /// Returns the pins of the roots in `history` other than `root`, the newest first. Roots that
+    /// are no longer pinned are removed from `history`.
+    async fn older_roots(&self, root: Option<Cid>, history: &mut History) -> Result<Vec<Pin>> {
+        let mut older = Vec::new();
+        for cid in history.pinned() {
+            if Some(cid) == root {
+                continue;
+            }
+            match self.writer.reader.get_submitted(&cid).await? {
+                Some(pin) => older.push(pin),
+                None => history.remove(cid),
+            }
+        }
+        Ok(older)
+    }
+
+    /// Pins the current root, if possible as an update of the older root `fallback`. Returns the
+    /// pin if it does not have enough replicas yet.
+    async fn pin_root(
+        &self,
+        party: &Party,
+        root: Cid,
+        fallback: Option<&Pin>,
+    ) -> Result<Option<Pin>> {
+        let options = PinOptions {
+            pin_update: fallback
+                .filter(|pin| pin.is_only_mfs_root())
+                .map(|pin| pin.cid),
+            ..PinOptions::default()
+        };
+        let pin = self.pin(party, root, options, Source::Network).await?;
+
+        if self.has_replicas(&pin, Threshold::Minimum).await {
+            return Ok(None);
+        }
+        Ok(Some(pin))
+    }
+
+    /// Chooses the `older` roots that stay pinned while the current one is not replicated.
+    /// `fallback` is the newest of them that has a replica.
+    async fn roots_to_keep(
+        &self,
+        older: &[Pin],
+        fallback: Option<&Pin>,
+        history: &History,
+    ) -> Vec<Cid> {
+        let oldest = older.last();
+        let mut kept = Vec::new();
+        kept.extend(fallback.or(oldest).map(|pin| pin.cid));
+
+        // The newest root with a replica may be only on this peer, so the newest replicated one is
+        // kept too.
+        for pin in older {
+            if self.has_replicas(pin, Threshold::Minimum).await {
+                kept.push(pin.cid);
+                break;
+            }
+        }
+        if kept.len() < 2 {
+            kept.extend(oldest.map(|pin| pin.cid));
+        }
+
+        kept.extend(history.complete());
+        kept
     }
 
     /// If a root has had no replica for a while because entries are unavailable, returns a root
@@ -487,16 +546,16 @@ impl MfsReplicator {
             progress.gaps = String::new();
             return Ok(None);
         }
-        if self
+
+        let stalled_since = *self
             .progress
             .lock()
             .stalled_since
-            .get_or_insert_with(Instant::now)
-            .elapsed()
-            < PRUNE_AFTER
-        {
+            .get_or_insert_with(Instant::now);
+        if stalled_since.elapsed() < PRUNE_AFTER {
             return Ok(None);
         }
+
         let complete = std::mem::take(&mut self.progress.lock().complete);
         let mut pruner = Pruner {
             ipfs: &self.ipfs,
@@ -507,16 +566,8 @@ impl MfsReplicator {
         let pruned = pruner
             .prune(root.cid, replicated.map(|pin| pin.cid), String::new())
             .await?;
-        let mut gaps = pruner
-            .gaps
-            .iter()
-            .take(MAX_NAMED_GAPS)
-            .map(|path| format!("{path:?}"))
-            .collect::<Vec<_>>()
-            .join(", ");
-        if pruner.gaps.len() > MAX_NAMED_GAPS {
-            gaps = format!("{gaps} and {} more", pruner.gaps.len() - MAX_NAMED_GAPS);
-        }
+        let gaps = describe_gaps(&pruner.gaps);
+
         let progress = &mut *self.progress.lock();
         progress.complete = pruner.complete;
         progress.gaps = gaps.clone();
@@ -533,33 +584,27 @@ impl MfsReplicator {
         options: PinOptions,
         source: Source,
     ) -> Result<Pin> {
-        let has_claim = |pin: &Pin| pin.claims().iter().any(|claim| claim.party == *party);
-        match self
-            .writer
-            .reader
-            .get_submitted(&root)
-            .await?
-            .filter(has_claim)
+        let reader = &self.writer.reader;
+        if let Some(pin) = reader.get_submitted(&root).await?
+            && pin.claims().iter().any(|claim| claim.party == *party)
         {
-            Some(pin) => Ok(pin),
-            None => {
-                let request = Request::claim(
-                    party.clone(),
-                    Pin::with_options(root, options),
-                    Options::Merge,
-                );
-                let pin = self.writer.apply(Request { source, ..request }).await?;
-                self.writer.reader.get_submitted(&root).await.map(|_| pin)
-            }
+            return Ok(pin);
         }
+
+        let request = Request::claim(
+            party.clone(),
+            Pin::with_options(root, options),
+            Options::Merge,
+        );
+        let pin = self.writer.apply(Request { source, ..request }).await?;
+        // Reading commits the write if it waits in a batch.
+        reader.get_submitted(&root).await?;
+        Ok(pin)
     }
 
     async fn apply(&self, cid: Cid, party: &Party, change: Change) -> Result<()> {
-        match self
-            .writer
-            .apply(Request::new(cid, party.clone(), change))
-            .await
-        {
+        let request = Request::new(cid, party.clone(), change);
+        match self.writer.apply(request).await {
             Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
             _ => Ok(()),
         }
@@ -607,17 +652,15 @@ impl MfsReplicator {
     }
 
     async fn save(&self, history: &History) -> Result<()> {
-        self.write(
-            meta::MFS_HISTORY,
-            serde_json::to_vec(history).map_err(internal_error)?,
-        )
-        .await
+        let row = serde_json::to_vec(history).map_err(internal_error)?;
+        self.write(meta::MFS_HISTORY, row).await
     }
 
     /// Returns the parties of this MFS's roots and of its links.
     async fn parties(&self) -> Result<(Party, Party)> {
         let daemon = self.ipfs.id().await.map_err(internal_error)?.id;
         let daemon = daemon.ok_or_else(|| Error::internal("the IPFS daemon reports no ID"))?;
+
         let stored = self
             .read(meta::MFS_INCARNATION)?
             .and_then(|bytes| bytes.try_into().ok())
@@ -627,6 +670,7 @@ impl MfsReplicator {
             self.write(meta::MFS_INCARNATION, incarnation.to_be_bytes().to_vec())
                 .await?;
         }
+
         Ok((Party::mfs(daemon, incarnation), Party::mfs_link(daemon)))
     }
 
@@ -652,6 +696,7 @@ impl MfsReplicator {
             claim.party.kind() == PartyKind::Mfs
                 && (is_named && !is_current || pin.cid.to_string() == peer)
         };
+
         let mut query = PinQuery::default();
         let mut pins = Vec::new();
         loop {
@@ -662,6 +707,7 @@ impl MfsReplicator {
             let Some(cursor) = page.next else { break };
             query.cursor = cursor;
         }
+
         pins.sort_by_key(|pin| Reverse(pin.timestamp));
         let Some(pin) = self.newest_with_replica(&pins).await else {
             return Err(match pins.first() {
@@ -675,10 +721,25 @@ impl MfsReplicator {
                 )),
             });
         };
+
         self.connect_daemons.notify_one();
         self.on_write(MfsWrite::Starting).await;
         let copied = directories::copy(&self.ipfs, pin.cid).await;
         self.on_write(MfsWrite::Finished).await;
         copied.map(|()| pin.clone())
+    }
+}
+
+/// Names the first few unavailable paths, and counts the rest.
+fn describe_gaps(paths: &[String]) -> String {
+    let quoted = paths
+        .iter()
+        .take(MAX_NAMED_GAPS)
+        .map(|path| format!("{path:?}"));
+    let named = quoted.collect::<Vec<_>>().join(", ");
+    if paths.len() > MAX_NAMED_GAPS {
+        format!("{named} and {} more", paths.len() - MAX_NAMED_GAPS)
+    } else {
+        named
     }
 }
