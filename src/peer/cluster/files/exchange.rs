@@ -67,6 +67,7 @@ impl Exchange {
             paused: Mutex::default(),
             turn: AtomicUsize::new(0),
         });
+
         let exchange = Arc::clone(&this);
         let changes = records.changes.lock().take();
         handles
@@ -90,12 +91,15 @@ impl Exchange {
                 && self.network.speaks(peer, rpc::PROTOCOL)
                 && !self.network.speaks(peer, SNAPSHOT_PROTOCOL)
         };
+
         let mut peers = self.daemons.peers();
         let now = Instant::now();
         peers.retain(|peer| *peer != self.peer && !is_go(peer));
+
         let mut paused = self.paused.lock();
         paused.retain(|_, until| *until > now);
         peers.retain(|peer| !paused.contains_key(peer));
+
         let first = self
             .turn
             .fetch_add(1, Ordering::Relaxed)
@@ -114,6 +118,7 @@ impl Exchange {
         let Ok(known) = self.records.get_committed(cids).await else {
             return false;
         };
+
         let argument = wire::files::encode(&known);
         let mut calls: FuturesUnordered<_> = peers
             .iter()
@@ -133,14 +138,14 @@ impl Exchange {
             .await;
         let is_unsupported = reply.as_ref().is_err_and(rpc::Error::is_unknown_method);
         let merged = async {
-            self.merge(
-                wire::files::decode(&reply.map_err(internal_error)?).map_err(internal_error)?,
-            )
-            .await
+            let reply = reply.map_err(internal_error)?;
+            let records = wire::files::decode(&reply).map_err(internal_error)?;
+            self.merge(records).await
         };
         let Err(cause) = merged.await else {
             return true;
         };
+
         debug!(target: "cluster", "cannot exchange sizes and file names with {peer}: {cause}");
         let pause = if is_unsupported {
             UNSUPPORTED_PAUSE
@@ -161,12 +166,14 @@ impl Exchange {
             .records
             .get_committed(received.iter().map(|(cid, _)| *cid).collect())
             .await?;
+
         let mut updates = Vec::new();
         let mut reply = Vec::new();
         for ((cid, learned), (_, before)) in received.into_iter().zip(known) {
             let mut merged = before.clone();
             merged.merge(&learned);
             let is_new = merged != before;
+
             if merged != learned {
                 reply.push((cid, merged));
             }
@@ -178,6 +185,7 @@ impl Exchange {
                 });
             }
         }
+
         if !updates.is_empty() {
             self.records.write(updates).await?;
         }

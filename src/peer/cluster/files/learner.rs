@@ -89,6 +89,7 @@ impl Learner {
             has_waiting: Notify::new(),
             has_missed: AtomicBool::new(true),
         });
+
         handles.tasks.spawn_until_stopped(
             "learning the sizes of new pins",
             Arc::clone(&this).run_attempts(),
@@ -141,12 +142,13 @@ impl Learner {
             if due.is_empty() {
                 let is_idle = self.waiting.lock().is_empty();
                 if is_idle {
-                    self.has_waiting.notified().await
+                    self.has_waiting.notified().await;
                 } else {
-                    sleep(FIRST_DELAY / 2).await
+                    sleep(FIRST_DELAY / 2).await;
                 }
                 continue;
             }
+
             let pins = due
                 .keys()
                 .filter_map(|cid| self.pinset.get(cid).ok().flatten())
@@ -158,9 +160,10 @@ impl Learner {
                     warn!(target: "cluster", "cannot learn the sizes of new pins: {cause}");
                     Vec::new()
                 });
+
             for pin in lacking {
-                if let Some((_, n_attempts)) =
-                    due.get(&pin.cid).filter(|(_, n)| n + 1 < MAX_ATTEMPTS)
+                if let Some((_, n_attempts)) = due.get(&pin.cid)
+                    && n_attempts + 1 < MAX_ATTEMPTS
                 {
                     self.wait(pin.cid, n_attempts + 1);
                 }
@@ -173,11 +176,13 @@ impl Learner {
     /// still do.
     async fn attempt(&self, pins: Vec<Pin>, pause: Duration) -> Result<Vec<Pin>> {
         let pins = self.lacking(pins).await?;
+
         let mut partners = self.exchange.partners();
         partners.truncate(MAX_ASKED);
         self.exchange
             .exchange(&partners, pins.iter().map(|pin| pin.cid).collect())
             .await;
+
         self.ask_daemon(pins, pause).await
     }
 
@@ -202,14 +207,12 @@ impl Learner {
         let mut stored_at = Instant::now();
         for pin in self.lacking(pins).await? {
             let holders = pin.allocations.as_deref().unwrap_or_default();
-            let has_failed = || {
-                self.tracker.failure_of(&pin.cid).is_some()
-                    && self.ipfs.fetched_bytes(&pin.cid).is_none()
-            };
-            if !(holders.is_empty() || holders.contains(&self.peer)) || has_failed() {
+            let is_holder = holders.is_empty() || holders.contains(&self.peer);
+            if !is_holder || self.has_failed(&pin.cid) {
                 lacking.push(pin);
                 continue;
             }
+
             match timeout(LOOKUP_TIMEOUT, self.ipfs.describe(&pin.cid)).await {
                 // If the pin is allocated to all peers, each asks its own daemon.
                 Ok(Ok(file)) => updates.push(Update {
@@ -219,16 +222,23 @@ impl Learner {
                 // The daemon does not have the content yet, refuses to read it, or is down.
                 _ => lacking.push(pin),
             }
+
             if stored_at.elapsed() >= STORE_EVERY && !updates.is_empty() {
                 self.records.write(std::mem::take(&mut updates)).await?;
                 stored_at = Instant::now();
             }
             sleep(pause).await;
         }
+
         if !updates.is_empty() {
             self.records.write(updates).await?;
         }
         Ok(lacking)
+    }
+
+    /// Returns whether pinning has failed on this peer, and no new attempt is fetching the content.
+    fn has_failed(&self, cid: &Cid) -> bool {
+        self.tracker.failure_of(cid).is_some() && self.ipfs.fetched_bytes(cid).is_none()
     }
 
     async fn run_rounds(self: Arc<Self>) {
@@ -236,6 +246,7 @@ impl Learner {
         let mut was_alone = false;
         loop {
             sleep(ROUND_CHECK_EVERY).await;
+
             let n_pins = self
                 .pinset
                 .len()
@@ -243,6 +254,7 @@ impl Learner {
             let is_due = self.has_missed.swap(false, Ordering::Relaxed)
                 || ended_at.elapsed() >= MIN_ROUND_PAUSE.max(ROUND_PAUSE_PER_PIN * n_pins)
                 || (was_alone && !self.exchange.partners().is_empty());
+
             if is_due {
                 was_alone = self.round().await.unwrap_or_else(|cause| {
                     warn!(target: "cluster", "cannot learn the sizes of the pins: {cause}");
@@ -259,11 +271,13 @@ impl Learner {
         let mut pages = self.pinset.pages();
         let mut partners = Vec::new();
         let mut was_alone = false;
+
         while let Some(page) = pages.try_next().await.map_err(internal_error)? {
             for pins in page.chunks(MAX_RECORDS) {
                 if partners.is_empty() {
                     partners = self.exchange.partners();
                 }
+
                 let cids: Vec<Cid> = pins.iter().map(|pin| pin.cid).collect();
                 while !partners.is_empty()
                     && !self.exchange.exchange(&partners[..1], cids.clone()).await
@@ -271,10 +285,12 @@ impl Learner {
                     partners.remove(0);
                 }
                 was_alone |= partners.is_empty();
+
                 self.ask_daemon(pins.to_vec(), LOOKUP_PAUSE).await?;
                 sleep(PAGE_PAUSE).await;
             }
         }
+
         let mut after = self.records.trim_page(None).await?;
         while after.is_some() {
             sleep(PAGE_PAUSE).await;

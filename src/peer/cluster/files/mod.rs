@@ -133,6 +133,7 @@ impl FileInfoApi for Files {
         let pin = operation(self.reader.get_fresh(&cid))
             .await?
             .ok_or_else(Error::not_found)?;
+
         let names = names.iter().map(|name| (*name).to_owned()).collect();
         let update = Update {
             names,
@@ -152,6 +153,7 @@ impl FileInfoApi for Files {
             Some(pin) => self.join_one(pin).await?.file.dag_size,
             None => None,
         };
+
         let percentages = fetching.into_iter().map(|(progress, bytes)| {
             let bytes = bytes.or((progress.blocks == 0).then_some(0));
             FetchPercentage::new(progress.peer, progress.blocks, bytes, total_bytes)
@@ -166,6 +168,7 @@ impl FileInfoApi for Files {
             .iter()
             .filter_map(|peer| peer.used_bytes.zip(peer.total_bytes))
             .collect();
+
         // A pin gets as many replicas as there are peers, within its factors. A negative factor
         // means all peers.
         let n_peers = disks.len() as u64;

@@ -77,17 +77,19 @@ impl Update {
             }),
             None => false,
         };
+
         files::update(t, &self.cid, |record| {
             record.merge(&self.learned);
             if is_foreign {
                 return;
             }
+
             if self.replaces_names {
                 record.clear_names(now);
             }
-            self.names
-                .iter()
-                .for_each(|name| record.add_name(name, now));
+            for name in &self.names {
+                record.add_name(name, now);
+            }
         })
     }
 }
@@ -117,6 +119,7 @@ impl Records {
             unsent,
             changes: Mutex::new(Some(changes)),
         });
+
         let records = Arc::clone(&this);
         let stop = handles.tasks.token();
         handles.tasks.spawn("storing file names", async move {
@@ -147,6 +150,7 @@ impl Records {
     ) {
         let names: Vec<String> = file.names().map(str::to_owned).collect();
         let replaces_names = was_removed && !names.is_empty();
+
         let n_queued = {
             let mut queued = self.queued.lock();
             queued.push(Update {
@@ -157,10 +161,11 @@ impl Records {
             });
             queued.len()
         };
+
         if n_queued < MAX_QUEUED {
-            self.has_queued.notify_one()
+            self.has_queued.notify_one();
         } else {
-            self.flush().await
+            self.flush().await;
         }
     }
 
@@ -182,10 +187,12 @@ impl Records {
             if updates.is_empty() {
                 return Ok(());
             }
+
             let now = Time::now().unix_nanos();
             kv::write(&*this.db, |t| {
                 updates.iter().try_for_each(|update| update.apply(t, now))
             })?;
+
             for update in updates.iter().filter(|update| update.is_shared) {
                 let _ = this.unsent.try_send(update.cid);
             }
@@ -219,6 +226,7 @@ impl Records {
         let named_before = Time::now()
             .unix_nanos()
             .saturating_sub(PIN_GRACE.as_nanos() as i64);
+
         blocking(move || {
             let (cids, next) = kv::read(&*db, |view| {
                 files::unneeded(view, after, MAX_RECORDS, named_before)

@@ -44,13 +44,10 @@ pub(crate) struct Conflicts {
 
 impl Conflicts {
     pub(crate) fn new(handles: &Handles, writer: &Arc<PinWriter>) -> Self {
-        let peer = handles.peer;
-        let consensus = Arc::clone(&handles.consensus);
-        let placement = handles.placement.clone();
         Self {
-            peer,
-            consensus,
-            placement,
+            peer: handles.peer,
+            consensus: Arc::clone(&handles.consensus),
+            placement: handles.placement.clone(),
             writer: Arc::clone(writer),
             reported_at: Arc::default(),
         }
@@ -75,13 +72,10 @@ impl Conflicts {
         let factors = |pin: &Pin| pin.options.factors();
         let before = self.writer.reader.get_local(&cid)?.as_ref().map(factors);
         self.consensus.settle(&cid).await.map_err(internal_error)?;
+
         // A claim that was hidden may ask for more replicas than the visible write had.
-        if self
-            .writer
-            .reader
-            .get_local(&cid)?
-            .is_some_and(|pin| pin.options.has_marks() && Some(factors(&pin)) != before)
-        {
+        let after = self.writer.reader.get_local(&cid)?;
+        if after.is_some_and(|pin| pin.options.has_marks() && Some(factors(&pin)) != before) {
             self.writer
                 .apply(Request::new(cid, Party::users(), Change::Refill))
                 .await?;
@@ -95,13 +89,15 @@ impl Conflicts {
         let live = membership.live_members();
         let mut due = self.reported_at.lock().clone();
         due.retain(|cid, at| *at + membership.turn() * n_closer(cid, &self.peer, &live) <= now);
+
         for cid in due.into_keys() {
             // Remove the entry first, because resolving the conflict may report a new conflict for
             // the same CID.
             self.reported_at.lock().remove(&cid);
             if let Err(cause) = self.resolve(cid).await {
                 self.insert(cid);
-                return warn!(target: "cluster", "resolving concurrent writes of {cid}: {cause}");
+                warn!(target: "cluster", "resolving concurrent writes of {cid}: {cause}");
+                return;
             }
         }
     }

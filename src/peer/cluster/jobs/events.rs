@@ -72,12 +72,13 @@ impl EventDispatcher {
             let writer = Arc::clone(&self.writer);
             self.tasks
                 .spawn_until_stopped("restoring a displaced claim", async move {
-                    if let Err(cause) = writer
-                        .apply(Request::new(cid, Party::users(), Change::Restore(lost)))
-                        .await
-                    {
-                        error!(target: "cluster", "a concurrent claim on {cid} was overwritten and \
-                        could not be restored: {cause}");
+                    let request = Request::new(cid, Party::users(), Change::Restore(lost));
+                    if let Err(cause) = writer.apply(request).await {
+                        error!(
+                        target: "cluster",
+                        "a concurrent claim on {cid} was overwritten and could not be \
+                                                     restored: {cause}"
+                        );
                     }
                 });
         }
@@ -86,56 +87,70 @@ impl EventDispatcher {
 
     pub(crate) fn spawn_events(self: &Arc<Self>, mut events: mpsc::Receiver<PinsetEvent>) {
         let this = Arc::clone(self);
-        let tracker = self.tracker.clone();
         let stop = self.tasks.token();
         self.tasks.spawn("pinset events", async move {
             loop {
                 tokio::select! {
-                    biased;
-                    () = stop.cancelled() => return,
-                    event = events.recv() => match event {
-                        Some(PinsetEvent::Pinned(pin)) => {
-                            this.placement.on_pinned(Some(&pin));
-                            this.health.on_change(Some(&pin.cid));
-                            this.successors.on_pinned(Some(&pin));
-                            this.shard_keeper.on_pinned(Some(&pin));
-                            this.learner.on_pinned(Some(&pin));
-                            this.names.on_change(pin.cid, Some(&pin));
-                            let token = this.match_write(pin.cid, Some(&pin));
-                            this.feed.record(Event { token, ..Event::pinned(&pin) });
-                            tracker.sync_written(*pin);
-                        }
-                        Some(PinsetEvent::ManyPinned { is_over: false }) => {
-                            this.health.on_change(None);
-                            tracker.expect_pending();
-                        }
-                        Some(PinsetEvent::ManyPinned { is_over: true }) => {
-                            this.placement.on_pinned(None);
-                            this.successors.on_pinned(None);
-                            this.shard_keeper.on_pinned(None);
-                            this.learner.on_pinned(None);
-                            this.names.on_bulk_load();
-                            this.health.on_change(None);
-                            this.feed.record(Event::new(EventKind::Missed));
-                            tracker.sync_pending();
-                        }
-                        Some(PinsetEvent::Unpinned(cid)) => {
-                            this.health.on_change(Some(&cid));
-                            this.names.on_change(cid, None);
-                            this.shard_keeper.on_unpinned(&cid);
-                            let token = this.match_write(cid, None);
-                            this.feed.record(Event { token, ..Event::unpinned(cid) });
-                            tracker.sync(&cid);
-                        }
-                        Some(PinsetEvent::Reallocated { cid, before, now }) => {
-                            tracker.on_reallocated(&cid, &before);
-                            this.feed.record(Event::reallocated(cid, before, now));
-                        }
-                        Some(PinsetEvent::Unsettled(cid)) => this.conflicts.insert(cid),
-                        None => return,
-                    },
+                                    biased;
+                                    () = stop.cancelled() => return,
+                                    event = events.recv() => match event {
+                Some(event) => this.dispatch(event),
+                None => return,
+                },
                 }
             }
         });
+    }
+
+    fn dispatch(&self, event: PinsetEvent) {
+        match event {
+            PinsetEvent::Pinned(pin) => {
+                self.placement.on_pinned(Some(&pin));
+                self.health.on_change(Some(&pin.cid));
+                self.successors.on_pinned(Some(&pin));
+                self.shard_keeper.on_pinned(Some(&pin));
+                self.learner.on_pinned(Some(&pin));
+                self.names.on_change(pin.cid, Some(&pin));
+
+                let token = self.match_write(pin.cid, Some(&pin));
+                self.feed.record(Event {
+                    token,
+                    ..Event::pinned(&pin)
+                });
+                self.tracker.sync_written(*pin);
+            }
+            PinsetEvent::ManyPinned { is_over: false } => {
+                self.health.on_change(None);
+                self.tracker.expect_pending();
+            }
+            PinsetEvent::ManyPinned { is_over: true } => {
+                self.placement.on_pinned(None);
+                self.successors.on_pinned(None);
+                self.shard_keeper.on_pinned(None);
+                self.learner.on_pinned(None);
+                self.names.on_bulk_load();
+                self.health.on_change(None);
+
+                self.feed.record(Event::new(EventKind::Missed));
+                self.tracker.sync_pending();
+            }
+            PinsetEvent::Unpinned(cid) => {
+                self.health.on_change(Some(&cid));
+                self.names.on_change(cid, None);
+                self.shard_keeper.on_unpinned(&cid);
+
+                let token = self.match_write(cid, None);
+                self.feed.record(Event {
+                    token,
+                    ..Event::unpinned(cid)
+                });
+                self.tracker.sync(&cid);
+            }
+            PinsetEvent::Reallocated { cid, before, now } => {
+                self.tracker.on_reallocated(&cid, &before);
+                self.feed.record(Event::reallocated(cid, before, now));
+            }
+            PinsetEvent::Unsettled(cid) => self.conflicts.insert(cid),
+        }
     }
 }

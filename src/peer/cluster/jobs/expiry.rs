@@ -85,6 +85,7 @@ impl Expiry {
             {
                 continue;
             }
+
             let quorum = match &mut cached_quorum {
                 Some(quorum) => quorum,
                 None => cached_quorum.insert(Quorum::gather(self).await?),
@@ -92,8 +93,14 @@ impl Expiry {
             let Some(due) = quorum.due_at(self, &listed, now) else {
                 continue;
             };
+
             if listed.is_expired_at(due) {
-                info!(target: "cluster", "Unpinning {}: pin expired at {}", listed.cid, listed.options.expire_at);
+                info!(
+                target: "cluster",
+                "Unpinning {}: pin expired at {}",
+                listed.cid,
+                listed.options.expire_at
+                );
             }
             // The write reads the pin again behind a read barrier, because any member may have
             // edited it meanwhile.
@@ -106,6 +113,24 @@ impl Expiry {
         }
         Ok(())
     }
+
+    /// Returns whether a member is online, or has neither been offline for long nor been drained.
+    fn counts_for_quorum(&self, peer: &PeerId) -> bool {
+        let membership = self.placement.membership();
+        let is_retired = membership
+            .offline_for(peer)
+            .is_some_and(|span| span >= COUNTED_WHILE_OFFLINE);
+        !membership.is_missing(peer) || !is_retired && !self.placement.peers().is_drained(peer)
+    }
+
+    /// Returns whether a member is online and its latest ping is valid at `now`. A ping's expiry
+    /// time comes from the sender's clock, so a peer whose clock is ahead sees all pings as
+    /// expired.
+    fn has_agreeing_clock(&self, peer: &PeerId, now: Time) -> bool {
+        let ping = self.monitor.latest_of(PING, peer);
+        !self.placement.membership().is_missing(peer)
+            && ping.is_some_and(|ping| !ping.value.is_empty() && !ping.is_discarded_at(now))
+    }
 }
 
 impl Quorum {
@@ -113,47 +138,32 @@ impl Quorum {
         let membership = expiry.placement.membership();
         let now = Time::now();
         membership.refresh().await;
-        // A ping's expiry time comes from the sender's clock, so a peer whose clock is ahead sees
-        // all pings as expired.
-        let agrees = |peer: &PeerId| {
-            let ping = expiry.monitor.latest_of(PING, peer);
-            !membership.is_missing(peer)
-                && ping.is_some_and(|ping| !ping.value.is_empty() && !ping.is_discarded_at(now))
-        };
-        let is_counted = |peer: &PeerId| {
-            let is_retired = membership
-                .offline_for(peer)
-                .is_some_and(|span| span >= COUNTED_WHILE_OFFLINE);
-            !membership.is_missing(peer)
-                || !is_retired && !expiry.placement.peers().is_drained(peer)
-        };
+
         let mut others = membership.members();
-        others.retain(|peer| *peer != expiry.peer && is_counted(peer));
+        others.retain(|peer| *peer != expiry.peer && expiry.counts_for_quorum(peer));
         let n_members = others.len() + 1;
-        others.retain(agrees);
-        if (others.len() + 1) * 2 <= n_members {
+        others.retain(|peer| expiry.has_agreeing_clock(peer, now));
+        let n_agreeing = others.len() + 1;
+        if n_agreeing * 2 <= n_members {
             return Err(format!(
-                "only {} of {n_members} members are online with a clock that agrees with this \
-                 one; check the clocks, and remove members that are gone for good with \
-                 `ipfs-cluster-ctl peers rm <peer>`",
-                others.len() + 1
+                "only {n_agreeing} of {n_members} members are online with a clock that agrees with \
+                 this one; check the clocks, and remove members that are gone for good with \
+                 `ipfs-cluster-ctl peers rm <peer>`"
             ));
         }
+
         if !expiry.consensus.is_caught_up().await {
             return Err("this peer has not caught up with the pinset".into());
         }
+
         let mut differing = HashSet::new();
         for peer in &others {
-            let compared =
-                tokio::time::timeout(REQUEST_TIMEOUT, expiry.consensus.differing(*peer)).await;
-            let compared = compared.map_err(|_| format!("{peer} does not respond"))?;
+            let compared = tokio::time::timeout(REQUEST_TIMEOUT, expiry.consensus.differing(*peer))
+                .await
+                .map_err(|_| format!("{peer} does not respond"))?
+                .map_err(|cause| format!("comparing the pinset with {peer}: {cause}"))?;
             // Comparing pinsets yields `None` for a Go peer, which does not support the comparison.
-            differing.extend(
-                compared
-                    .map_err(|cause| format!("comparing the pinset with {peer}: {cause}"))?
-                    .into_iter()
-                    .flatten(),
-            );
+            differing.extend(compared.into_iter().flatten());
         }
         Ok(Self { others, differing })
     }
@@ -165,7 +175,11 @@ impl Quorum {
         let turn = expiry.config.state_sync_interval.0.saturating_mul(2);
         let delay = turn.saturating_mul(i64::from(n_closer(&pin.cid, &expiry.peer, &self.others)));
         let due = Time::from_unix_nanos(now.unix_nanos().saturating_sub(delay));
-        (!self.differing.contains(&pin.cid) && has_expired_claim(pin, due)).then_some(due)
+
+        if self.differing.contains(&pin.cid) || !has_expired_claim(pin, due) {
+            return None;
+        }
+        Some(due)
     }
 }
 

@@ -48,6 +48,13 @@ struct Findings {
     is_waiting: bool,
 }
 
+impl Findings {
+    /// Returns whether another pass is needed even if the pinset does not change.
+    fn needs_another_pass(&self) -> bool {
+        self.is_waiting || !self.missing.is_empty() || !self.abandoned.is_empty()
+    }
+}
+
 /// Restores and releases the parts of sharded pins, and knows which roots are broken.
 pub(crate) struct ShardKeeper {
     may_write: bool,
@@ -90,9 +97,10 @@ impl ShardKeeper {
 
     /// Records that any member has written a pin. `None` means that many pins may have changed.
     pub(crate) fn on_pinned(&self, pin: Option<&Pin>) {
-        if pin.is_none_or(|pin| {
+        let is_relevant = pin.is_none_or(|pin| {
             pin.pin_type != PinType::Data || self.broken.lock().contains(&pin.cid)
-        }) {
+        });
+        if is_relevant {
             self.has_sharded_pins.store(true, Ordering::Relaxed);
             self.changed.notify_one();
         }
@@ -116,6 +124,7 @@ impl ShardKeeper {
         let mut before = Findings::default();
         let mut pause = MIN_PAUSE;
         sleep(MIN_PAUSE).await;
+
         loop {
             let began = Instant::now();
             before = self.pass(&before).await.unwrap_or_else(|cause| {
@@ -125,9 +134,11 @@ impl ShardKeeper {
                     ..Findings::default()
                 }
             });
+
             // Most of a slow pass is spent waiting for daemons, so the pause has a limit.
             sleep((began.elapsed() * IDLE_FACTOR).clamp(MIN_PAUSE, MIN_PAUSE * IDLE_FACTOR)).await;
-            if before.is_waiting || !before.missing.is_empty() || !before.abandoned.is_empty() {
+
+            if before.needs_another_pass() {
                 let has_changed = timeout(pause - MIN_PAUSE, self.changed.notified())
                     .await
                     .is_ok();
@@ -152,28 +163,35 @@ impl ShardKeeper {
             .pinset()
             .of_types(types)
             .map_err(internal_error);
+
         let mut roots = Vec::new();
         let mut unused = BTreeSet::new();
         while let Some(pin) = pins.try_next().await? {
             self.has_sharded_pins.store(true, Ordering::Relaxed);
-            match pin.pin_type {
-                PinType::Meta => roots.push(pin.cid),
-                _ => drop(unused.insert(pin.cid)),
+            if pin.pin_type == PinType::Meta {
+                roots.push(pin.cid);
+            } else {
+                unused.insert(pin.cid);
             }
         }
         self.broken.lock().retain(|cid| roots.contains(cid));
+
         let mut found = Findings::default();
         let mut are_all_read = true;
         for root in roots {
             let Some(root) = self.writer.reader.get_local(&root)? else {
                 continue;
             };
+
             let parts = self.writer.shards.parts_of(&root).await;
             are_all_read &= parts.is_ok();
             let parts = parts.unwrap_or_else(|_| root.reference.into_iter().collect());
-            parts.iter().for_each(|cid| _ = unused.remove(cid));
+            for cid in &parts {
+                unused.remove(cid);
+            }
             self.complete(&root, parts, before, &mut found).await?;
         }
+
         // A root that cannot be read may need any shard.
         found.is_waiting |= !are_all_read;
         if are_all_read && self.may_write {
@@ -202,6 +220,7 @@ impl ShardKeeper {
         } = &*self.writer;
         parts.retain(|cid| matches!(reader.get_local(cid), Ok(None)));
         found.missing.extend(&parts);
+
         let was_broken = self.broken.lock().contains(&root.cid);
         let has_root = if parts.is_empty() {
             shards.contain_root(root).await.ok()
@@ -213,16 +232,23 @@ impl ShardKeeper {
             || was_broken && !replicas.has(root, Threshold::One, Purpose::Report).await;
         found.is_waiting |= has_root.is_none() || is_broken && has_root == Some(true);
         if is_broken {
-            self.broken.lock().insert(root.cid)
+            self.broken.lock().insert(root.cid);
         } else {
-            self.broken.lock().remove(&root.cid)
-        };
-        parts.retain(|cid| before.missing.contains(cid));
-        if !parts.is_empty() && self.may_act().await && reader.get_fresh(&root.cid).await?.is_some()
-        {
-            info!(target: "cluster", "restoring {} parts of the sharded pin {}", parts.len(), root.cid);
-            parts::keep(&self.writer, root, parts).await?;
+            self.broken.lock().remove(&root.cid);
         }
+
+        parts.retain(|cid| before.missing.contains(cid));
+        if parts.is_empty() || !self.may_act().await || reader.get_fresh(&root.cid).await?.is_none()
+        {
+            return Ok(());
+        }
+        info!(
+        target: "cluster",
+        "restoring {} parts of the sharded pin {}",
+        parts.len(),
+        root.cid
+        );
+        parts::keep(&self.writer, root, parts).await?;
         Ok(())
     }
 
@@ -236,42 +262,26 @@ impl ShardKeeper {
     ) -> Result<()> {
         let reader = &self.writer.reader;
         let now = Time::now();
-        let mut ended_at = BTreeMap::<Cid, Time>::new();
-        for cid in unused {
-            let Some(index) = reader
-                .get_local(cid)?
-                .filter(|pin| pin.pin_type == PinType::ClusterDag)
-            else {
-                continue;
-            };
-            let (Some(at), Ok(shards)) = (
-                self.root_ended_at(&index).await?,
-                self.writer.shards.shards_in(*cid).await,
-            ) else {
-                continue;
-            };
-            ended_at.extend(shards.iter().chain([cid]).map(|part| (*part, at)));
-        }
+        let ended_at = self.roots_ended_at(unused).await?;
+
         for cid in unused {
             let Some(part) = reader.get_local(cid)? else {
                 continue;
             };
-            let uploads: Vec<Party> = part.claims().into_iter().map(|claim| claim.party).collect();
-            let killed: Vec<Party> = uploads
-                .into_iter()
-                .filter(|party| party.kind() == PartyKind::Upload && self.uploads.was_killed(party))
-                .collect();
+
+            let killed = self.killed_uploads(&part);
             let ended_at = match ended_at.get(cid) {
                 Some(at) => Some(*at),
                 None => self.removed_at(*cid).await?,
             };
-            if killed.is_empty()
-                && ended_at.is_none_or(|at| at < part.timestamp)
-                && now < part.timestamp.add(UPLOAD_LIFETIME)
-            {
+            let is_abandoned = !killed.is_empty()
+                || ended_at.is_some_and(|at| at >= part.timestamp)
+                || now >= part.timestamp.add(UPLOAD_LIFETIME);
+            if !is_abandoned {
                 found.is_waiting = true;
                 continue;
             }
+
             found.abandoned.insert(*cid);
             if before.abandoned.contains(cid) && self.may_act().await {
                 for party in killed {
@@ -281,20 +291,55 @@ impl ShardKeeper {
                 }
             }
         }
-        let mut due: Vec<Cid> = found
-            .abandoned
-            .intersection(&before.abandoned)
-            .copied()
-            .collect();
+
+        let due = found.abandoned.intersection(&before.abandoned);
+        self.remove_parts(due.copied().collect()).await
+    }
+
+    /// Returns the uploads that claim a part and were killed before they ended.
+    fn killed_uploads(&self, part: &Pin) -> Vec<Party> {
+        let parties = part.claims().into_iter().map(|claim| claim.party);
+        parties
+            .filter(|party| party.kind() == PartyKind::Upload && self.uploads.was_killed(party))
+            .collect()
+    }
+
+    /// Unpins abandoned parts, if this peer may act now.
+    async fn remove_parts(&self, mut due: Vec<Cid>) -> Result<()> {
         if due.is_empty() || !self.may_act().await {
             return Ok(());
         }
+
         // A cluster DAG goes last, because it tells whose parts the others are.
+        let reader = &self.writer.reader;
         due.sort_by_cached_key(
             |cid| matches!(reader.get_local(cid), Ok(Some(pin)) if pin.max_depth == 0),
         );
-        info!(target: "cluster", "releasing {} parts of sharded pins that have no root", due.len());
+        info!(
+        target: "cluster",
+        "releasing {} parts of sharded pins that have no root",
+        due.len()
+        );
         parts::remove_unused(&self.writer, due).await
+    }
+
+    /// Maps the cluster DAGs among `unused`, and their shards, to the time at which their root
+    /// stopped needing them, if that is known.
+    async fn roots_ended_at(&self, unused: &BTreeSet<Cid>) -> Result<BTreeMap<Cid, Time>> {
+        let mut ended_at = BTreeMap::new();
+        for cid in unused {
+            let index = match self.writer.reader.get_local(cid)? {
+                Some(pin) if pin.pin_type == PinType::ClusterDag => pin,
+                _ => continue,
+            };
+
+            let at = self.root_ended_at(&index).await?;
+            let shards = self.writer.shards.shards_in(*cid).await;
+            if let (Some(at), Ok(shards)) = (at, shards) {
+                ended_at.extend(shards.iter().chain([cid]).map(|part| (*part, at)));
+            }
+        }
+        Ok(ended_at)
     }
 
     /// Returns when the root of a cluster DAG stopped needing it, if that is known. A pin that has
@@ -306,6 +351,7 @@ impl ShardKeeper {
         let Some(root) = self.writer.reader.get_local(&cid)? else {
             return self.removed_at(cid).await;
         };
+
         let is_stored = root.timestamp >= index.timestamp
             && self
                 .writer

@@ -93,6 +93,7 @@ impl Successors {
         loop {
             let _ = timeout_at(next_at, self.changed.notified()).await;
             let searched = self.search(&mut schedule).await;
+
             next_at = schedule
                 .values()
                 .map(|(at, _)| *at)
@@ -102,6 +103,7 @@ impl Successors {
                 warn!(target: "cluster", "replaced pins are kept for now: {cause}");
                 next_at = Instant::now() + MAX_BACKOFF;
             }
+
             sleep(FIRST_BACKOFF).await;
         }
     }
@@ -116,6 +118,7 @@ impl Successors {
                 .drain(..)
                 .map(|cid| (cid, (now, FIRST_BACKOFF))),
         );
+
         let mut pins = self
             .writer
             .reader
@@ -129,6 +132,7 @@ impl Successors {
                     MAX_BACKOFF,
                 )
             });
+
             if at <= now {
                 for claim in pin.claims() {
                     self.check(pin.cid, claim.party).await?;
@@ -138,34 +142,39 @@ impl Successors {
             }
             next.insert(pin.cid, (at, backoff));
         }
+
         *schedule = next;
         Ok(())
     }
 
     /// Ends the claim of a party if it is a successor that is replicated or has been removed.
     async fn check(&self, cid: Cid, party: Party) -> Result<()> {
-        let (Some(successor), reader) = (party.successor_cid(), &self.writer.reader) else {
+        let Some(successor) = party.successor_cid() else {
             return Ok(());
         };
-        let change = match reader.get_submitted(&successor).await? {
-            Some(pin)
-                if self
-                    .writer
-                    .replicas
-                    .has(&pin, Threshold::Minimum, Purpose::Release)
-                    .await =>
+
+        let PinWriter {
+            reader, replicas, ..
+        } = &*self.writer;
+        let change = if let Some(pin) = reader.get_submitted(&successor).await? {
+            if !replicas
+                .has(&pin, Threshold::Minimum, Purpose::Release)
+                .await
             {
-                Change::Succeed
+                return Ok(());
             }
+            Change::Succeed
+        } else {
             // The successor was written before the claim, but can arrive after it.
-            None if self.sync.is_synced()
+            let is_removed = self.sync.is_synced()
                 && self.consensus.is_caught_up().await
-                && reader.get_fresh(&successor).await?.is_none() =>
-            {
-                Change::Release
+                && reader.get_fresh(&successor).await?.is_none();
+            if !is_removed {
+                return Ok(());
             }
-            _ => return Ok(()),
+            Change::Release
         };
+
         match self.writer.apply(Request::new(cid, party, change)).await {
             Err(cause) if cause.kind != cluster_compat::api::ErrorKind::NotFound => Err(cause),
             _ => Ok(()),

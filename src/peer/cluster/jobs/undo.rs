@@ -76,6 +76,7 @@ impl Undo {
             writer: Arc::clone(writer),
             names: Arc::clone(names),
         });
+
         let trimming = Arc::clone(&this);
         handles
             .tasks
@@ -132,6 +133,7 @@ impl Undo {
             Ok(n_records)
         });
         let is_full = n_records.await? > max_pins;
+
         let mut n_kept = [0_u64; 2];
         let mut after = None;
         loop {
@@ -139,22 +141,14 @@ impl Undo {
             let Some(last) = page.last().cloned() else {
                 return Ok(());
             };
+
             let classified = self.read(move |view| {
-                let classify = |position: Position| {
-                    let record = position
-                        .cid()
-                        .filter(|_| is_full)
-                        .map(|cid| removed::get(view, &cid));
-                    let claims = record
-                        .transpose()?
-                        .flatten()
-                        .map(|record| record.pin.claims());
-                    let is_restricted = claims
-                        .is_some_and(|all| all.iter().all(|claim| claim.party.is_restricted()));
-                    Ok((position, is_restricted))
-                };
                 page.into_iter()
-                    .map(classify)
+                    .map(|position| {
+                        // The kind of a record matters only if one of the limits can be exceeded.
+                        let is_restricted = is_full && has_only_restricted_claims(view, &position)?;
+                        Ok((position, is_restricted))
+                    })
                     .collect::<Result<Vec<_>, store::Error>>()
             });
             let mut surplus = classified.await?;
@@ -163,6 +157,7 @@ impl Undo {
                 *n_kept += 1;
                 *n_kept > max_pins || position.time() <= horizon
             });
+
             if !surplus.is_empty() {
                 self.write(move |t| {
                     surplus
@@ -199,6 +194,7 @@ impl Undo {
         else {
             return Ok(None);
         };
+
         let present = self
             .writer
             .reader
@@ -210,20 +206,17 @@ impl Undo {
         if !present.is_empty() && record.pin.has_versions() {
             // No content is lost while the pin is there, so only the versions that their name would
             // keep are offered.
-            let version = |claim: &Claim| VersionClaim::of(&claim.party, &cid);
-            let has = |claims: &[Claim], wanted: &VersionClaim| {
-                claims
-                    .iter()
-                    .filter_map(version)
-                    .any(|other| other.is_same_version(wanted))
-            };
             let mut restored = record.pin.clone();
             self.names.prepare_restore(&mut restored).await?;
             let kept = restored.claims();
-            claims.retain(|claim| {
-                version(claim).is_none_or(|own| has(&kept, &own) && !has(&present, &own))
+            claims.retain(|claim| match VersionClaim::of(&claim.party, &cid) {
+                Some(version) => {
+                    has_version(&kept, &cid, &version) && !has_version(&present, &cid, &version)
+                }
+                None => true,
             });
         }
+
         // An expiry of one claim has removed nothing if the pin is still there, and a restore would
         // make it permanent.
         claims.retain(|claim| {
@@ -231,6 +224,7 @@ impl Undo {
                 && present.iter().all(|other| other.party != claim.party)
                 && (present.is_empty() || !claim.is_expired_at(record.removed_at))
         });
+
         let is_restorable = !claims.is_empty();
         record.pin.set_claims(claims);
         Ok(is_restorable.then_some(record))
@@ -245,29 +239,28 @@ impl Undo {
             let this = Arc::clone(&pager);
             async move {
                 let page = this.page(after).await?;
-                Ok::<_, Error>(
-                    page.last()
-                        .cloned()
-                        .map(|last| (stream::iter(page).map(Ok), Some(last))),
-                )
+                let Some(last) = page.last().cloned() else {
+                    return Ok::<_, Error>(None);
+                };
+                Ok(Some((stream::iter(page).map(Ok), Some(last))))
             }
         });
-        let positions = pages
-            .try_flatten()
-            .take(usize::try_from(self.limits.max_pins.saturating_mul(2)).unwrap_or(usize::MAX));
+
+        let max_records =
+            usize::try_from(self.limits.max_pins.saturating_mul(2)).unwrap_or(usize::MAX);
+        let positions = pages.try_flatten().take(max_records);
         let recent = positions.try_take_while(move |position: &Position| {
             future::ready(Ok(position.time() > horizon))
         });
+
         let records = recent.try_filter_map(move |position| {
             let this = Arc::clone(&this);
             async move {
                 let Some(cid) = position.cid() else {
                     return Ok(None);
                 };
-                Ok(this
-                    .record(cid)
-                    .await?
-                    .filter(|record| !record.pin.is_internal()))
+                let record = this.record(cid).await?;
+                Ok(record.filter(|record| !record.pin.is_internal()))
             }
         });
         records.boxed()
@@ -292,6 +285,7 @@ impl Undo {
                         .any(|claim| claim.party.is_client()),
             )
         };
+
         let restored = self
             .list(Some(since))
             .try_filter(has_client)
@@ -313,49 +307,35 @@ impl Undo {
         let is_pinned = operation(self.writer.reader.get_fresh(&cid))
             .await?
             .is_some();
-        let Some(record) = self
-            .record(cid)
-            .await?
-            .filter(|record| !record.pin.is_internal())
-        else {
-            return Err(if is_pinned {
-                Error::bad_request(format!("{cid} is pinned, so there is nothing to restore"))
-            } else {
-                Error {
-                    message: format!(
-                        "this peer does not remember a removed pin of {cid}; unless it was \
-                         forgotten, a peer that has been a member for longer may"
-                    ),
-                    ..Error::not_found()
-                }
-            });
+        let record = match self.record(cid).await? {
+            Some(record) if !record.pin.is_internal() => record,
+            _ => return Err(nothing_to_restore(&cid, is_pinned)),
         };
-        let mut roots = vec![cid];
-        if let Some(index) = record
-            .pin
-            .reference
-            .filter(|_| record.pin.pin_type == PinType::Meta)
-        {
-            roots = self.restore_parts(&record.pin, index, author).await?;
-        }
+
+        let roots = match record.pin.reference {
+            Some(index) if record.pin.pin_type == PinType::Meta => {
+                self.restore_parts(&record.pin, index, author).await?
+            }
+            _ => vec![cid],
+        };
         let (pin, was_expired) = self.write_back(record.pin, author).await?;
+
+        let is_direct = pin.pin_type == PinType::Data && pin.max_depth == 0;
+        let content = self.content_state(roots, is_direct).await;
+        Ok(RestoredPin::new(pin, content, was_expired))
+    }
+
+    /// Returns whether the daemons still have the content below all `roots`.
+    async fn content_state(&self, roots: Vec<Cid>, is_direct: bool) -> ContentState {
         let mut content = ContentState::Present;
         for root in roots {
-            match timeout(
-                CONTENT_TIMEOUT,
-                self.daemons
-                    .find_content(root, pin.pin_type == PinType::Data && pin.max_depth == 0),
-            )
-            .await
-            {
+            match timeout(CONTENT_TIMEOUT, self.daemons.find_content(root, is_direct)).await {
                 Ok(ContentState::Present) => {}
-                Ok(ContentState::Missing) => {
-                    return Ok(RestoredPin::new(pin, ContentState::Missing, was_expired));
-                }
+                Ok(ContentState::Missing) => return ContentState::Missing,
                 _ => content = ContentState::Unknown,
             }
         }
-        Ok(RestoredPin::new(pin, content, was_expired))
+        content
     }
 
     /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of those that
@@ -369,6 +349,7 @@ impl Undo {
             .await
             .map(|shards| shards.to_vec())
             .unwrap_or_default();
+
         let mut forgotten = Vec::new();
         for cid in shards.iter().chain([&index]) {
             match self.record(*cid).await? {
@@ -376,6 +357,7 @@ impl Undo {
                 None => forgotten.push(*cid),
             }
         }
+
         parts::keep(&self.writer, meta, forgotten).await?;
         Ok(if shards.is_empty() {
             vec![index]
@@ -390,24 +372,22 @@ impl Undo {
         let mut claims = pin.claims();
         let now = Time::now();
         let mut was_expired = false;
-        for claim in claims
-            .iter_mut()
-            .filter(|claim: &&mut Claim| claim.is_expired_at(now))
-        {
-            claim.options.expire_at = Time::ZERO;
-            was_expired = true;
+        for claim in &mut claims {
+            if claim.is_expired_at(now) {
+                claim.options.expire_at = Time::ZERO;
+                was_expired = true;
+            }
         }
+
         pin.set_claims(claims);
         self.names.prepare_restore(&mut pin).await?;
-        let request = Request::new(pin.cid, Party::users(), Change::Restore(Box::new(pin)));
-        Ok((
-            operation(self.writer.apply(Request {
-                author: author.to_owned(),
-                ..request
-            }))
-            .await?,
-            was_expired,
-        ))
+
+        let request = Request {
+            author: author.to_owned(),
+            ..Request::new(pin.cid, Party::users(), Change::Restore(Box::new(pin)))
+        };
+        let pin = operation(self.writer.apply(request)).await?;
+        Ok((pin, was_expired))
     }
 
     /// Makes all members forget a removed pin.
@@ -422,37 +402,45 @@ impl Undo {
                 "{cid} is pinned; remove the pin before it can be forgotten"
             )));
         }
+
         self.forget_local(cid, &[]).await?;
+
         let mut heads = self.consensus.dag_heads().unwrap_or_default();
         heads.truncate(wire::replicas::MAX_ASKED - 1);
         let argument = wire::replicas::encode_request(&[&[cid], &heads[..]].concat());
         let mut others = self.placement.membership().members();
         others.retain(|peer| *peer != self.peer);
-        let tell = async |peer: PeerId| match self
-            .members
-            .request(peer, Call::Forget, &argument, Some(REQUEST_TIMEOUT))
+
+        let calls = others
+            .into_iter()
+            .map(|peer| self.call_forget(peer, &argument));
+        let missed: Vec<String> = future::join_all(calls)
             .await
-        {
+            .into_iter()
+            .flatten()
+            .collect();
+        if missed.is_empty() {
+            return Ok(());
+        }
+        Err(Error::internal(format!(
+            "some members may still remember {cid}; repeat the command when they are online: {}",
+            missed.join(", ")
+        )))
+    }
+
+    /// Asks a member to forget a pin. If that fails, returns the member's id with the reason.
+    async fn call_forget(&self, peer: PeerId, argument: &[u8]) -> Option<String> {
+        let reply = self
+            .members
+            .request(peer, Call::Forget, argument, Some(REQUEST_TIMEOUT))
+            .await;
+        match reply {
             // Go peers and older peers lack the call, and remember nothing.
             Err(cause) if !cause.is_unknown_method() => Some(format!(
                 "{peer} ({})",
                 cause.to_string().lines().next().unwrap_or_default()
             )),
             _ => None,
-        };
-        let missed: Vec<String> = future::join_all(others.into_iter().map(tell))
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
-        if missed.is_empty() {
-            Ok(())
-        } else {
-            Err(Error::internal(format!(
-                "some members may still remember {cid}; repeat the command when they are online: \
-                 {}",
-                missed.join(", ")
-            )))
         }
     }
 
@@ -468,23 +456,57 @@ impl Undo {
         caught_up
             .await
             .map_err(|_| Error::internal("its pinset lags behind"))?;
+
         let mut cids = vec![cid];
-        if let Some(index) = self
-            .read(move |view| removed::get(view, &cid))
-            .await?
-            .and_then(|record| record.pin.reference)
-        {
+        let record = self.read(move |view| removed::get(view, &cid)).await?;
+        if let Some(index) = record.and_then(|record| record.pin.reference) {
             cids.push(index);
-            cids.extend(
-                timeout(Duration::from_secs(2), self.writer.shards.shards_in(index))
-                    .await
-                    .ok()
-                    .and_then(Result::ok)
-                    .unwrap_or_default()
-                    .iter(),
-            );
+            let shards = timeout(Duration::from_secs(2), self.writer.shards.shards_in(index)).await;
+            if let Ok(Ok(shards)) = shards {
+                cids.extend(shards.iter());
+            }
         }
+
         self.write(move |t| cids.iter().try_for_each(|cid| removed::forget(t, cid)))
             .await
+    }
+}
+
+/// Returns whether only restricted parties have claimed the removed pin at `position`.
+fn has_only_restricted_claims(
+    view: &dyn KvRead,
+    position: &Position,
+) -> Result<bool, store::Error> {
+    let Some(cid) = position.cid() else {
+        return Ok(false);
+    };
+    let Some(record) = removed::get(view, &cid)? else {
+        return Ok(false);
+    };
+    Ok(record
+        .pin
+        .claims()
+        .iter()
+        .all(|claim| claim.party.is_restricted()))
+}
+
+/// Returns whether one of the `claims` on `cid` is the version `wanted` of a published name.
+fn has_version(claims: &[Claim], cid: &Cid, wanted: &VersionClaim) -> bool {
+    claims
+        .iter()
+        .filter_map(|claim| VersionClaim::of(&claim.party, cid))
+        .any(|version| version.is_same_version(wanted))
+}
+
+fn nothing_to_restore(cid: &Cid, is_pinned: bool) -> Error {
+    if is_pinned {
+        return Error::bad_request(format!("{cid} is pinned, so there is nothing to restore"));
+    }
+    Error {
+        message: format!(
+            "this peer does not remember a removed pin of {cid}; unless it was forgotten, a peer \
+             that has been a member for longer may"
+        ),
+        ..Error::not_found()
     }
 }

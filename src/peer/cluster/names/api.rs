@@ -66,6 +66,7 @@ impl NameApi for Cluster {
         content: Publication,
     ) -> Result<NameVersion> {
         self.check_publisher(Some(name))?;
+
         let publisher = &self.inner.names;
         let draft = match content {
             Publication::Cid(pin) => {
@@ -85,6 +86,7 @@ impl NameApi for Cluster {
                     ("no-pin", params.no_pin),
                     ("only-hash", options.only_hash),
                 ])?;
+
                 let draft = Draft::begin(publisher, name, keep, &params.options).await?;
                 let client = self.client(Options::Replace, LocalBlocks::IfAllocated);
                 let client = Client {
@@ -101,6 +103,7 @@ impl NameApi for Cluster {
                 ));
             }
         };
+
         draft
             .written
             .get()
@@ -131,6 +134,7 @@ impl NameApi for Cluster {
         check_token_name(token_name)
             .and(check_publishable_names(names))
             .map_err(Error::bad_request)?;
+
         let request = TokenRequest {
             name: token_name.to_owned(),
             scope: Scope::Read,

@@ -82,6 +82,7 @@ impl NameDirectory {
         } else {
             self.cids.lock().insert(cid, names.clone())
         };
+
         for name in names.into_iter().chain(before.unwrap_or_default()) {
             self.mark_dirty(name);
         }
@@ -121,6 +122,7 @@ impl NameDirectory {
         if !pin.has_versions() {
             return Ok(());
         }
+
         let mut pins = self.pins(None).await?;
         pins.push(pin.clone());
         let versions = PublishedName::from_pins(&pins)
@@ -131,11 +133,14 @@ impl NameDirectory {
             .flat_map(|version| version.claims)
             .map(|claim| claim.party(&pin.cid))
             .collect();
+
         let (mut released, mut claims): (Vec<_>, Vec<_>) = pin
             .claims()
             .into_iter()
             .partition(|claim| surplus.contains(&claim.party));
-        if let Some(mut claim) = released.pop().filter(|_| claims.is_empty()) {
+        if claims.is_empty()
+            && let Some(mut claim) = released.pop()
+        {
             claim.party = Party::users();
             claims.push(claim);
         }
@@ -146,12 +151,14 @@ impl NameDirectory {
     /// Returns at least the pins that are versions of `name`, or of any name.
     async fn pins(&self, name: Option<&str>) -> Result<Vec<Pin>> {
         self.sync.require()?;
+
         let pinset = self.consensus.pinset();
         let prefix = VersionClaim::key_prefix(name);
         let indexed = spawn_blocking(move || pinset.with_key_prefix(&prefix)).await;
         if let Some(pins) = indexed.map_err(internal_error)?.map_err(internal_error)? {
             return Ok(pins);
         }
+
         self.scan().await?;
         let is_wanted = |names: &BTreeSet<String>| name.is_none_or(|name| names.contains(name));
         let cids: Vec<Cid> = self
@@ -161,6 +168,7 @@ impl NameDirectory {
             .filter(|(_, names)| is_wanted(names))
             .map(|(cid, _)| *cid)
             .collect();
+
         let pinset = self.consensus.pinset();
         let read = move || {
             cids.iter()
@@ -176,19 +184,19 @@ impl NameDirectory {
     async fn scan(&self) -> Result<()> {
         let mut n_scanned_gaps = self.n_scanned_gaps.lock().await;
         let n_gaps = self.n_gaps.load(Ordering::Relaxed);
-        if *n_scanned_gaps != n_gaps {
-            let mut pages = self.consensus.pinset().pages();
-            while let Some(pins) = pages.try_next().await.map_err(internal_error)? {
-                for pin in pins.iter().filter(|pin| pin.has_versions()) {
-                    self.cids
-                        .lock()
-                        .entry(pin.cid)
-                        .or_default()
-                        .extend(pin.version_claims().map(|claim| claim.name));
-                }
-            }
-            *n_scanned_gaps = n_gaps;
+        if *n_scanned_gaps == n_gaps {
+            return Ok(());
         }
+
+        let mut pages = self.consensus.pinset().pages();
+        while let Some(pins) = pages.try_next().await.map_err(internal_error)? {
+            for pin in pins.iter().filter(|pin| pin.has_versions()) {
+                let names = pin.version_claims().map(|claim| claim.name);
+                self.cids.lock().entry(pin.cid).or_default().extend(names);
+            }
+        }
+
+        *n_scanned_gaps = n_gaps;
         Ok(())
     }
 
@@ -203,6 +211,7 @@ impl NameDirectory {
                 sleep(RETRY_DELAY).await;
                 continue;
             }
+
             n_announced_gaps = n_gaps;
             sleep(DEBOUNCE).await;
             self.changed.notified().await;
@@ -221,6 +230,7 @@ impl NameDirectory {
                 found.extend(self.get(name).await?);
             }
         }
+
         for version in found.iter().flat_map(|name| &name.versions) {
             // The removal of an unknown CID is ignored, and may have happened since the names were
             // read.
@@ -234,6 +244,7 @@ impl NameDirectory {
                 self.mark_dirty(version.name.clone());
             }
         }
+
         let mut changes: BTreeMap<String, Option<PublishedName>> =
             dirty.into_iter().map(|name| (name, None)).collect();
         changes.extend(
@@ -241,6 +252,12 @@ impl NameDirectory {
                 .into_iter()
                 .map(|name| (name.name.clone(), Some(name))),
         );
+        self.publish(changes);
+        Ok(())
+    }
+
+    /// Applies changes to both channels. `None` means that the name is gone.
+    fn publish(&self, changes: BTreeMap<String, Option<PublishedName>>) {
         self.current.send_if_modified(|known| {
             let mut is_modified = known.is_none();
             let known = Arc::make_mut(known.get_or_insert_default());
@@ -254,6 +271,7 @@ impl NameDirectory {
             }
             is_modified
         });
+
         self.all.send_modify(|all| {
             for (name, found) in changes {
                 match found {
@@ -262,6 +280,5 @@ impl NameDirectory {
                 };
             }
         });
-        Ok(())
     }
 }

@@ -45,6 +45,7 @@ impl Draft {
             ("the direct mode", options.mode == PinMode::Direct),
             ("pin-update", options.pin_update.is_some()),
         ])?;
+
         let found = operation(publisher.read(name)).await?;
         match &found {
             None if publisher.directory.all.borrow().len() >= MAX_NAMES => {
@@ -61,6 +62,7 @@ impl Draft {
             }
             _ => {}
         }
+
         let mut claim = VersionClaim::default();
         name.clone_into(&mut claim.name);
         claim.keep = keep
@@ -80,21 +82,24 @@ impl Draft {
         // Without a quorum, the requests must time out together, and not one after the other.
         publisher.writer.reader.read_barrier().await?;
         let _turn = publisher.numbering.lock().await;
+
         let found = publisher.directory.get(&self.claim.name).await?;
         let claims = found
             .iter()
             .flat_map(|found| &found.versions)
             .flat_map(|version| &version.claims);
-        let (last, last_id) = claims
+        let (last_number, last_id) = claims
             .map(|claim| (claim.number, claim.id))
             .max()
             .unwrap_or_default();
+
         let mut claim = self.claim.clone();
-        claim.number = last.saturating_add(1);
+        claim.number = last_number.saturating_add(1);
         claim.id = now_micros().max(last_id.saturating_add(1));
         if let Change::Claim(pin, _) = &mut request.change {
             pin.options.name = format!("{}@{}", claim.name, claim.number);
         }
+
         let (pin, version) = operation(publisher.write(claim, request)).await?;
         let _ = self.written.set(version);
         Ok(pin)

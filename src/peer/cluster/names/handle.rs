@@ -24,11 +24,8 @@ impl PublishedNames {
             .directory
             .upgrade()
             .ok_or("the cluster peer has stopped")?;
-        Ok(directory
-            .get(name)
-            .await
-            .map_err(|cause| cause.message)?
-            .and_then(|name| name.current))
+        let found = directory.get(name).await.map_err(|cause| cause.message)?;
+        Ok(found.and_then(|name| name.current))
     }
 
     /// Returns a receiver of the current version of every name. Its value is `None` until the peer

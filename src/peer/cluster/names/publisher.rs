@@ -57,6 +57,7 @@ impl Publisher {
             numbering: tokio::sync::Mutex::new(()),
             own: Mutex::default(),
         });
+
         if !handles.config.follower_mode {
             handles
                 .tasks
@@ -69,6 +70,7 @@ impl Publisher {
     pub(super) async fn read(&self, name: &str) -> Result<Option<PublishedName>> {
         refuse_follower(&self.config)?;
         check_published_name(name).map_err(Error::bad_request)?;
+
         let _ = timeout(SYNC_TIMEOUT, self.sync.synced()).await;
         self.sync.catch_up().await?;
         self.writer.reader.read_barrier().await?;
@@ -105,10 +107,12 @@ impl Publisher {
                 ..request
             })
             .await?;
+
         // The next request must see this one, even if writes are batched.
         self.writer.reader.get_submitted(&cid).await?;
         self.own.lock().push(claim.clone());
         self.directory.on_change(cid, Some(&pin));
+
         let factors = pin
             .claims()
             .iter()
@@ -135,31 +139,12 @@ impl Publisher {
                 ))
             })?,
         };
-        let stored = self
-            .writer
-            .reader
-            .get_local(&version.cid)?
-            .as_ref()
-            .map(Pin::claims)
-            .unwrap_or_default();
-        let (mut claim, options) = stored
-            .into_iter()
-            .filter_map(|stored| {
-                Some((
-                    VersionClaim::of(&stored.party, &version.cid)?,
-                    stored.options,
-                ))
-            })
-            .find(|(claim, _)| version.claims.iter().any(|own| own.is_same_version(claim)))
-            .ok_or_else(|| {
-                Error::bad_request(format!(
-                    "version {} has just been released",
-                    version.version
-                ))
-            })?;
+
+        let (mut claim, options) = self.stored_claim(version)?;
         claim.stamp = self.stamp_after(Some(&found));
         claim.keep = found.keep;
         claim.is_active = false;
+
         let pin = Pin::with_options(
             version.cid,
             PinOptions {
@@ -168,7 +153,25 @@ impl Publisher {
             },
         );
         let request = Request::claim(claim.party(&pin.cid), pin, Options::Replace);
-        Ok(self.write(claim, Request { author, ..request }).await?.1)
+        let (_, version) = self.write(claim, Request { author, ..request }).await?;
+        Ok(version)
+    }
+
+    /// Reads the claim of a version from its pin, with the options that it was published with.
+    fn stored_claim(&self, version: &NameVersion) -> Result<(VersionClaim, PinOptions)> {
+        let pin = self.writer.reader.get_local(&version.cid)?;
+        for stored in pin.as_ref().map(Pin::claims).unwrap_or_default() {
+            if let Some(claim) = VersionClaim::of(&stored.party, &version.cid)
+                && version.claims.iter().any(|own| own.is_same_version(&claim))
+            {
+                return Ok((claim, stored.options));
+            }
+        }
+
+        Err(Error::bad_request(format!(
+            "version {} has just been released",
+            version.version
+        )))
     }
 
     /// Releases all versions of a name, or one that is not current.
@@ -179,38 +182,38 @@ impl Publisher {
         author: &str,
     ) -> Result<Vec<NameVersion>> {
         let found = self.read(name).await?.ok_or_else(|| unknown_name(name))?;
-        let removed = match wanted
-            .map(|wanted| found.version(wanted))
-            .transpose()
-            .map_err(Error::bad_request)?
-        {
-            Some(version) if version.state == VersionState::Current => {
-                return Err(Error::bad_request(format!(
-                    "version {} of {name} is current; roll back first, or remove the whole name",
-                    version.version
-                )));
-            }
-            Some(version) => vec![version.clone()],
+        let removed = match wanted {
             None => found.versions.clone(),
+            Some(wanted) => {
+                let version = found.version(wanted).map_err(Error::bad_request)?;
+                if version.state == VersionState::Current {
+                    return Err(Error::bad_request(format!(
+                        "version {} of {name} is current; roll back first, or remove the whole \
+                         name",
+                        version.version
+                    )));
+                }
+                vec![version.clone()]
+            }
         };
+
         let mut left = found.versions;
         for _ in 0..MAX_REMOVALS {
             left.retain(|version| removed.iter().any(|other| other.is_same(version)));
             if left.is_empty() {
                 return Ok(removed);
             }
+
             // The current version goes last, or the name would point to older ones meanwhile.
             left.sort_by_key(|version| (version.state == VersionState::Current, version.stamp));
             for version in &left {
                 self.release(version, author).await?;
             }
-            left = self
-                .directory
-                .get(name)
-                .await?
-                .map(|name| name.versions)
-                .unwrap_or_default();
+
+            let found = self.directory.get(name).await?;
+            left = found.map(|name| name.versions).unwrap_or_default();
         }
+
         Err(Error::internal(format!(
             "{name} kept changing during its removal; try again"
         )))

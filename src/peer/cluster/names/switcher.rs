@@ -37,15 +37,39 @@ const MAX_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of steps that run concurrently.
 const MAX_RUNNING: usize = 16;
 
-/// Identifies a step: a version's latest claim, and whether the version must be released rather
-/// than activated.
-type Key = (Party, bool);
+/// What a step does to its version.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Action {
+    Activate,
+    Release,
+}
+
+/// Identifies a step by a version's latest claim and by what must happen to the version.
+type Key = (Party, Action);
 
 struct Step {
     version: NameVersion,
     since: Instant,
     /// `None` while the step is running.
     due: Option<Instant>,
+}
+
+impl Step {
+    /// Schedules the next check after a run, unless the step has been planned anew meanwhile.
+    fn schedule_retry(&mut self) {
+        if self.due.is_none() {
+            let delay = (self.since.elapsed() / 4).clamp(MIN_DELAY, MAX_DELAY);
+            self.due = Some(Instant::now() + delay);
+        }
+    }
+}
+
+/// Returns the waiting step that is due first.
+fn earliest(steps: &BTreeMap<Key, Step>) -> Option<(Instant, Key)> {
+    let waiting = steps
+        .iter()
+        .filter_map(|(key, step)| Some((step.due?, key)));
+    waiting.min().map(|(due, key)| (due, key.clone()))
 }
 
 pub(super) struct Switcher {
@@ -68,20 +92,20 @@ impl Switcher {
         changes.mark_changed();
         let mut steps = BTreeMap::<Key, Step>::new();
         let mut running = FuturesUnordered::new();
+
         loop {
-            let next = steps
-                .iter()
-                .filter_map(|(key, step)| Some((step.due?, key)))
-                .min();
-            let next = next
-                .filter(|_| running.len() < MAX_RUNNING)
-                .map(|(due, key)| (due, key.clone()));
+            let next = if running.len() < MAX_RUNNING {
+                earliest(&steps)
+            } else {
+                None
+            };
             let due = next.as_ref().map_or_else(Instant::now, |(due, _)| *due);
+
             tokio::select! {
                 biased;
                 Some(key) = running.next() => {
-                    if let Some(step) = steps.get_mut(&key).filter(|step| step.due.is_none()) {
-                        step.due = Some(Instant::now() + (step.since.elapsed() / 4).clamp(MIN_DELAY, MAX_DELAY));
+                    if let Some(step) = steps.get_mut(&key) {
+                        step.schedule_retry();
                     }
                 }
                 Ok(()) = changes.changed() => {
@@ -107,15 +131,20 @@ impl Switcher {
         let members = self.placement.membership().live_members();
         let now = Instant::now();
         let mut steps = BTreeMap::new();
+
         let mut own = self.publisher.own.lock();
         for version in names.values().flat_map(|name| &name.versions) {
-            let is_own = own
+            let n_requests = own
                 .extract_if(.., |claim| version.claims.contains(claim))
-                .count()
-                > 0;
+                .count();
             let Some(key) = key_of(version) else { continue };
+            let (_, action) = key;
+
             let mut step = before.remove(&key).unwrap_or_else(|| {
-                let first = if key.1 { GRACE } else { TURN };
+                let first = match action {
+                    Action::Activate => TURN,
+                    Action::Release => GRACE,
+                };
                 let delay = first + TURN * n_closer(&version.cid, &self.peer, &members);
                 Step {
                     version: version.clone(),
@@ -123,11 +152,17 @@ impl Switcher {
                     due: Some(now + delay),
                 }
             });
-            if is_own && !key.1 {
-                step.due = step.due.map(|_| now);
+
+            // The peer that has received the request does not wait for its turn.
+            if n_requests > 0
+                && action == Action::Activate
+                && let Some(due) = &mut step.due
+            {
+                *due = now;
             }
             steps.insert(key, step);
         }
+
         // A claim that another member has already changed never appears.
         let n_stale = own.len().saturating_sub(MAX_RUNNING);
         own.drain(..n_stale);
@@ -136,31 +171,34 @@ impl Switcher {
 
     async fn take(&self, key: Key, version: NameVersion) -> Key {
         if let Err(cause) = self.try_take(&key, &version).await {
-            warn!(target: "cluster", "version {} of {} stays as it is for now: {cause}", version.version, version.name);
+            warn!(
+            target: "cluster",
+            "version {} of {} stays as it is for now: {cause}",
+            version.version,
+            version.name
+            );
         }
         key
     }
 
     async fn try_take(&self, key: &Key, planned: &NameVersion) -> Result<()> {
-        let (party, is_release) = key;
-        if !is_release && !self.is_replicated(planned).await? {
+        let (party, action) = key;
+        if *action == Action::Activate && !self.is_replicated(planned).await? {
             return Ok(());
         }
+
         // Another member may have taken the step, or a client may have rolled back or removed the
         // name.
-        let versions = self
-            .publisher
-            .read(&planned.name)
-            .await?
-            .map(|name| name.versions)
-            .unwrap_or_default();
+        let name = self.publisher.read(&planned.name).await?;
+        let versions = name.map(|name| name.versions).unwrap_or_default();
         let Some(version) = versions
             .iter()
             .find(|version| key_of(version).as_ref() == Some(key))
         else {
             return Ok(());
         };
-        if *is_release {
+
+        if *action == Action::Release {
             let NameVersion {
                 name,
                 version: number,
@@ -170,6 +208,7 @@ impl Switcher {
             info!(target: "cluster", "releasing version {number} of {name}, which is {cid}");
             return self.publisher.release(version, "").await;
         }
+
         let later = self.latest_replicated_after(version, &versions).await?;
         let (version, party) = later.unwrap_or_else(|| (version, party.clone()));
         let NameVersion {
@@ -198,6 +237,7 @@ impl Switcher {
             .filter_map(|other| Some((other, other.awaited().filter(|claim| claim.stamp > own)?)))
             .collect();
         later.sort_unstable_by_key(|(_, claim)| Reverse(claim.stamp));
+
         for (other, claim) in later {
             if self.is_replicated(other).await? {
                 return Ok(Some((other, claim.party(&other.cid))));
@@ -212,6 +252,7 @@ impl Switcher {
         let Some(pin) = writer.reader.get_local(&version.cid)? else {
             return Ok(false);
         };
+
         let count = writer.replicas.count(&pin, Purpose::Release).await;
         Ok(match u64::try_from(version.replication_factor_min) {
             Ok(min @ 1..) => count.confirmed >= min,
@@ -222,11 +263,10 @@ impl Switcher {
 
 /// Returns the step that a version needs, if any.
 fn key_of(version: &NameVersion) -> Option<Key> {
-    let is_release = version.state == VersionState::Releasing;
-    let claim: &VersionClaim = if is_release {
-        version.claims.first()
+    let (claim, action) = if version.state == VersionState::Releasing {
+        (version.claims.first()?, Action::Release)
     } else {
-        version.awaited()
-    }?;
-    Some((claim.party(&version.cid), is_release))
+        (version.awaited()?, Action::Activate)
+    };
+    Some((claim.party(&version.cid), action))
 }

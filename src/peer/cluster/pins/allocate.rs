@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_compat::api::Result;
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Choice, Cid, PeerId, Pin, PinOptions};
+use cluster_compat::types::{Choice, Cid, Metric, PeerId, Pin, PinOptions};
 use net::monitor::Monitor;
 
 use super::choices::ChoiceLog;
@@ -60,6 +60,7 @@ impl PinAllocator {
         else {
             return self.allocate(cid, &[], options, &[]);
         };
+
         let was_everywhere = existing.is_pin_everywhere();
         let current = self.possible_holders(existing);
         if !was_everywhere {
@@ -75,35 +76,45 @@ impl PinAllocator {
                 return self.allocate(cid, &current, options, &[]);
             }
         }
+
         let holders = Box::pin(self.placement.holders_among(cid, &current)).await;
-        let chosen = match was_everywhere {
-            true if options
-                .user_allocations
-                .as_ref()
-                .is_some_and(|peers| !peers.is_empty()) =>
-            {
-                self.allocate(cid, &[], options, &[])?
-            }
-            true => {
-                // The pin was allocated to every peer, and in that case Go allocates as if no peer
-                // had the content. If our allocation fails, repeat it Go's way, so that the error
-                // message shows the same peer counts.
-                let go_error = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
-                self.allocate(cid, &holders.pinned, options, &holders.pinned)
-                    .map_err(go_error)?
-            }
-            false => {
-                let view = self.placement.view();
-                let maintained = holders
-                    .unknown
-                    .iter()
-                    .filter(|peer| view.is_in_maintenance(peer) && current.len() <= max);
-                let counted: Vec<PeerId> =
-                    holders.pinned.iter().chain(maintained).copied().collect();
-                self.allocate(cid, &current, options, &counted)?
-            }
+        let chosen = if was_everywhere {
+            self.choose_after_everywhere(cid, options, &holders.pinned)?
+        } else {
+            // A peer in maintenance cannot report its replica, but counts unless there are too
+            // many allocations.
+            let view = self.placement.view();
+            let maintained = holders
+                .unknown
+                .iter()
+                .filter(|peer| view.is_in_maintenance(peer) && current.len() <= max);
+            let counted: Vec<PeerId> = holders.pinned.iter().chain(maintained).copied().collect();
+            self.allocate(cid, &current, options, &counted)?
         };
         Ok(holders.kept_after(chosen, was_everywhere))
+    }
+
+    /// Chooses the peers for a pin that was allocated to every peer until now. Unless the user has
+    /// named some peers, those that have `pinned` it are preferred.
+    fn choose_after_everywhere(
+        &self,
+        cid: &Cid,
+        options: &PinOptions,
+        pinned: &[PeerId],
+    ) -> Result<Vec<PeerId>> {
+        let has_named_peers = options
+            .user_allocations
+            .as_ref()
+            .is_some_and(|peers| !peers.is_empty());
+        if has_named_peers {
+            return self.allocate(cid, &[], options, &[]);
+        }
+
+        // Go allocates such a pin as if no peer had the content. If our allocation fails, repeat it
+        // Go's way, so that the error message shows the same peer counts.
+        let go_error = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
+        self.allocate(cid, pinned, options, pinned)
+            .map_err(go_error)
     }
 
     /// Returns the peers that a pin is allocated to. For a pin that is replicated everywhere, these
@@ -148,16 +159,12 @@ impl PinAllocator {
         blacklist: &[PeerId],
         sent: &SentBytes,
     ) -> Result<Vec<PeerId>> {
-        let mut metrics: Vec<_> = self
-            .allocate_by
-            .iter()
-            .map(|name| (name.clone(), self.monitor.latest_valid(name)))
-            .collect();
-        for metric in metrics
+        let mut metrics = self.latest_metrics();
+        let free_space = metrics
             .iter_mut()
             .filter(|(name, _)| name == FREE_SPACE)
-            .flat_map(|(_, all)| all)
-        {
+            .flat_map(|(_, all)| all);
+        for metric in free_space {
             let n_bytes = metric
                 .peer
                 .and_then(|peer| sent.get(&peer))
@@ -165,6 +172,8 @@ impl PinAllocator {
                 .unwrap_or(0);
             metric.weight = metric.weight.saturating_sub_unsigned(n_bytes);
         }
+
+        let preferred = options.user_allocations.as_deref().unwrap_or_default();
         let chosen = allocate(&AllocateArgs {
             cid,
             min: options.replication_factor_min,
@@ -172,13 +181,13 @@ impl PinAllocator {
             current,
             complete,
             blacklist,
-            preferred: options.user_allocations.as_deref().unwrap_or_default(),
+            preferred,
             metrics: &metrics,
             is_eligible: &|peer| self.placement.may_hold(peer),
         })
         .map_err(internal_error)?;
+
         if !chosen.is_empty() && *cid != Cid::default() {
-            let preferred = options.user_allocations.as_deref().unwrap_or_default();
             self.choices.record(*cid, Time::now(), metrics, preferred);
         }
         Ok(chosen)
@@ -187,12 +196,16 @@ impl PinAllocator {
     /// Records the current metrics as the ones that were used to allocate an upload's CID. The
     /// `why` command shows them.
     pub(crate) fn record_choice(&self, cid: &Cid) {
-        let metrics = self
-            .allocate_by
-            .iter()
-            .map(|name| (name.clone(), self.monitor.latest_valid(name)));
         self.choices
-            .record(*cid, Time::now(), metrics.collect(), &[]);
+            .record(*cid, Time::now(), self.latest_metrics(), &[]);
+    }
+
+    /// Returns the valid metrics of all peers for each name in `allocate_by`.
+    fn latest_metrics(&self) -> Vec<(String, Vec<Metric>)> {
+        self.allocate_by
+            .iter()
+            .map(|name| (name.clone(), self.monitor.latest_valid(name)))
+            .collect()
     }
 
     /// Chooses the destinations for the blocks of an upload: the peers that a pin with these
@@ -220,6 +233,7 @@ impl PinAllocator {
         self.apply_default_factors(&mut pin);
         pin.options.check_factors().map_err(internal_error)?;
         pin.options.check_expiry().map_err(internal_error)?;
+
         self.wait_for_own_metrics().await;
         if pin.options.replication_factor_min < 0 {
             let mut live: Vec<PeerId> = self
@@ -251,9 +265,11 @@ impl PinAllocator {
                 .chain(self.allocate_by.iter().map(String::as_str))
                 .all(|name| self.monitor.latest_of(name, &self.peer).is_some())
         };
+
         if has_metrics() {
             return;
         }
+
         let wait = async {
             let mut changes = self.publisher.subscribe();
             while !has_metrics() {
@@ -278,6 +294,7 @@ impl PinAllocator {
         if options.replication_factor_max == 0 {
             options.replication_factor_max = config.replication_factor_max;
         }
+
         if options.replication_factor_min == -1 && options.replication_factor_max == -1 {
             pin.allocations = Some(Vec::new());
         }

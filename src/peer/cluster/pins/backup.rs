@@ -75,25 +75,15 @@ impl Backups {
         if let Err(cause) = self.sync.require() {
             return stream::iter([Err(cause)]).boxed();
         }
-        let confirm = async {
-            let majority = self
-                .sync
-                .confirm_with_majority(self.placement.membership().members());
-            let (caught_up, confirmed) = tokio::join!(self.sync.catch_up(), majority);
-            let caught_up = caught_up.and(confirmed);
-            let prepared = self.consensus.prepare_backup().await;
-            prepared
-                .map_err(|cause| cause.to_string())
-                .and(caught_up.map_err(|cause| cause.message))
-        };
-        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, confirm).await;
-        let unconfirmed = match confirmed {
+        let unconfirmed = match tokio::time::timeout(CONFIRM_TIMEOUT, self.confirm_current()).await
+        {
             Ok(confirmed) => confirmed.err(),
-            Err(_) => Some(format!(
+            Err(_elapsed) => Some(format!(
                 "no confirmation from the cluster within {} s",
                 CONFIRM_TIMEOUT.as_secs()
             )),
         };
+
         let (batches, mut received) = mpsc::channel(1);
         // The backup thread ends when the receiver is dropped. If the thread panics, the client
         // sees a backup that lacks its final trailer line.
@@ -105,6 +95,18 @@ impl Backups {
         stream::poll_fn(move |cx| received.poll_recv(cx))
             .flat_map(stream::iter)
             .boxed()
+    }
+
+    /// Makes sure that this peer has every acknowledged write. All steps run even if one fails. The
+    /// error is a sentence for the header of the backup.
+    async fn confirm_current(&self) -> Result<(), String> {
+        let members = self.placement.membership().members();
+        let majority = self.sync.confirm_with_majority(members);
+        let (caught_up, confirmed) = tokio::join!(self.sync.catch_up(), majority);
+        let prepared = self.consensus.prepare_backup().await;
+
+        prepared.map_err(|cause| cause.to_string())?;
+        caught_up.and(confirmed).map_err(|cause| cause.message)
     }
 
     /// Copies the pinset and sends it as batches of lines. `unconfirmed` is the reason why the copy
@@ -119,6 +121,7 @@ impl Backups {
         let mut snapshot = pinset
             .snapshot(&self.scratch, || batches.is_closed())
             .map_err(internal_error)?;
+
         let mut warnings = Vec::new();
         if let Some(unconfirmed) = unconfirmed {
             warnings.push(format!(
@@ -132,6 +135,7 @@ impl Backups {
                 snapshot.n_unreadable()
             ));
         }
+
         let (mut encoder, header) =
             Encoder::begin(self.peer, created_at, warnings.join("; ")).map_err(internal_error)?;
         let mut batch = vec![Ok(header)];
@@ -147,6 +151,7 @@ impl Backups {
                 n_bytes = 0;
             }
         }
+
         batch.push(encoder.finish().map_err(internal_error));
         batches.blocking_send(batch).map_err(internal_error)
     }

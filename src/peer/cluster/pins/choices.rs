@@ -18,8 +18,14 @@ const MAX_COPIES: usize = 100;
 /// The metrics of all candidate peers, grouped by the metric names in `allocate_by`.
 type Metrics = Vec<(String, Vec<Metric>)>;
 
-/// One allocation: the CID, the time, the metrics used, and the peers that the user requested.
-type Entry = (Cid, Time, Arc<Metrics>, Vec<PeerId>);
+/// One allocation.
+struct Entry {
+    cid: Cid,
+    at: Time,
+    metrics: Arc<Metrics>,
+    /// The peers that the user requested.
+    preferred: Vec<PeerId>,
+}
 
 /// The most recent allocations made by this peer.
 #[derive(Default)]
@@ -32,18 +38,18 @@ impl ChoiceLog {
     /// Records an allocation. It supersedes earlier entries for the same CID.
     pub(crate) fn record(&self, cid: Cid, at: Time, metrics: Metrics, preferred: &[PeerId]) {
         let mut entries = self.entries.lock();
-        let shared = entries
-            .back()
-            .map(|(_, _, last, _)| last)
-            .filter(|last| ***last == metrics)
-            .cloned();
+        let shared = match entries.back() {
+            Some(last) if *last.metrics == metrics => Some(Arc::clone(&last.metrics)),
+            _ => None,
+        };
         let is_new = shared.is_none();
-        entries.push_back((
+        entries.push_back(Entry {
             cid,
             at,
-            shared.unwrap_or_else(|| Arc::new(metrics)),
-            preferred.to_vec(),
-        ));
+            metrics: shared.unwrap_or_else(|| Arc::new(metrics)),
+            preferred: preferred.to_vec(),
+        });
+
         if entries.len() > MAX_ENTRIES {
             entries.pop_front();
         }
@@ -55,19 +61,13 @@ impl ChoiceLog {
     /// Returns the most recent allocation of a CID. `by` is the id of this peer.
     pub(crate) fn latest(&self, cid: &Cid, by: PeerId) -> Option<Choice> {
         let entries = self.entries.lock();
-        let (_, at, metrics, preferred) = entries
-            .iter()
-            .rev()
-            .find(|(logged_cid, ..)| logged_cid == cid)?;
-        let metrics = metrics
-            .iter()
-            .flat_map(|(_, metrics)| metrics.iter().cloned())
-            .collect();
+        let entry = entries.iter().rfind(|entry| entry.cid == *cid)?;
+        let metrics = entry.metrics.iter().flat_map(|(_, metrics)| metrics);
         Some(Choice {
-            at: *at,
+            at: entry.at,
             by,
-            preferred: preferred.clone(),
-            metrics,
+            preferred: entry.preferred.clone(),
+            metrics: metrics.cloned().collect(),
         })
     }
 }
@@ -75,26 +75,23 @@ impl ChoiceLog {
 /// Evicts the allocations that were based on the oldest snapshot of the metrics, if the log holds
 /// more than [`MAX_COPIES`] snapshots.
 fn drop_oldest_copies(entries: &mut VecDeque<Entry>) {
-    let changes = |entries: &VecDeque<Entry>| {
-        entries
-            .iter()
-            .zip(entries.iter().skip(1))
-            .filter(|(a, b)| !Arc::ptr_eq(&a.2, &b.2))
-            .count()
-    };
-    if changes(entries) < MAX_COPIES {
+    let n_changes = entries
+        .iter()
+        .zip(entries.iter().skip(1))
+        .filter(|(entry, next)| !Arc::ptr_eq(&entry.metrics, &next.metrics))
+        .count();
+    if n_changes < MAX_COPIES {
         return;
     }
-    if let Some(first) = entries
+
+    let Some(oldest) = entries.pop_front() else {
+        return;
+    };
+    while entries
         .front()
-        .map(|(_, _, metrics, _)| Arc::clone(metrics))
+        .is_some_and(|entry| Arc::ptr_eq(&entry.metrics, &oldest.metrics))
     {
-        while entries
-            .front()
-            .is_some_and(|(_, _, metrics, _)| Arc::ptr_eq(metrics, &first))
-        {
-            entries.pop_front();
-        }
+        entries.pop_front();
     }
 }
 

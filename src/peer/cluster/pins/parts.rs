@@ -33,6 +33,7 @@ pub(crate) async fn prepare(
             ..PinEdit::default()
         },
     };
+
     // These writes win over a concurrent unpin of the root, so its parts must win too.
     if matches!(change, Change::Claim(..) | Change::Join) || edit.expire_at.is_some() {
         keep(writer, now, writer.shards.parts_of(now).await?).await?;
@@ -40,11 +41,19 @@ pub(crate) async fn prepare(
     if edit.is_empty() {
         return Ok(());
     }
+
     edit.metadata.retain(|key, _| !is_mark(key));
+    edit_parts(writer, before, now, &edit).await
+}
+
+/// Applies the edit of a root to each of its parts. If the edit has any replication factor, the
+/// shards get those of `now`.
+async fn edit_parts(writer: &PinWriter, before: &Pin, now: &Pin, edit: &PinEdit) -> Result<()> {
     let parts = writer.shards.parts_of(before).await?;
     let shared = writer.shards.used_parts(Some(before.cid)).await?;
     let changes_factors =
         edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
+
     for part in read_parts(writer, parts).await? {
         let suffix = part.options.name.strip_prefix(&before.options.name);
         let name = edit
@@ -63,19 +72,14 @@ pub(crate) async fn prepare(
             factors = larger_factors(factors, part.options.factors());
             of_part = PinEdit::default();
         }
+
         // The cluster DAG keeps its replication factors, because it is pinned on every peer.
         let factors = (changes_factors && part.pin_type == PinType::Shard).then_some(factors);
-        (
-            of_part.replication_factor_min,
-            of_part.replication_factor_max,
-        ) = factors.unzip();
-        writer
-            .apply(Request::new(
-                part.cid,
-                Party::users(),
-                Change::EditPart(of_part),
-            ))
-            .await?;
+        of_part.replication_factor_min = factors.map(|(min, _)| min);
+        of_part.replication_factor_max = factors.map(|(_, max)| max);
+
+        let request = Request::new(part.cid, Party::users(), Change::EditPart(of_part));
+        writer.apply(request).await?;
     }
     Ok(())
 }
@@ -85,12 +89,9 @@ pub(crate) async fn keep(writer: &PinWriter, root: &Pin, parts: Vec<Cid>) -> Res
     // The cluster DAG comes first, because it tells whose parts they are if the root is never
     // written.
     for cid in parts.into_iter().rev() {
+        let change = Change::KeepPart(Box::new(part_of(root, cid)));
         writer
-            .apply(Request::new(
-                cid,
-                Party::users(),
-                Change::KeepPart(Box::new(part_of(root, cid))),
-            ))
+            .apply(Request::new(cid, Party::users(), change))
             .await?;
     }
     Ok(())
@@ -113,6 +114,7 @@ fn part_of(root: &Pin, cid: Cid) -> Pin {
     } else {
         root.options.factors()
     });
+
     let part = Pin {
         timestamp: root.timestamp,
         ..Pin::with_options(cid, options)
@@ -142,7 +144,12 @@ pub(crate) async fn release(writer: &PinWriter, root: &Pin) {
         remove_unused(writer, writer.shards.parts_of(root).await?).await
     };
     if let Err(cause) = released.await {
-        warn!(target: "cluster", "the shards of {} stay pinned for now: {}", root.cid, cause.message);
+        warn!(
+        target: "cluster",
+        "the shards of {} stay pinned for now: {}",
+        root.cid,
+        cause.message
+        );
     }
 }
 
@@ -152,11 +159,13 @@ pub(crate) async fn remove_unused(writer: &PinWriter, parts: Vec<Cid>) -> Result
     // now is either found below, or is claimed later and then differs from what was read.
     let parts = read_parts(writer, parts).await?;
     let used = writer.shards.used_parts(None).await?;
+
     for part in parts {
         if used.contains(&part.cid) {
             info!(target: "cluster", "{} stays: it is a shard of another pin too", part.cid);
             continue;
         }
+
         let request = Request::new(part.cid, Party::users(), Change::RemovePart(Box::new(part)));
         if let Err(cause) = writer.apply(request).await
             && cause.kind != ErrorKind::NotFound
@@ -172,11 +181,11 @@ async fn read_parts(writer: &PinWriter, cids: Vec<Cid>) -> Result<Vec<Pin>> {
     for cid in cids {
         match writer.reader.get_submitted(&cid).await? {
             Some(pin) if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) => {
-                parts.push(pin)
+                parts.push(pin);
             }
             // A cluster DAG may link to an ordinary pin.
             Some(_) => {
-                warn!(target: "cluster", "{cid} in a cluster DAG is not a shard and stays pinned")
+                warn!(target: "cluster", "{cid} in a cluster DAG is not a shard and stays pinned");
             }
             None => {}
         }

@@ -22,14 +22,17 @@ use crate::cluster::jobs::expiry::Expiry;
 struct NextRun(AtomicI64);
 
 impl NextRun {
-    fn set(&self, at: Time) {
+    fn set_after(&self, delay: std::time::Duration) {
+        let nanos = i64::try_from(delay.as_nanos()).unwrap_or(i64::MAX);
+        let at = Time::now().add(cluster_compat::go::time::Duration(nanos));
         self.0.store(at.unix_nanos(), Ordering::Relaxed);
     }
 
     fn get(&self) -> Option<Time> {
-        Some(self.0.load(Ordering::Relaxed))
-            .filter(|at| *at != 0)
-            .map(Time::from_unix_nanos)
+        match self.0.load(Ordering::Relaxed) {
+            0 => None,
+            nanos => Some(Time::from_unix_nanos(nanos)),
+        }
     }
 }
 
@@ -65,36 +68,35 @@ impl PinsetWatch {
     pub(crate) fn spawn_pinset_watch(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let stop = self.tasks.token();
-        let recover_every = self.config.pin_recover_interval.to_std();
-        let sync_every = self.config.state_sync_interval.to_std();
         self.tasks.spawn("pinset watch", async move {
-            let mut recover_at = Instant::now();
-            let mut sync_at = Instant::now() + sync_every;
-            loop {
-                tokio::select! {
-                    biased;
-                    () = stop.cancelled() => return,
-                    () = tokio::time::sleep_until(recover_at) => {
-                        tokio::select! {
-                            biased;
-                            () = stop.cancelled() => return,
-                            () = this.recover_lost_now() => {}
-                        }
-                        recover_at = Instant::now() + recover_every;
-                        let nanos = i64::try_from(recover_every.as_nanos()).unwrap_or(i64::MAX);
-                        this.recover_at.set(Time::now().add(cluster_compat::go::time::Duration(nanos)));
-                    }
-                    () = tokio::time::sleep_until(sync_at) => {
-                        tokio::select! {
-                            biased;
-                            () = stop.cancelled() => return,
-                            () = this.expiry.unpin_expired() => {}
-                        }
-                        sync_at = Instant::now() + sync_every;
-                    }
-                }
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                () = this.run() => {}
             }
         });
+    }
+
+    async fn run(&self) {
+        let recover_every = self.config.pin_recover_interval.to_std();
+        let sync_every = self.config.state_sync_interval.to_std();
+        let mut recover_at = Instant::now();
+        let mut sync_at = Instant::now() + sync_every;
+
+        loop {
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep_until(recover_at) => {
+                    self.recover_lost_now().await;
+                    recover_at = Instant::now() + recover_every;
+                    self.recover_at.set_after(recover_every);
+                }
+                () = tokio::time::sleep_until(sync_at) => {
+                    self.expiry.unpin_expired().await;
+                    sync_at = Instant::now() + sync_every;
+                }
+            }
+        }
     }
 
     /// Pins again the content that the IPFS daemon has lost. Failed operations are retried by the

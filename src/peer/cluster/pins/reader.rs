@@ -125,9 +125,11 @@ impl PinReader {
             .list_memory
             .take(LIST_BYTES.saturating_add(n_bytes))
             .await;
+
         if let Some(page) = self.indexed(query.clone()).await? {
             return Ok(page);
         }
+
         let pinset = self.consensus.pinset();
         let mut pages = pinset.pages();
         let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;
@@ -135,8 +137,9 @@ impl PinReader {
             pinset
                 .retain_matching(&query, &mut pins)
                 .map_err(internal_error)?;
-            pins.into_iter()
-                .for_each(|pin| shortlist.push_matching(pin));
+            for pin in pins {
+                shortlist.push_matching(pin);
+            }
         }
         Ok(shortlist.finish())
     }
@@ -163,6 +166,7 @@ impl PinReader {
             limit: Some(PAGE_PINS),
             ..PinQuery::default()
         };
+
         let pages = stream::try_unfold(Some(first), move |query| {
             let this = Arc::clone(&this);
             async move {
@@ -170,15 +174,17 @@ impl PinReader {
                 let Some(page) = this.indexed(query.clone().into()).await? else {
                     return Ok(Some((this.allocations(PinTypes::ALL), None)));
                 };
+
                 let is_over = page.items.last().is_some_and(|pin| !pin.is_expired_at(now));
-                let next = page
-                    .next
-                    .filter(|_| !is_over)
-                    .map(|cursor| PinQuery { cursor, ..query });
+                let next = match page.next {
+                    Some(cursor) if !is_over => Some(PinQuery { cursor, ..query }),
+                    _ => None,
+                };
                 let pins: Items<Pin> = stream::iter(page.items.into_iter().map(Ok)).boxed();
                 Ok::<_, Error>(Some((pins, next)))
             }
         });
+
         pages
             .try_flatten()
             .try_filter(move |pin| future::ready(pin.is_expired_at(now)))

@@ -73,10 +73,12 @@ impl ReplicaCounter {
         let (sharded, whole): (Vec<Pin>, Vec<Pin>) = pins?
             .into_iter()
             .partition(|pin| pin.pin_type == PinType::Meta);
+
         let mut counts = self.placement.count_replicas(&whole, purpose).await;
         for pin in &sharded {
             counts.push(self.count(pin, purpose).await);
         }
+
         counts.sort_by_key(|count| cids.iter().position(|cid| *cid == count.cid));
         Ok(counts)
     }
@@ -109,6 +111,7 @@ impl ReplicaCounter {
                 };
                 shards.push(shard);
             }
+
             for count in self.placement.count_replicas(&shards, purpose).await {
                 match &mut weakest {
                     Some(weakest) => weakest.include(count),
@@ -116,6 +119,7 @@ impl ReplicaCounter {
                 }
             }
         }
+
         match weakest {
             Some(mut count) if count.confirmed == 0 || self.shards.contain_root(root).await? => {
                 count.cid = root.cid;

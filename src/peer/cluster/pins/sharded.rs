@@ -75,22 +75,16 @@ impl ShardedPins {
 
     /// Returns the CIDs of a sharded pin's shards, followed by the CID of its cluster DAG.
     pub(crate) async fn parts_of(&self, meta: &Pin) -> Result<Vec<Cid>> {
-        Ok(self
-            .shards_of(meta)
-            .await?
-            .iter()
-            .copied()
-            .chain(meta.reference)
-            .collect())
+        let shards = self.shards_of(meta).await?;
+        Ok(shards.iter().copied().chain(meta.reference).collect())
     }
 
     /// Returns the CIDs of a sharded pin's shards.
     pub(crate) async fn shards_of(&self, meta: &Pin) -> Result<Arc<[Cid]>> {
-        self.shards_in(
-            meta.reference
-                .ok_or_else(|| Error::internal("metaPin.Reference is unset"))?,
-        )
-        .await
+        let index = meta
+            .reference
+            .ok_or_else(|| Error::internal("metaPin.Reference is unset"))?;
+        self.shards_in(index).await
     }
 
     /// Returns the CIDs of the shards in a cluster DAG.
@@ -99,29 +93,32 @@ impl ShardedPins {
             if let Some(shards) = self.shards.lock().get(&index) {
                 return Ok(Arc::clone(shards));
             }
+
             let mut links = self.links(index).await?;
             // Only a cluster DAG of thousands of shards links to intermediate nodes, and its first
             // one is full.
-            if let [first, _, ..] = links[..] {
-                let pinset = self.consensus.pinset();
-                let is_part = |cid: &Cid| pinset.is_known(cid).unwrap_or(false);
-                if !links.iter().any(is_part) {
-                    let Ok(below) = self.links(first).await else {
-                        return Ok(links.into());
-                    };
-                    if below.len() == ipld::adder::MAX_INDEX_LINKS
-                        && below.iter().all(is_index_node)
-                    {
-                        let leaves = stream::iter(links).map(|leaf| self.links(leaf));
-                        links = leaves.buffered(MAX_READING).try_concat().await?;
-                    }
+            if let [first, _, ..] = links[..]
+                && !self.is_any_known(&links)
+            {
+                let Ok(below) = self.links(first).await else {
+                    return Ok(links.into());
+                };
+                if below.len() == ipld::adder::MAX_INDEX_LINKS && below.iter().all(is_index_node) {
+                    let leaves = stream::iter(links).map(|leaf| self.links(leaf));
+                    links = leaves.buffered(MAX_READING).try_concat().await?;
                 }
             }
+
             let shards: Arc<[Cid]> = links.into();
             remember(&self.shards, index, Arc::clone(&shards));
             Ok(shards)
         }
         .boxed()
+    }
+
+    fn is_any_known(&self, cids: &[Cid]) -> bool {
+        let pinset = self.consensus.pinset();
+        cids.iter().any(|cid| pinset.is_known(cid).unwrap_or(false))
     }
 
     /// Returns whether a shard of a sharded pin lists its root block. Go peers and older Rust peers
@@ -134,13 +131,17 @@ impl ShardedPins {
         let Some(block) = ipld::inline_block(&meta.cid) else {
             return Ok(false);
         };
+
         // An inlined root needs no shard, but the blocks that it links to do.
         let mut tops = Vec::new();
         ipld::each_nested_link(&meta.cid, &block, &mut |link| {
-            tops.extend((!link.is_inline()).then_some(link.cid));
+            if !link.is_inline() {
+                tops.push(link.cid);
+            }
             Ok(())
         })
         .map_err(internal_error)?;
+
         for top in tops {
             if !self.contain(meta, top).await? {
                 return Ok(false);
@@ -156,34 +157,45 @@ impl ShardedPins {
         if let Some(has_root) = self.has_root.lock().get(&key) {
             return Ok(*has_root);
         }
-        let lists_root = |links: &[Cid]| links.iter().any(|link| link.hash() == root.hash());
+
         // The importer writes the root last, and a CAR file usually has it first.
         let mut order = shards.to_vec();
         order.rotate_right(shards.len().min(1));
         let mut has_root = false;
         for shard in order {
-            let links = self.links(shard).await?;
-            has_root = lists_root(&links);
-            // A shard of thousands of blocks links to intermediate nodes, and its first one is
-            // full.
-            if !has_root && links.iter().all(is_index_node) {
-                for (n, leaf) in links.into_iter().enumerate() {
-                    let below = self
-                        .read_node(leaf)
-                        .await
-                        .map(|node| shard_links(&node).unwrap_or_default())?;
-                    has_root = lists_root(&below);
-                    if has_root || n == 0 && below.len() < ipld::adder::MAX_INDEX_LINKS {
-                        break;
-                    }
-                }
-            }
+            has_root = self.shard_lists(shard, root).await?;
             if has_root {
                 break;
             }
         }
+
         remember(&self.has_root, key, has_root);
         Ok(has_root)
+    }
+
+    /// Returns whether a shard lists a block, directly or through an intermediate node.
+    async fn shard_lists(&self, shard: Cid, block: Cid) -> Result<bool> {
+        let is_block = |link: &Cid| link.hash() == block.hash();
+        let links = self.links(shard).await?;
+        if links.iter().any(is_block) {
+            return Ok(true);
+        }
+        if !links.iter().all(is_index_node) {
+            return Ok(false);
+        }
+
+        // A shard of thousands of blocks links to intermediate nodes, and its first one is full.
+        for (n, leaf) in links.into_iter().enumerate() {
+            let node = self.read_node(leaf).await?;
+            let below = shard_links(&node).unwrap_or_default();
+            if below.iter().any(is_block) {
+                return Ok(true);
+            }
+            if n == 0 && below.len() < ipld::adder::MAX_INDEX_LINKS {
+                break;
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the shards and cluster DAGs of all sharded pins. Fails if one of them cannot be
@@ -205,6 +217,7 @@ impl ShardedPins {
                 ))
             })
         });
+
         let mut used = HashSet::new();
         let mut parts = parts.try_buffered(MAX_READING).boxed();
         while let Some(parts) = parts.try_next().await? {
@@ -220,34 +233,40 @@ impl ShardedPins {
 
     /// Reads an index node through the local daemon, or else from another member's.
     fn read_node(&self, node: Cid) -> BoxFuture<'_, Result<Vec<u8>>> {
-        let remote = async move {
-            sleep(LOCAL_HEAD_START).await;
-            for peer in self.daemons.peers().into_iter().skip(1) {
-                if let Some(block) = self.read_from(peer, node).await {
-                    return Some(block);
-                }
-            }
-            None
-        };
-        let read = async move {
-            let local = self
-                .ipfs
-                .block_get(&node)
-                .map(|read| read.map(|block| block.to_vec()));
-            match future::select(pin!(local), pin!(remote)).await {
-                Either::Left((Ok(block), _)) | Either::Right((Some(block), _)) => Ok(block),
-                Either::Left((Err(cause), remote)) => remote.await.ok_or_else(|| cause.to_string()),
-                Either::Right((None, local)) => local.await.map_err(|cause| cause.to_string()),
-            }
-        };
         async move {
-            let read = timeout(READ_TIMEOUT, read).await;
+            let read = timeout(READ_TIMEOUT, self.read_from_any(node)).await;
             read.unwrap_or_else(|_| Err(format!("no online daemon has {node}")))
                 .map_err(|cause| {
                     internal_error(format!("error reading clusterDAG block from ipfs: {cause}"))
                 })
         }
         .boxed()
+    }
+
+    /// Returns the block from whichever daemon has it first. The error is the local daemon's.
+    async fn read_from_any(&self, node: Cid) -> Result<Vec<u8>, String> {
+        let local = self
+            .ipfs
+            .block_get(&node)
+            .map(|read| read.map(|block| block.to_vec()));
+        let remote = self.read_from_others(node);
+
+        match future::select(pin!(local), pin!(remote)).await {
+            Either::Left((Ok(block), _)) | Either::Right((Some(block), _)) => Ok(block),
+            Either::Left((Err(cause), remote)) => remote.await.ok_or_else(|| cause.to_string()),
+            Either::Right((None, local)) => local.await.map_err(|cause| cause.to_string()),
+        }
+    }
+
+    /// Asks the other members' daemons in turn, after [`LOCAL_HEAD_START`].
+    async fn read_from_others(&self, node: Cid) -> Option<Vec<u8>> {
+        sleep(LOCAL_HEAD_START).await;
+        for peer in self.daemons.peers().into_iter().skip(1) {
+            if let Some(block) = self.read_from(peer, node).await {
+                return Some(block);
+            }
+        }
+        None
     }
 
     async fn read_from(&self, peer: PeerId, node: Cid) -> Option<Vec<u8>> {
@@ -258,16 +277,18 @@ impl ShardedPins {
         let Ok(DaemonResponse::Output { mut body, .. }) = response else {
             return None;
         };
+
         let mut block = Vec::new();
-        while let Some(chunk) = body
-            .try_next()
-            .await
-            .ok()
-            .filter(|_| block.len() <= MAX_NODE_BYTES)?
-        {
-            block.extend_from_slice(&chunk);
+        loop {
+            let next = body.try_next().await.ok()?;
+            if block.len() > MAX_NODE_BYTES {
+                return None;
+            }
+            match next {
+                Some(chunk) => block.extend_from_slice(&chunk),
+                None => return Some(block),
+            }
         }
-        Some(block)
     }
 }
 
