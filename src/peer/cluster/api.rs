@@ -68,9 +68,11 @@ impl Cluster {
     async fn end_claims(&self, cid: Cid, requester: Requester, change: Change) -> Result<Pin> {
         let has_successor = matches!(change, Change::Supersede { .. });
         Box::pin(self.inner.mfs.before_unpin()).await;
+
         let pin = self
             .write(Request::new(cid, self.party_of(requester), change))
             .await?;
+
         self.inner.mfs.on_unpinned(&pin);
         if has_successor {
             self.inner.successors.on_replaced(cid);
@@ -219,12 +221,13 @@ impl ClusterApi for Cluster {
     }
 
     fn acting_for(&self, party: Party) -> Option<Arc<dyn ClusterApi>> {
-        (!self.party.is_restricted()).then(|| {
-            Arc::new(Self {
-                party,
-                ..self.clone()
-            }) as Arc<dyn ClusterApi>
-        })
+        if self.party.is_restricted() {
+            return None;
+        }
+        Some(Arc::new(Self {
+            party,
+            ..self.clone()
+        }))
     }
 
     fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
@@ -246,19 +249,14 @@ impl ClusterApi for Cluster {
         refuse_follower(&self.inner.config)?;
         // Otherwise the pin could replace claims that this peer has not heard of.
         self.inner.sync.require()?;
+
         self.inner
             .names
             .directory
             .keep_surplus_version(&mut pin)
             .await?;
-        self.inner
-            .uploads
-            .restore(
-                pin,
-                self.client(Options::Keep, LocalBlocks::IfAllocated),
-                car,
-            )
-            .await
+        let client = self.client(Options::Keep, LocalBlocks::IfAllocated);
+        self.inner.uploads.restore(pin, client, car).await
     }
 
     fn archive(&self) -> Option<Arc<dyn cluster_compat::api::ArchiveApi>> {
@@ -456,6 +454,7 @@ impl ClusterApi for Cluster {
             .health(true)
             .await
             .ok_or_else(Error::not_raft)?;
+
         for member in &mut health.members {
             member.peername = if member.peer == self.peer() {
                 self.inner.config.peername.clone()
@@ -503,6 +502,7 @@ impl ClusterApi for Cluster {
             );
             return futures::stream::iter([Err(refusal)]).boxed();
         }
+
         self.list(move |cluster| {
             cluster
                 .inner
@@ -537,11 +537,8 @@ impl ClusterApi for Cluster {
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
         refuse_follower(&self.inner.config)?;
-        self.inner
-            .placement
-            .moves()
-            .move_pin(self.inner.reader.get_existing(&cid).await?, to, from)
-            .await
+        let pin = self.inner.reader.get_existing(&cid).await?;
+        self.inner.placement.moves().move_pin(pin, to, from).await
     }
 
     fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
@@ -551,13 +548,9 @@ impl ClusterApi for Cluster {
             if !is_dry_run {
                 cluster.inner.reader.read_barrier().await?;
             }
-            Ok::<_, Error>(
-                cluster
-                    .inner
-                    .placement
-                    .moves()
-                    .rebalance(is_dry_run, max_bytes),
-            )
+
+            let moves = cluster.inner.placement.moves();
+            Ok::<_, Error>(moves.rebalance(is_dry_run, max_bytes))
         };
         futures::stream::once(moves).try_flatten().boxed()
     }
@@ -572,6 +565,7 @@ impl ClusterApi for Cluster {
 
     async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
         refuse_follower(&self.inner.config)?;
+
         let mut members = self
             .inner
             .placement
@@ -579,6 +573,7 @@ impl ClusterApi for Cluster {
             .all_moves(MovesRequest { cancels: true, cid })
             .await?;
         members.retain(|member| member.cancelled > 0);
+
         match cid {
             Some(cid) if members.is_empty() => Err(Error {
                 message: format!("{cid} is not being moved"),
@@ -652,6 +647,7 @@ impl ClusterApi for Cluster {
             // grant only read access to its API.
             token.scope = Scope::Read;
         }
+
         let cluster = Self {
             inner: Arc::clone(&self.inner),
             caller: Some(Arc::new(token.clone())),
@@ -659,6 +655,7 @@ impl ClusterApi for Cluster {
             publishable: crate::tokens::publishable_names(secret),
             is_own_only: crate::tokens::is_own_only(secret),
         };
+
         let api: Arc<dyn ClusterApi> = if cluster.is_own_only {
             Arc::new(OwnView(cluster))
         } else {

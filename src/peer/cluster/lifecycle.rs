@@ -116,17 +116,39 @@ impl Lifecycle {
     async fn become_ready(self: &Arc<Self>) {
         self.connector.spawn_reconciliation();
         self.connector.connect_to_known_peers(BOOTSTRAP_PEERS).await;
-        let mut listening = format!("IPFS Cluster v{VERSION} listening on:\n");
-        for addr in self.directory.own_addrs() {
-            listening.push_str(&format!("        {addr}\n"));
-        }
-        info!(target: "cluster", multiline = true, "{listening}\n");
+        self.log_listen_addrs();
+
         if !self.wait_for_consensus().await {
             return;
         }
         let sync = Arc::clone(&self.sync);
         self.tasks
             .spawn_until_stopped("first synchronisation", async move { sync.run().await });
+        self.log_members().await;
+
+        self.stage.send_replace(Stage::Daemon);
+        info!(target: "cluster", "Waiting for IPFS to be ready...");
+        self.ipfs.wait_ready(&self.tasks.token()).await;
+        if let Ok(daemon) = self.ipfs.id().await
+            && let Some(id) = daemon.id
+        {
+            info!(target: "cluster", "IPFS is ready. Peer ID: {id}");
+        }
+
+        info!(target: "cluster", "** IPFS Cluster is READY **");
+        self.stage.send_replace(Stage::Ready);
+        self.spawn_loops();
+    }
+
+    fn log_listen_addrs(&self) {
+        let mut listening = format!("IPFS Cluster v{VERSION} listening on:\n");
+        for addr in self.directory.own_addrs() {
+            listening.push_str(&format!("        {addr}\n"));
+        }
+        info!(target: "cluster", multiline = true, "{listening}\n");
+    }
+
+    async fn log_members(&self) {
         let members = self.consensus.peers().await.unwrap_or_default();
         info!(target: "cluster", "Cluster Peers (without including ourselves):");
         let others: Vec<&PeerId> = members.iter().filter(|peer| **peer != self.peer).collect();
@@ -136,17 +158,6 @@ impl Lifecycle {
         for peer in others {
             info!(target: "cluster", "    - {peer}");
         }
-        self.stage.send_replace(Stage::Daemon);
-        info!(target: "cluster", "Waiting for IPFS to be ready...");
-        self.ipfs.wait_ready(&self.tasks.token()).await;
-        if let Ok(daemon) = self.ipfs.id().await
-            && let Some(id) = daemon.id
-        {
-            info!(target: "cluster", "IPFS is ready. Peer ID: {id}");
-        }
-        info!(target: "cluster", "** IPFS Cluster is READY **");
-        self.stage.send_replace(Stage::Ready);
-        self.spawn_loops();
     }
 
     /// Waits until the consensus is ready. If that fails, logs the reason, requests a shutdown and
@@ -155,10 +166,14 @@ impl Lifecycle {
         if self.consensus.ready().await {
             return true;
         }
+
         if let Some(reason) = self.consensus.why_not_ready().await {
             error!(target: "cluster", "{reason}");
         } else {
-            error!(target: "cluster", "***** ipfs-cluster consensus start timed out (tips below) *****");
+            error!(
+            target: "cluster",
+            "***** ipfs-cluster consensus start timed out (tips below) *****"
+            );
             error!(target: "cluster", multiline = true, "{TIPS}");
         }
         self.end.send_replace(Some(End::NotReady));
@@ -171,34 +186,37 @@ impl Lifecycle {
         let every = self.config.peer_watch_interval.to_std();
         self.tasks.every("peer watch", every, false, move || {
             let this = Arc::clone(&this);
-            async move {
-                match this.consensus.peers().await {
-                    Ok(peers) if !peers.contains(&this.peer) => {
-                        if this.end.borrow().is_none() {
-                            info!(target: "cluster", "peer no longer in peerset. Initiating shutdown");
-                            this.end.send_replace(Some(End::Removed));
-                        }
-                    }
-                    Ok(_) => {}
-                    Err(cause) => error!(target: "cluster", "{cause}"),
-                }
-            }
+            async move { this.end_if_removed().await }
         });
+    }
+
+    async fn end_if_removed(&self) {
+        match self.consensus.peers().await {
+            Ok(peers) if !peers.contains(&self.peer) && self.end.borrow().is_none() => {
+                info!(target: "cluster", "peer no longer in peerset. Initiating shutdown");
+                self.end.send_replace(Some(End::Removed));
+            }
+            Ok(_) => {}
+            Err(cause) => error!(target: "cluster", "{cause}"),
+        }
     }
 
     fn spawn_loops(self: &Arc<Self>) {
         self.spawn_peer_watch();
+
         let ping_every = self.config.monitor_ping_interval.to_std();
         let this = Arc::clone(self);
         self.tasks.every("pings", ping_every, true, move || {
             let this = Arc::clone(&this);
             async move { this.publisher.ping().await }
         });
+
         self.publisher.spawn_informers();
         self.pinset_watch.spawn_pinset_watch();
         self.placement.start();
         self.temp_pins.spawn_releases();
         self.daemon_connector.spawn_connect_swarms();
+
         let this = Arc::clone(self);
         self.tasks
             .every("reconnects", RECONNECT_EVERY, true, move || {
@@ -206,7 +224,7 @@ impl Lifecycle {
                 async move {
                     this.connector
                         .connect_to_known_peers(this.connector.low_water())
-                        .await
+                        .await;
                 }
             });
     }

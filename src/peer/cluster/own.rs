@@ -43,22 +43,25 @@ impl Cluster {
         if edit.name.is_none() && edit.metadata.is_empty() && edit.origins.is_none() {
             return Ok(());
         }
+
         // A peer without a token registry has no such tokens.
         let mut tokens = self.listed_tokens().await.unwrap_or_default();
         tokens.retain(|token| token.own);
         if tokens.is_empty() {
             return Ok(());
         }
+
         let claims = self.allocation_for_write(cid).await?.claims();
         let Some(lead) = claims.first() else {
             return Ok(());
         };
-        if tokens
+        let is_led_by_own_token = tokens
             .iter()
-            .all(|token| Party::of_token(&token.details) != lead.party)
-        {
+            .any(|token| Party::of_token(&token.details) == lead.party);
+        if !is_led_by_own_token {
             return Ok(());
         }
+
         Err(Error::bad_request(format!(
             "the name, metadata and origins of {cid} belong to {}, which has the scope own; to \
              set yours, pin it with `pin add`",
@@ -70,8 +73,14 @@ impl Cluster {
 impl OwnView {
     /// Returns a pin with the options and the time of the token's claim, if it has one.
     fn view(&self, pin: Pin) -> Option<Pin> {
-        let mut claims = pin.options.has_marks().then(|| pin.claims())?.into_iter();
-        let claim = claims.find(|claim| claim.party == self.0.party)?;
+        if !pin.options.has_marks() {
+            return None;
+        }
+        let claim = pin
+            .claims()
+            .into_iter()
+            .find(|claim| claim.party == self.0.party)?;
+
         let options = PinOptions {
             mode: pin.options.mode,
             pin_update: None,
@@ -89,13 +98,16 @@ impl OwnView {
     }
 
     fn is_own(&self, cid: &Cid) -> Result<bool> {
-        Ok(self
-            .0
-            .inner
-            .reader
-            .get_local(cid)?
-            .and_then(|pin| self.view(pin))
-            .is_some())
+        let pin = self.0.inner.reader.get_local(cid)?;
+        Ok(pin.and_then(|pin| self.view(pin)).is_some())
+    }
+
+    /// Returns a status with the options of the token's claim, if it has one on that pin.
+    fn view_status(&self, info: GlobalPinInfo) -> Result<Option<GlobalPinInfo>> {
+        let Some(cid) = info.cid else { return Ok(None) };
+        let pin = self.0.inner.reader.get_local(&cid)?;
+        let own = pin.and_then(|pin| self.view(pin));
+        Ok(own.map(|pin| with_options(info, pin)))
     }
 
     /// Replaces the names of a file, which any party may have given, with that of the token's
@@ -134,6 +146,7 @@ fn with_options(
             },
         );
     }
+
     GlobalPinInfo {
         name: options.name,
         metadata: options.metadata,
@@ -236,26 +249,18 @@ impl ClusterApi for OwnView {
 
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
         let this = self.clone();
-        let view = move |info: GlobalPinInfo| {
-            let pin = info
-                .cid
-                .map(|cid| this.0.inner.reader.get_local(&cid))
-                .transpose()?
-                .flatten();
-            Ok(pin
-                .and_then(|pin| this.view(pin))
-                .map(|pin| with_options(info, pin)))
-        };
         self.0
             .status_all(filter, local)
-            .try_filter_map(move |info| future::ready(view(info)))
+            .try_filter_map(move |info| future::ready(this.view_status(info)))
             .boxed()
     }
 
     async fn replica_counts(&self, cids: &[Cid], purpose: Purpose) -> Result<Vec<ReplicaCount>> {
         let mut own = Vec::new();
         for cid in cids {
-            own.extend(self.is_own(cid)?.then_some(*cid));
+            if self.is_own(cid)? {
+                own.push(*cid);
+            }
         }
         self.0.replica_counts(&own, purpose).await
     }
@@ -367,22 +372,24 @@ impl FileInfoApi for OwnView {
                  by size, kind or file name",
             ));
         }
+
         let mut shortlist = Shortlist::new(&query.pins).map_err(Error::bad_request)?;
         let mut pins = self
             .allocations(query.pins.types)
             .map_ok(|pin| pin.cid)
             .try_chunks(MAX_COUNTED_PINS);
         while let Some(cids) = pins.try_next().await.map_err(|failed| failed.1)? {
-            let files = self.files_of(cids).await?.into_iter();
-            files
-                .filter(|found| query.matches(&found.pin, &found.file))
-                .for_each(|found| shortlist.push_matching(found.pin));
+            for found in self.files_of(cids).await? {
+                if query.matches(&found.pin, &found.file) {
+                    shortlist.push_matching(found.pin);
+                }
+            }
         }
+
         let page = shortlist.finish();
+        let cids = page.items.iter().map(|pin| pin.cid).collect();
         Ok(Page {
-            items: self
-                .files_of(page.items.iter().map(|pin| pin.cid).collect())
-                .await?,
+            items: self.files_of(cids).await?,
             next: page.next,
         })
     }

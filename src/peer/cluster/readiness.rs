@@ -97,6 +97,7 @@ impl Readiness {
             while this.joiner.is_joining() {
                 tokio::time::sleep(JOIN_POLL_INTERVAL).await;
             }
+
             tokio::join!(this.consensus.wait_for_initial_sync(), this.sync.synced());
             this.tracker.on_initial_sync().await;
             this.has_synced.store(true, Ordering::Relaxed);
@@ -118,10 +119,11 @@ impl Readiness {
     /// Returns the reason why the peer has not finished starting or is stopping, if there is one.
     pub(super) fn check_startup(&self) -> Verdict {
         let stage = *self.lifecycle.stage().borrow();
+        if self.tasks.token().is_cancelled() || self.lifecycle.end().borrow().is_some() {
+            return Err(STOPPING);
+        }
+
         match stage {
-            _ if self.tasks.token().is_cancelled() || self.lifecycle.end().borrow().is_some() => {
-                Err(STOPPING)
-            }
             Stage::Joining => Err(NOT_JOINED),
             Stage::Daemon => Err(NO_DAEMON),
             Stage::Ready if self.joiner.is_joining() => Err(NOT_JOINED),
@@ -140,11 +142,13 @@ impl Readiness {
         {
             return check.verdict.clone();
         }
+
         let (sender, verdict) = watch::channel(None);
         *latest = Some(Check {
             started_at: Instant::now(),
             verdict: verdict.clone(),
         });
+
         let this = Arc::clone(self);
         self.tasks
             .spawn_until_stopped("readiness check", async move {
@@ -160,12 +164,8 @@ impl Readiness {
 
     async fn check_database(&self) -> Verdict {
         let db = self.db.clone();
-        match timeout(
-            CHECK_TIMEOUT,
-            base::task::spawn_blocking(move || db.is_full()),
-        )
-        .await
-        {
+        let is_full = base::task::spawn_blocking(move || db.is_full());
+        match timeout(CHECK_TIMEOUT, is_full).await {
             Ok(Ok(Ok(false))) => Ok(()),
             Ok(Ok(Ok(true))) => Err(DATABASE_FULL),
             _ => Err(NO_DATABASE),
@@ -173,12 +173,10 @@ impl Readiness {
     }
 
     async fn check_consensus(&self) -> Verdict {
-        if timeout(CHECK_TIMEOUT, self.consensus.is_keeping_up())
-            .await
-            .unwrap_or(false)
-        {
+        if timeout(CHECK_TIMEOUT, self.consensus.is_keeping_up()).await == Ok(true) {
             return Ok(());
         }
+
         let lacks_leader = self
             .consensus
             .health(false)

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::config;
-use cluster_compat::types::{Cid, Party, PeerId, PinInfo, TrackerStatus, Version};
+use cluster_compat::types::{Cid, Party, PeerId, Pin, PinInfo, TrackerStatus, Version};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream};
 use net::rpc::{Arguments, Call, Failure, Handler, Outcome, Outcomes};
@@ -86,63 +86,38 @@ impl Handler for RpcHandler {
                 }))
             }
             Call::PeerAdd => {
-                let added = self
-                    .directory
-                    .peer_add(peer(&argument)?)
-                    .await
-                    .map_err(method)?;
+                let peer = peer(&argument)?;
+                let added = self.directory.peer_add(peer).await.map_err(method)?;
                 Ok(wire::id::encode(&added))
             }
             Call::PeerRemove => {
-                self.removal
-                    .peer_rm(peer(&argument)?)
-                    .await
-                    .map_err(method)?;
+                let peer = peer(&argument)?;
+                self.removal.peer_rm(peer).await.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::RecoverLocal => {
-                let row = self
-                    .statuses
-                    .recover_local(&cid(&argument)?)
-                    .await
-                    .map_err(method)?;
+                let cid = cid(&argument)?;
+                let row = self.statuses.recover_local(&cid).await.map_err(method)?;
                 Ok(wire::status::encode(&row))
             }
             Call::RepoGcLocal => {
                 no_argument(&argument)?;
-                Ok(wire::gc::encode(
-                    &self.repos.gc_local().await.map_err(method)?,
-                ))
+                let collected = self.repos.gc_local().await.map_err(method)?;
+                Ok(wire::gc::encode(&collected))
             }
-            Call::Status => Ok(wire::status::encode(
-                &self.tracker.status(&cid(&argument)?).await,
-            )),
-            Call::Why => {
-                let mut report = self.diagnostics.local_report(&cid(&argument)?).await;
-                // A follower does not reveal whether its IPFS daemon has content that the cluster
-                // did not allocate to it.
-                if self.config.follower_mode
-                    && matches!(
-                        report.row.short.status,
-                        TrackerStatus::REMOTE | TrackerStatus::UNPINNED
-                    )
-                {
-                    report.held = None;
-                }
-                Ok(wire::why::encode_with_bytes(
-                    &report,
-                    self.ipfs.fetched_bytes(&report.row.cid),
-                ))
+            Call::Status => {
+                let row = self.tracker.status(&cid(&argument)?).await;
+                Ok(wire::status::encode(&row))
             }
+            Call::Why => self.on_why(&argument).await,
             Call::Activity => {
                 no_argument(&argument)?;
                 Ok(wire::activity::encode(&self.tracker.activity().await))
             }
             Call::Health => {
                 let heads = wire::replicas::decode_position(&argument)?.heads;
-                Ok(wire::health::encode(
-                    &self.health.report_after(&heads).await,
-                ))
+                let report = self.health.report_after(&heads).await;
+                Ok(wire::health::encode(&report))
             }
             Call::Replicas => {
                 let cids = wire::replicas::decode_request(&argument)?;
@@ -153,105 +128,54 @@ impl Handler for RpcHandler {
                 Ok(wire::replicas::encode_position(&self.sync.position()))
             }
             Call::Recover => {
-                let row = self
-                    .tracker
-                    .recover(&cid(&argument)?)
-                    .await
-                    .map_err(method)?;
+                let cid = cid(&argument)?;
+                let row = self.tracker.recover(&cid).await.map_err(method)?;
                 Ok(wire::status::encode(&row))
             }
             Call::RepoStat => {
                 no_argument(&argument)?;
-                Ok(wire::gc::encode_stat(
-                    &self.ipfs.repo_stat().await.map_err(method)?,
-                ))
+                let stat = self.ipfs.repo_stat().await.map_err(method)?;
+                Ok(wire::gc::encode_stat(&stat))
             }
             Call::SwarmPeers => {
                 no_argument(&argument)?;
                 let peers = self.ipfs.swarm_peers().await.map_err(method)?;
                 Ok(Writer::one(|out| out.peers(&peers)))
             }
-            Call::LogPin | Call::LogUnpin => {
-                let pin = wire::pin::decode(&argument).map_err(|cause| match cause {
-                    wire::Error::PinWithoutCid => method(cause),
-                    cause => cause.into(),
-                })?;
-                let logged = match call {
-                    Call::LogPin => self.consensus.log_pin(pin).await,
-                    _ => self.consensus.log_unpin(pin).await,
-                };
-                logged.map_err(method)?;
+            Call::LogPin => {
+                let pin = pin(&argument)?;
+                self.consensus.log_pin(pin).await.map_err(method)?;
+                Ok(DONE.to_vec())
+            }
+            Call::LogUnpin => {
+                let pin = pin(&argument)?;
+                self.consensus.log_unpin(pin).await.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::Drain => {
                 refuse_follower(&self.config).map_err(method)?;
-                self.placement
-                    .peers()
-                    .on_drain_order(wire::moves::decode_order(&argument)?)
-                    .await
-                    .map_err(method)?;
+                let order = wire::moves::decode_order(&argument)?;
+                let accepted = self.placement.peers().on_drain_order(order).await;
+                accepted.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::Directives => {
-                let own = self
-                    .placement
-                    .peers()
-                    .on_directives(wire::directives::decode_exchange(&argument)?)
-                    .await;
+                let theirs = wire::directives::decode_exchange(&argument)?;
+                let own = self.placement.peers().on_directives(theirs).await;
                 Ok(wire::directives::encode_exchange(&own.map_err(method)?))
             }
             Call::Moves => {
-                let progress = self
-                    .placement
-                    .moves()
-                    .own_moves(wire::moves::decode_request(&argument)?)
-                    .await;
+                let request = wire::moves::decode_request(&argument)?;
+                let progress = self.placement.moves().own_moves(request).await;
                 Ok(wire::moves::encode_progress(&progress.map_err(method)?))
             }
-            Call::Edit => {
-                let EditRequest { cid, edit, version } = wire::edit::decode_request(&argument)?;
-                let edited = self
-                    .writer
-                    .coordinate(
-                        Request::new(cid, Party::users(), Change::Edit(edit)),
-                        version,
-                    )
-                    .await;
-                Ok(wire::edit::encode_response(
-                    edited.map_err(method)?.as_ref(),
-                ))
-            }
-            Call::PinForUpper => {
-                let UpperRequest {
-                    pin,
-                    through,
-                    is_release,
-                    version,
-                } = wire::edit::decode_upper(&argument)?;
-                let request = if is_release {
-                    Request::new(pin.cid, Party::upper_cluster(through), Change::Release)
-                } else {
-                    Request::claim(Party::upper_cluster(through), pin, Options::Merge)
-                };
-                let written = self.writer.coordinate(request, version).await;
-                Ok(wire::edit::encode_response(
-                    written.map_err(method)?.as_ref(),
-                ))
-            }
-            Call::Forget => {
-                let cids = wire::replicas::decode_request(&argument)?;
-                let (cid, heads) = cids
-                    .split_first()
-                    .ok_or_else(|| Failure::Argument("a CID is missing".into()))?;
-                self.undo.forget_local(*cid, heads).await.map_err(method)?;
-                Ok(DONE.to_vec())
-            }
+            Call::Edit => self.on_edit(&argument).await,
+            Call::PinForUpper => self.on_pin_for_upper(&argument).await,
+            Call::Forget => self.on_forget(&argument).await,
             Call::Files => {
-                let known = self
-                    .file_exchange
-                    .merge(wire::files::decode(&argument)?)
-                    .await;
-                Ok(wire::files::encode(&known.map_err(method)?))
+                let received = wire::files::decode(&argument)?;
+                let known = self.file_exchange.merge(received).await.map_err(method)?;
+                Ok(wire::files::encode(&known))
             }
             Call::Archive => self.archives.serve(&argument).await.map_err(method),
             Call::Holds => {
@@ -259,17 +183,13 @@ impl Handler for RpcHandler {
                 Ok(Writer::one(|out| out.bool(holds)))
             }
             Call::AddPeer => {
-                self.consensus
-                    .add_peer(peer(&argument)?)
-                    .await
-                    .map_err(method)?;
+                let peer = peer(&argument)?;
+                self.consensus.add_peer(peer).await.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::RmPeer => {
-                self.removal
-                    .remove_local(peer(&argument)?)
-                    .await
-                    .map_err(method)?;
+                let peer = peer(&argument)?;
+                self.removal.remove_local(peer).await.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::IdStream
@@ -300,29 +220,17 @@ impl Handler for RpcHandler {
                 .boxed(),
             Call::RecoverAllLocal => rows(self.tracker.recover_all()),
             Call::StatusAll => {
-                let listed = async move {
-                    match first_argument(arguments, wire::status::decode_filter).await {
-                        Ok(filter) => rows(this.tracker.status_all(filter)),
-                        Err(failure) => stream::iter([Err(failure)]).boxed(),
-                    }
-                };
-                listed.into_stream().flatten().boxed()
+                let filter = first_argument(arguments, wire::status::decode_filter);
+                let listed = filter.map_ok(move |filter| rows(this.tracker.status_all(filter)));
+                listed.try_flatten_stream().boxed()
             }
             Call::Orphans => {
-                let listed = async move {
-                    match first_argument(arguments, wire::orphan::decode_wanted).await {
-                        Ok(wanted) => {
-                            let orphans = this.orphans.own_orphans(wanted);
-                            orphans
-                                .map(|row| {
-                                    row.map(|row| wire::orphan::encode(&row)).map_err(method)
-                                })
-                                .boxed()
-                        }
-                        Err(failure) => stream::iter([Err(failure)]).boxed(),
-                    }
-                };
-                listed.into_stream().flatten().boxed()
+                let wanted = first_argument(arguments, wire::orphan::decode_wanted);
+                let listed = wanted.map_ok(move |wanted| {
+                    let orphans = this.orphans.own_orphans(wanted);
+                    orphans.map(|row| row.map(|row| wire::orphan::encode(&row)).map_err(method))
+                });
+                listed.try_flatten_stream().boxed()
             }
             Call::Query => {
                 let command = first_argument(arguments, wire::daemon::decode_bytes);
@@ -332,21 +240,10 @@ impl Handler for RpcHandler {
                 });
                 output.try_flatten_stream().boxed()
             }
-            Call::FetchAndPin => {
-                let progress =
-                    async move {
-                        let request = first_argument(arguments, |data| {
-                            wire::daemon::decode_fetch(data).map(Some)
-                        })
-                        .await?;
-                        let request = request
-                            .ok_or_else(|| Failure::Argument("the pin is missing".into()))?;
-                        let progress = this.fetcher.fetch_and_pin(request, Origin::Peer);
-                        Ok(progress
-                            .map(|item| item.map(wire::daemon::encode_progress).map_err(method)))
-                    };
-                progress.try_flatten_stream().boxed()
-            }
+            Call::FetchAndPin => this
+                .on_fetch_and_pin(arguments)
+                .try_flatten_stream()
+                .boxed(),
             Call::BlockStream => {
                 let stored = async move {
                     store_blocks(&this.ipfs, &this.tasks, arguments)
@@ -361,6 +258,80 @@ impl Handler for RpcHandler {
                 stream::iter([Err(Failure::Method(text))]).boxed()
             }
         }
+    }
+}
+
+impl RpcHandler {
+    async fn on_why(&self, argument: &[u8]) -> Outcome {
+        let mut report = self.diagnostics.local_report(&cid(argument)?).await;
+
+        // A follower does not reveal whether its IPFS daemon has content that the cluster did not
+        // allocate to it.
+        let is_unallocated = matches!(
+            report.row.short.status,
+            TrackerStatus::REMOTE | TrackerStatus::UNPINNED
+        );
+        if self.config.follower_mode && is_unallocated {
+            report.held = None;
+        }
+
+        let n_bytes = self.ipfs.fetched_bytes(&report.row.cid);
+        Ok(wire::why::encode_with_bytes(&report, n_bytes))
+    }
+
+    async fn on_edit(&self, argument: &[u8]) -> Outcome {
+        let EditRequest { cid, edit, version } = wire::edit::decode_request(argument)?;
+        let request = Request::new(cid, Party::users(), Change::Edit(edit));
+
+        let edited = self
+            .writer
+            .coordinate(request, version)
+            .await
+            .map_err(method)?;
+        Ok(wire::edit::encode_response(edited.as_ref()))
+    }
+
+    async fn on_pin_for_upper(&self, argument: &[u8]) -> Outcome {
+        let UpperRequest {
+            pin,
+            through,
+            is_release,
+            version,
+        } = wire::edit::decode_upper(argument)?;
+        let party = Party::upper_cluster(through);
+        let request = if is_release {
+            Request::new(pin.cid, party, Change::Release)
+        } else {
+            Request::claim(party, pin, Options::Merge)
+        };
+
+        let written = self
+            .writer
+            .coordinate(request, version)
+            .await
+            .map_err(method)?;
+        Ok(wire::edit::encode_response(written.as_ref()))
+    }
+
+    async fn on_forget(&self, argument: &[u8]) -> Outcome {
+        let cids = wire::replicas::decode_request(argument)?;
+        let Some((cid, heads)) = cids.split_first() else {
+            return Err(Failure::Argument("a CID is missing".into()));
+        };
+
+        self.undo.forget_local(*cid, heads).await.map_err(method)?;
+        Ok(DONE.to_vec())
+    }
+
+    async fn on_fetch_and_pin(self, arguments: Arguments) -> Result<Outcomes, Failure> {
+        let request = first_argument(arguments, |data| wire::daemon::decode_fetch(data).map(Some));
+        let Some(request) = request.await? else {
+            return Err(Failure::Argument("the pin is missing".into()));
+        };
+
+        let progress = self.fetcher.fetch_and_pin(request, Origin::Peer);
+        let replies = progress.map(|item| item.map(wire::daemon::encode_progress).map_err(method));
+        Ok(replies.boxed())
     }
 }
 
@@ -398,4 +369,11 @@ fn peer(argument: &[u8]) -> Result<PeerId, Failure> {
 fn cid(argument: &[u8]) -> Result<Cid, Failure> {
     let missing = || Failure::Argument("a CID is missing".into());
     Reader::new(argument).cid()?.ok_or_else(missing)
+}
+
+fn pin(argument: &[u8]) -> Result<Pin, Failure> {
+    wire::pin::decode(argument).map_err(|cause| match cause {
+        wire::Error::PinWithoutCid => method(cause),
+        cause => cause.into(),
+    })
 }

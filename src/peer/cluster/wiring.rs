@@ -128,6 +128,7 @@ impl Components {
             Arc::clone(&args.network),
             args.db.clone(),
         );
+
         let placement = Placement::new(PlacementArgs {
             config: args.config.clone(),
             allocate_by: args.allocate_by.clone(),
@@ -174,6 +175,7 @@ impl Components {
         let daemons = Daemons::new(&handles, &members);
         let shards = ShardedPins::new(&handles, &daemons);
         let writer = PinWriter::new(&handles, &members, &reader, &allocator, &shards);
+
         let conflicts = Conflicts::new(&handles, &writer);
         let content = Content::new(&handles, &reader, &daemons);
         let fetcher = PinFetcher::new(&handles, &members, &writer, &daemons);
@@ -190,12 +192,14 @@ impl Components {
             &writer,
             &name_directory,
         );
+
         let (records, file_exchange, learner) =
             files::start(&handles, args.db.clone(), &members, &daemons);
         let block_sender = BlockSender::new(&handles, &members);
         let uploads = Uploads::new(&handles, &allocator, &writer, &block_sender, &records);
         let shard_keeper = ShardKeeper::start(&handles, args.db.clone(), &writer, &uploads.running);
         GoRecovery::start(&handles, &members);
+
         let statuses = StatusQueries::new(&handles, &members, &reader, &shards);
         let orphans = Orphans::new(&handles, &members, &reader);
         let auditor = Auditor::new(
@@ -206,12 +210,14 @@ impl Components {
             &statuses,
             &orphans,
         );
+
         let repos = Repos::new(&handles, &members);
         let directory = PeerDirectory::new(&handles, &members);
         let removal = PeerRemoval::new(&handles, &members, &auditor);
         let expiry = Expiry::new(&handles, &reader, &writer);
         let pinset_watch = PinsetWatch::new(&handles, &expiry);
         let diagnostics = Diagnostics::new(&handles, &members, &reader, &allocator, &pinset_watch);
+
         let connector = Connector::new(&handles, &members);
         let daemon_connector = DaemonConnector::new(&handles, &members, &directory);
         let joiner = Joiner::new(
@@ -232,6 +238,7 @@ impl Components {
             &daemon_connector,
             &temp_pins,
         );
+
         let readiness = Readiness::new(&handles, Arc::clone(&args.db), &joiner, &lifecycle);
         let archives = Archives::new(&handles, Arc::clone(&args.db));
         let health = Health::new(&handles, args.db, &members, &readiness, &mfs, &shard_keeper);
@@ -246,6 +253,7 @@ impl Components {
             &name_directory,
         );
         let backups = Backups::new(&handles, scratch);
+
         let files = Arc::new(Files {
             public_hosts: std::sync::OnceLock::new(),
             config: Arc::clone(&handles.config),
@@ -256,6 +264,7 @@ impl Components {
             diagnostics: Arc::clone(&diagnostics),
             health: Arc::clone(&health),
         });
+
         let rpc_handler = RpcHandler {
             closed: args.closed,
             config: Arc::clone(&handles.config),
@@ -290,6 +299,7 @@ impl Components {
         }
         lifecycle.spawn_ready();
         readiness.spawn_initial_sync();
+
         let server = rpc::Server::new(Arc::new(rpc_handler));
         handles.tasks.spawn(
             "calls of peers",

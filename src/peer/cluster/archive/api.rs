@@ -8,6 +8,7 @@ use tracing::warn;
 
 use super::record::Record;
 use crate::cluster::Cluster;
+use crate::tokens::Tokens;
 
 #[async_trait]
 impl ArchiveApi for Cluster {
@@ -15,33 +16,35 @@ impl ArchiveApi for Cluster {
         let archives = &self.inner.archives;
         let mut state = ArchiveState::default();
         let settings = &mut state.settings;
+
         // The names of users and tokens are for administrators only.
-        if self
+        let is_admin = self
             .caller
             .as_ref()
-            .is_none_or(|token| token.scope == Scope::Admin)
-        {
+            .is_none_or(|token| token.scope == Scope::Admin);
+        if is_admin {
             *settings = archives.own_settings().await;
             let tokens = self
                 .inner
                 .tokens
                 .get()
+                .map(Tokens::list)
+                .unwrap_or_default();
+            settings.tokens = tokens
                 .into_iter()
-                .flat_map(|tokens| tokens.list());
-            let active = tokens
-                .map(|token| token.details)
-                .filter(|token| token.is_active(Time::now()));
-            settings.tokens = active.map(|token| token.name).collect();
+                .filter(|token| token.details.is_active(Time::now()))
+                .map(|token| token.details.name)
+                .collect();
             archives.exchange(Some(settings)).await?;
         } else {
             settings.private = archives.configured.get().and_then(|own| own.private);
             settings.partial = true;
             archives.exchange(None).await?;
         }
-        Record {
-            runs: state.runs,
-            archived_at: state.archived_at,
-        } = archives.merge(Record::default()).await?;
+
+        let record = archives.merge(Record::default()).await?;
+        state.runs = record.runs;
+        state.archived_at = record.archived_at;
         state.state_created_at = archives.state_created_at().await?;
         state.never_stored = self.inner.health.never_stored().await?;
         Ok(state)

@@ -89,6 +89,7 @@ impl Archives {
     pub(super) async fn serve(&self, argument: &[u8]) -> Result<Vec<u8>> {
         let message = decode(argument)?;
         self.receive(&message).await?;
+
         let settings = match message.settings {
             Some(_) if !self.is_follower => Some(self.own_settings().await),
             _ => None,
@@ -126,14 +127,14 @@ impl Archives {
         if record.runs.is_subset(&known.runs) {
             return Ok(());
         }
+
         let heads: Result<Vec<_>> = heads
             .iter()
             .map(|head| parse_cid(head).map_err(internal_error))
             .collect();
-        if timeout(MERGE_TIMEOUT, self.consensus.merge_heads(None, &heads?))
-            .await
-            .is_ok()
-        {
+        let heads = heads?;
+        let merged = timeout(MERGE_TIMEOUT, self.consensus.merge_heads(None, &heads)).await;
+        if merged.is_ok() {
             self.merge(record.clone()).await?;
         }
         Ok(())
@@ -153,34 +154,18 @@ impl Archives {
         let argument = self
             .message(settings.is_some().then(Default::default))
             .await?;
-        let membership = self.placement.membership();
-        let argument = &argument;
-        let mut others = membership.members();
+        let mut others = self.placement.membership().members();
         others.retain(|peer| *peer != self.peer && !self.is_follower);
-        let replies = stream::iter(others).map(|peer| async move {
-            if membership.is_missing(&peer) {
-                return Ok(Message::default());
-            }
-            let reply = self
-                .rpc
-                .call(peer, Call::Archive, argument.clone(), Some(CALL_TIMEOUT))
-                .await;
-            let reply = reply
-                .map_err(internal_error)
-                .and_then(|reply| decode(&reply));
-            let reply = reply
-                .inspect_err(
-                    |cause| debug!(target: "cluster", "asking {peer} about archives: {cause}"),
-                )
-                .unwrap_or_default();
-            self.receive(&reply).await.map(|()| reply)
-        });
-        let mut replies = replies.buffer_unordered(MAX_CONCURRENT);
+
+        let mut replies = stream::iter(others)
+            .map(|peer| self.exchange_with(peer, &argument))
+            .buffer_unordered(MAX_CONCURRENT);
         while let Some(reply) = replies.next().await {
             let reply = reply?;
             let Some(all) = settings.as_deref_mut() else {
                 continue;
             };
+
             all.partial |= reply.settings.as_ref().is_none_or(|other| other.partial);
             let mut other = reply.settings.unwrap_or_default();
             for ((_, list), (_, more)) in all.lists().into_iter().zip(other.lists()) {
@@ -190,18 +175,40 @@ impl Archives {
         Ok(())
     }
 
+    /// Calls one member and merges its record. The reply is empty if the member is offline or the
+    /// call fails.
+    async fn exchange_with(&self, peer: PeerId, argument: &[u8]) -> Result<Message> {
+        if self.placement.membership().is_missing(&peer) {
+            return Ok(Message::default());
+        }
+
+        let reply = self
+            .rpc
+            .call(peer, Call::Archive, argument.to_vec(), Some(CALL_TIMEOUT))
+            .await;
+        let decoded = reply
+            .map_err(internal_error)
+            .and_then(|reply| decode(&reply));
+        let message = decoded.unwrap_or_else(|cause| {
+            debug!(target: "cluster", "asking {peer} about archives: {cause}");
+            Message::default()
+        });
+
+        self.receive(&message).await?;
+        Ok(message)
+    }
+
     /// Returns the record, after a short exchange if there has been none for a while.
     async fn recent(&self) -> Result<Record> {
         let is_due = {
             let mut refreshed_at = self.refreshed_at.lock();
             let is_due = refreshed_at.is_none_or(|at| at.elapsed() >= REFRESH_EVERY);
-            *refreshed_at = if is_due {
-                Some(Instant::now())
-            } else {
-                *refreshed_at
-            };
+            if is_due {
+                *refreshed_at = Some(Instant::now());
+            }
             is_due
         };
+
         if is_due {
             timeout(REFRESH_TIMEOUT, self.exchange(None))
                 .await

@@ -28,6 +28,7 @@ impl Record {
         if stored.merged(&self, now) == stored {
             return Ok(stored);
         }
+
         kv::write(db, |transaction| {
             let merged = Self::read(transaction.as_read())?.merged(&self, now);
             archive_runs::put(
@@ -55,6 +56,7 @@ impl Record {
         while runs.len() > MAX_RUNS {
             runs.pop_first();
         }
+
         // A clock that is far ahead must not make the archive look fresh until that time.
         let is_plausible = |at: &Time| at.unix() <= now.unix() + 3600;
         let times = [self.archived_at, other.archived_at].into_iter().flatten();

@@ -113,6 +113,7 @@ impl Feed {
             Extent::default()
         });
         let ring = Ring::new(extent.last, now_micros(), limits.memory);
+
         let stop = tasks.token();
         let inner = Arc::new(Inner {
             kv,
@@ -125,6 +126,7 @@ impl Feed {
             closed: stop.child_token(),
             stop,
         });
+
         tasks.spawn("events", Arc::clone(&inner).publish());
         tasks.spawn("log of events", Arc::clone(&inner).save());
         Self { inner }
@@ -149,27 +151,17 @@ impl Feed {
             Some(after) => matches!(self.inner.next(after).await, Next::Lost),
             None => false,
         };
-        let after = after.filter(|_| !is_gone).unwrap_or(newest);
-        let inner = Arc::clone(&self.inner);
+        let after = match after {
+            Some(after) if !is_gone => after,
+            _ => newest,
+        };
+
         let closed = self.inner.closed.clone();
         let batches = stream::unfold(
-            (inner, updates, after),
+            (Arc::clone(&self.inner), updates, after),
             |(inner, mut updates, after)| async move {
-                loop {
-                    let newest = *updates.borrow_and_update();
-                    let (batch, last) = match inner.next(after).await {
-                        Next::Events { batch, last } => (batch, last),
-                        Next::Lost => {
-                            let missed = Event::mark(EventKind::Missed, newest);
-                            (Arc::new(EventBatch::new(vec![missed])), newest)
-                        }
-                        Next::Nothing => {
-                            updates.changed().await.ok()?;
-                            continue;
-                        }
-                    };
-                    return Some((batch, (inner, updates, last)));
-                }
+                let (batch, last) = inner.wait_for_batch(&mut updates, after).await?;
+                Some((batch, (inner, updates, last)))
             },
         );
         EventFeed {
@@ -197,6 +189,26 @@ impl Inner {
         self.ring.lock()
     }
 
+    /// Waits for the events after the id `after`, and returns them with the id of the last. If they
+    /// are lost, it returns a `missed` event instead.
+    async fn wait_for_batch(
+        self: &Arc<Self>,
+        updates: &mut watch::Receiver<u64>,
+        after: u64,
+    ) -> Option<(Arc<EventBatch>, u64)> {
+        loop {
+            let newest = *updates.borrow_and_update();
+            match self.next(after).await {
+                Next::Events { batch, last } => return Some((batch, last)),
+                Next::Lost => {
+                    let missed = Event::mark(EventKind::Missed, newest);
+                    return Some((Arc::new(EventBatch::new(vec![missed])), newest));
+                }
+                Next::Nothing => updates.changed().await.ok()?,
+            }
+        }
+    }
+
     async fn next(self: &Arc<Self>, after: u64) -> Next {
         match self.ring().find(after) {
             Lookup::Part(part) => {
@@ -208,6 +220,7 @@ impl Inner {
             Lookup::Nothing => return Next::Nothing,
             Lookup::NotInMemory => {}
         }
+
         let inner = Arc::clone(self);
         let read = base::task::spawn_blocking(move || {
             kv::read(&*inner.kv, |view| events::next(view, after))
@@ -220,6 +233,7 @@ impl Inner {
                 return Next::Lost;
             }
         };
+
         match EventBatch::from_lines(chunk.lines.into()) {
             Ok(batch) => Next::Events {
                 batch: Arc::new(batch),
@@ -235,20 +249,22 @@ impl Inner {
     /// Publishes batches of new events to the readers until the log is stopped.
     async fn publish(self: Arc<Self>) {
         let mut published_at = None;
-        while self
-            .stop
-            .run_until_cancelled(self.has_new_events.notified())
-            .await
-            .is_some()
-        {
+        while self.wait_for(&self.has_new_events).await {
             let next_at =
                 next_publish_at(Instant::now(), published_at, self.newest.receiver_count());
             self.stop
                 .run_until_cancelled(tokio::time::sleep_until(next_at))
                 .await;
+
             self.seal();
             published_at = Some(Instant::now());
         }
+    }
+
+    /// Waits for a notification. Returns `false` if the log is stopped first.
+    async fn wait_for(&self, notify: &Notify) -> bool {
+        let notified = self.stop.run_until_cancelled(notify.notified()).await;
+        notified.is_some()
     }
 
     fn seal(&self) {
@@ -263,15 +279,11 @@ impl Inner {
 
     /// Writes new events to disk periodically, and once more when the log is stopped.
     async fn save(self: Arc<Self>) {
-        while self
-            .stop
-            .run_until_cancelled(self.has_unsaved.notified())
-            .await
-            .is_some()
-        {
+        while self.wait_for(&self.has_unsaved).await {
             self.stop
                 .run_until_cancelled(tokio::time::sleep(self.limits.write_every))
                 .await;
+
             if !Arc::clone(&self).write().await {
                 self.stop
                     .run_until_cancelled(tokio::time::sleep(WRITE_BACKOFF))
@@ -279,6 +291,7 @@ impl Inner {
                 self.has_unsaved.notify_one();
             }
         }
+
         self.seal();
         self.write().await;
     }
@@ -287,11 +300,10 @@ impl Inner {
     async fn write(self: Arc<Self>) -> bool {
         let written = base::task::spawn_blocking(move || {
             let appended = self.append();
-            appended
-                .inspect_err(
-                    |cause| error!(target: "cluster", "writing the log of events: {cause}"),
-                )
-                .is_ok()
+            if let Err(cause) = &appended {
+                error!(target: "cluster", "writing the log of events: {cause}");
+            }
+            appended.is_ok()
         });
         // The blocking task is cancelled if the runtime is shutting down.
         written.await.unwrap_or(false)
@@ -303,6 +315,7 @@ impl Inner {
         let mut n_bytes = *n_disk_bytes;
         let mut last = 0;
         let until = self.ring().sealed();
+
         kv::write(&*self.kv, |t| {
             while last < until {
                 let Some(chunk) = self.ring().unsaved(last) else {
@@ -313,6 +326,7 @@ impl Inner {
             }
             Ok::<_, Error>(())
         })?;
+
         *n_disk_bytes = n_bytes;
         self.ring().set_saved(last);
         Ok(())

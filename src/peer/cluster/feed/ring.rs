@@ -69,15 +69,13 @@ impl Ring {
         // Event ids are timestamps. An empty log starts at the current time, so a reader that
         // resumes from an older id learns that it missed events.
         let last = if stored == 0 { now } else { stored };
-        let open = Vec::new();
-        let parts = VecDeque::new();
         Self {
             max_bytes,
             last,
             sealed: last,
             saved: last,
-            open,
-            parts,
+            open: Vec::new(),
+            parts: VecDeque::new(),
             n_bytes: 0,
         }
     }
@@ -90,6 +88,7 @@ impl Ring {
             id: self.last,
             ..event
         });
+
         if self.open.len() >= MAX_PART_EVENTS {
             self.seal();
         }
@@ -114,16 +113,16 @@ impl Ring {
     /// Evicts the oldest batches of events while the buffer exceeds its size limit. Batches that
     /// are not on disk yet are evicted only above [`MAX_UNSAVED`] times that limit.
     fn trim(&mut self) {
-        let is_old = |ring: &Self, part: &Part| {
-            let max_bytes = ring.max_bytes
-                * if part.last <= ring.saved {
-                    1
-                } else {
-                    MAX_UNSAVED
-                };
-            ring.n_bytes > max_bytes && ring.parts.len() > 1
-        };
-        while let Some(part) = self.parts.front().filter(|part| is_old(self, part)) {
+        while let Some(part) = self.parts.front() {
+            let max_bytes = if part.last <= self.saved {
+                self.max_bytes
+            } else {
+                self.max_bytes * MAX_UNSAVED
+            };
+            if self.n_bytes <= max_bytes || self.parts.len() == 1 {
+                break;
+            }
+
             self.n_bytes -= part.batch.lines().len();
             self.parts.pop_front();
         }
@@ -139,11 +138,12 @@ impl Ring {
         if after == self.sealed {
             return Lookup::Nothing;
         }
+
         let is_here = self.parts.front().is_some_and(|front| front.after <= after);
         let next = self.parts.partition_point(|part| part.last <= after);
-        match self.parts.get(next).filter(|_| is_here) {
-            Some(part) => Lookup::Part(Arc::clone(part)),
-            None => Lookup::NotInMemory,
+        match self.parts.get(next) {
+            Some(part) if is_here => Lookup::Part(Arc::clone(part)),
+            _ => Lookup::NotInMemory,
         }
     }
 
@@ -153,12 +153,14 @@ impl Ring {
             .parts
             .iter()
             .skip_while(|part| part.last <= self.saved.max(after));
+
         let first = parts.next()?;
         let mut chunk = Chunk {
             after: first.after,
             last: first.last,
             lines: first.batch.lines().to_vec(),
         };
+
         for part in parts {
             if chunk.lines.len() + part.batch.lines().len() > MAX_CHUNK_BYTES {
                 break;

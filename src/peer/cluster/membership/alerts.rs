@@ -68,23 +68,32 @@ impl Alerts {
         if self.config.follower_mode {
             return;
         }
+
         let peer = alert
             .metric
             .peer
             .map(|peer| peer.to_string())
             .unwrap_or_default();
         warn!(target: "cluster", "metric alert for {}: Peer: {peer}.", alert.metric.name);
+
         let mut event = Event::alert(&alert.metric);
         if let Some(peer) = alert.metric.peer {
             event = event.of(peer, &self.members.last_ping(&peer).peer_name);
         }
         self.feed.record(event);
+        self.remember(alert);
+    }
+
+    /// Appends an alert to the history. Alerts about trusted and untrusted peers have separate
+    /// limits.
+    fn remember(&self, alert: Alert) {
         let is_untrusted = |alert: &Alert| {
             alert
                 .metric
                 .peer
                 .is_some_and(|peer| !self.consensus.is_trusted(&peer))
         };
+
         let mut alerts = self.history.lock();
         let n_untrusted = alerts.iter().filter(|alert| is_untrusted(alert)).count();
         if !is_untrusted(&alert) {

@@ -121,6 +121,7 @@ impl Connector {
                 })
                 .await;
         };
+
         // A timeout is not an error, because the reconciliation loop connects to the remaining
         // members.
         let _ = tokio::time::timeout(CONNECT_TIMEOUT, connected).await;
@@ -139,36 +140,37 @@ impl Connector {
         let mut attempts = FuturesUnordered::new();
         let mut dialling: BTreeMap<PeerId, (AbortHandle, Instant)> = BTreeMap::new();
         let mut reached: HashSet<PeerId> = HashSet::new();
+
         loop {
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(due_at) => {}
                 Some(_) = attempts.next() => continue,
             }
+
             let connected: HashSet<PeerId> = self.network.connected_peers().into_iter().collect();
             let members = self.consensus.peers().await.unwrap_or_default();
-            let before = std::mem::replace(
-                &mut reached,
-                members
-                    .iter()
-                    .copied()
-                    .filter(|peer| connected.contains(peer))
-                    .collect(),
-            );
+            let connected_members = members
+                .iter()
+                .copied()
+                .filter(|peer| connected.contains(peer));
+            let before = std::mem::replace(&mut reached, connected_members.collect());
             if reached != before {
                 changed_at = Instant::now();
             }
             if !reached.is_subset(&before) {
                 self.connect_daemons.notify_one();
             }
+
             let missing = self.missing(members, &connected);
             let is_settled = missing.is_empty() && changed_at.elapsed() > SETTLED_EVERY;
-            due_at = Instant::now()
-                + if is_settled {
-                    SETTLED_EVERY
-                } else {
-                    RECONCILE_EVERY
-                };
+            let pause = if is_settled {
+                SETTLED_EVERY
+            } else {
+                RECONCILE_EVERY
+            };
+            due_at = Instant::now() + pause;
+
             for (peer, (attempt, since)) in
                 dialling.extract_if(.., |peer, _| !missing.contains(peer))
             {
@@ -194,6 +196,7 @@ impl Connector {
             if connected.len() >= self.low_water().max(1) {
                 return Vec::new();
             }
+
             // A CRDT cluster has no list of members, and a peer that is cut off stops counting as
             // one.
             let mut heard = self.monitor.last_received(PING);
@@ -202,6 +205,7 @@ impl Connector {
             heard.sort_unstable_by_key(|(_, at)| Reverse(*at));
             members = heard.into_iter().map(|(peer, _)| peer).collect();
         }
+
         members.retain(|peer| {
             *peer != self.peer && !connected.contains(peer) && self.consensus.is_trusted(peer)
         });
@@ -215,31 +219,29 @@ impl Connector {
         let last_known = self.network.addrs_of(&[peer]);
         let mut backoff = MIN_BACKOFF;
         let mut has_warned = false;
+
         loop {
             // The addresses must outlast a long partition. Each has a peer ID, so storing it cannot
             // fail.
             if !self.was_removed(peer).await {
-                last_known
-                    .iter()
-                    .for_each(|addr| _ = self.network.learn_addr(addr));
+                for addr in &last_known {
+                    let _ = self.network.learn_addr(addr);
+                }
             }
-            let mut sources = self.network.connected_peers();
-            sources.retain(|source| self.consensus.is_trusted(source));
-            let source = sources
-                .get((base::task::jitter() * sources.len() as f64) as usize)
-                .copied();
-            if let Some(source) = source {
-                // The dial goes ahead even if the other member is slow.
-                let learned = self.learn_addresses(source, |member| *member == peer);
-                let _ = tokio::time::timeout(LEARN_TIMEOUT, learned).await;
-            }
+            self.ask_for_addresses_of(peer).await;
+
             if let Err(cause) = self.network.dial(peer).await
                 && began.elapsed() >= WARN_AFTER
-                && !std::mem::replace(&mut has_warned, true)
+                && !has_warned
             {
+                has_warned = true;
                 let cause = cause.to_string().replace('\n', "");
-                warn!(target: "cluster", "cannot reach member {peer}, and will keep trying: {cause}");
+                warn!(
+                target: "cluster",
+                "cannot reach member {peer}, and will keep trying: {cause}"
+                );
             }
+
             let is_long_offline = began.elapsed() >= LONG_OFFLINE_AFTER;
             tokio::time::sleep(if is_long_offline {
                 LONG_OFFLINE_BACKOFF
@@ -249,6 +251,20 @@ impl Connector {
             .await;
             backoff = MAX_BACKOFF.min(backoff * 2);
         }
+    }
+
+    /// Asks a random trusted peer that is connected for the addresses of `peer`, and stores them.
+    async fn ask_for_addresses_of(&self, peer: PeerId) {
+        let mut sources = self.network.connected_peers();
+        sources.retain(|source| self.consensus.is_trusted(source));
+        let index = (base::task::jitter() * sources.len() as f64) as usize;
+        let Some(&source) = sources.get(index) else {
+            return;
+        };
+
+        // The dial goes ahead even if the other member is slow.
+        let learned = self.learn_addresses(source, |member| *member == peer);
+        let _ = tokio::time::timeout(LEARN_TIMEOUT, learned).await;
     }
 
     /// Returns whether a peer that is being dialled has been removed. The loop notices that only at
@@ -279,6 +295,7 @@ impl Connector {
             .id_of(source)
             .await
             .and_then(|id| id.cluster_peers_addresses);
+
         let is_wanted = |addr: &Multiaddr| {
             multiaddr_peer(addr).is_some_and(|peer| peer != self.peer && wanted(&peer))
         };

@@ -44,6 +44,7 @@ impl GoRecovery {
         if handles.config.follower_mode || handles.consensus.kind() != "crdt" {
             return;
         }
+
         let this = Self {
             consensus: Arc::clone(&handles.consensus),
             network: handles.network.clone(),
@@ -66,22 +67,21 @@ impl GoRecovery {
         let is_go = |peer: &PeerId| {
             self.network.speaks(peer, PROTOCOL) && !self.network.speaks(peer, SNAPSHOT_PROTOCOL)
         };
+
         let mut spent = Duration::ZERO;
-        for peer in self
-            .placement
-            .membership()
-            .live_members()
-            .into_iter()
-            .filter(is_go)
-        {
+        let members = self.placement.membership().live_members();
+        for peer in members.into_iter().filter(is_go) {
             let began = Instant::now();
             match self.recover(peer).await {
                 Ok(0) => spent += began.elapsed(),
                 Ok(n_pins) => {
-                    info!(target: "cluster", "asked the Go peer {peer} to recover {n_pins} lost pins")
+                    info!(
+                    target: "cluster",
+                    "asked the Go peer {peer} to recover {n_pins} lost pins"
+                    );
                 }
                 Err(cause) => {
-                    debug!(target: "cluster", "cannot recover the lost pins of {peer}: {cause}")
+                    debug!(target: "cluster", "cannot recover the lost pins of {peer}: {cause}");
                 }
             }
         }
@@ -94,10 +94,8 @@ impl GoRecovery {
             .members
             .request_list(peer, Call::StatusAll, vec![filter]);
         let mut lost = Vec::new();
-        while let Some(row) = rows
-            .try_next()
-            .await?
-            .filter(|_| lost.len() < MAX_PER_ROUND)
+        while let Some(row) = rows.try_next().await?
+            && lost.len() < MAX_PER_ROUND
         {
             let cid = wire::status::decode(&row, peer)?.cid;
             // A Go peer lists every direct pin as lost. Its own recovery pins those again.
@@ -106,14 +104,11 @@ impl GoRecovery {
             }
         }
         drop(rows);
+
         for cid in &lost {
+            let argument = Writer::one(|out| out.cid(cid));
             self.members
-                .request(
-                    peer,
-                    Call::Recover,
-                    &Writer::one(|out| out.cid(cid)),
-                    Some(REQUEST_TIMEOUT),
-                )
+                .request(peer, Call::Recover, &argument, Some(REQUEST_TIMEOUT))
                 .await?;
             sleep(RECOVER_PAUSE).await;
         }

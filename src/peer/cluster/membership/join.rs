@@ -77,13 +77,14 @@ impl Joiner {
     /// Starts the task that joins through the first address that works. It retries until this peer
     /// has joined a cluster.
     pub(crate) fn join_in_background(self: &Arc<Self>, mut addrs: Vec<Multiaddr>) {
-        addrs
-            .iter()
-            .for_each(|addr| info!(target: "service", "Bootstrapping to {addr}"));
+        for addr in &addrs {
+            info!(target: "service", "Bootstrapping to {addr}");
+        }
         addrs.retain(|addr| multiaddr_peer(addr) != Some(self.peer));
         if addrs.is_empty() {
             return;
         }
+
         let this = Arc::clone(self);
         self.is_trying.store(true, Ordering::Relaxed);
         self.tasks.spawn_until_stopped("join", async move {
@@ -111,40 +112,36 @@ impl Joiner {
     /// Tries the addresses in turn until one works, and returns whether this peer is now a member.
     /// Failures in `logged` are not logged again.
     async fn join_once(self: &Arc<Self>, addrs: &[Multiaddr], logged: &mut Vec<String>) -> bool {
-        let mut has_joined = false;
         // All addresses are remembered, including those that are never tried. `join` reports the
         // unusable ones.
         let peers =
             futures::future::join_all(addrs.iter().map(|addr| self.network.import_addr(addr)))
                 .await;
+
+        let mut has_joined = false;
         for (n, (addr, peer)) in addrs.iter().zip(peers).enumerate() {
-            match self
-                .join(addr)
-                .await
-                .map_err(|cause| format!("bootstrap to {addr} failed: {cause}"))
-            {
-                // A `/dnsaddr` name can stand for this peer itself, which must not end the search.
-                Ok(()) if peer.is_ok_and(|peer| peer == self.peer) => has_joined = true,
-                Ok(()) => {
-                    if n + 1 < addrs.len() {
-                        // If peers start together, this one may not know the others yet.
-                        let connector = Arc::clone(&self.connector);
-                        self.tasks
-                            .spawn_until_stopped("dial bootstrap peers", async move {
-                                connector
-                                    .connect_to_known_peers(connector.low_water())
-                                    .await
-                            });
-                    }
-                    return true;
-                }
-                Err(failure) if logged.len() < MAX_LOGGED && !logged.contains(&failure) => {
+            if let Err(cause) = self.join(addr).await {
+                let failure = format!("bootstrap to {addr} failed: {cause}");
+                if logged.len() < MAX_LOGGED && !logged.contains(&failure) {
                     error!(target: "service", "{failure}");
                     logged.push(failure);
                 }
-                Err(_) => {}
+                continue;
             }
+
+            // A `/dnsaddr` name can stand for this peer itself, which must not end the search.
+            if peer.is_ok_and(|peer| peer == self.peer) {
+                has_joined = true;
+                continue;
+            }
+
+            if n + 1 < addrs.len() {
+                // If peers start together, this one may not know the others yet.
+                self.dial_known_peers_in_background();
+            }
+            return true;
         }
+
         // A CRDT peer always counts itself as a member, so it needs another peer's ping as
         // evidence.
         let is_member = if self.consensus.can_remove() {
@@ -158,6 +155,16 @@ impl Joiner {
         has_joined || is_member
     }
 
+    fn dial_known_peers_in_background(&self) {
+        let connector = Arc::clone(&self.connector);
+        self.tasks
+            .spawn_until_stopped("dial bootstrap peers", async move {
+                connector
+                    .connect_to_known_peers(connector.low_water())
+                    .await;
+            });
+    }
+
     async fn join(self: &Arc<Self>, addr: &Multiaddr) -> Result<()> {
         let peer = self
             .network
@@ -167,6 +174,7 @@ impl Joiner {
         if peer == self.peer {
             return Ok(());
         }
+
         self.connector.connect_to_members_of(peer).await;
         // The contacted member will request this peer's identity, at the address that this
         // connection comes from.
@@ -176,20 +184,23 @@ impl Joiner {
             .await
             .map_err(internal_error)?;
         self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
+
         if self.consensus.can_remove() {
             // A member that joined just before this peer may be needed for the quorum at any
             // moment.
             self.connector.connect_to_members_of(peer).await;
         }
+
         self.publisher.publish_informers().await;
         self.publisher.ping().await;
         self.daemon_connector
             .connect_swarms_after(self.config.monitor_ping_interval.to_std());
         info!(target: "cluster", "{}: joined {peer}'s cluster", self.peer);
+
         let this = Arc::clone(self);
         self.tasks
             .spawn_until_stopped("recover after join", async move {
-                this.pinset_watch.recover_lost_now().await
+                this.pinset_watch.recover_lost_now().await;
             });
         Ok(())
     }

@@ -71,11 +71,13 @@ impl WaitBudget {
         if self.left.is_zero() {
             return None;
         }
+
         let begun = Instant::now();
         let Ok(done) = tokio::time::timeout(self.left, step).await else {
             self.left = Duration::ZERO;
             return None;
         };
+
         // If much more time has passed than the budget allowed, this peer's own client was slow and
         // the future was not being polled. That time is not charged to the member.
         let was_polling = begun.elapsed() < self.left + Duration::from_secs(1);
@@ -174,6 +176,7 @@ impl MemberClient {
     ) -> Replies {
         let arguments = stream::iter(arguments.into_iter().map(Into::into)).boxed();
         let replies = self.rpc.stream(peer, call, arguments);
+
         if !self.consensus.is_trusted(&peer) {
             let n_pins = self
                 .consensus
@@ -182,6 +185,7 @@ impl MemberClient {
                 .map_or(0, |n| usize::try_from(n).unwrap_or(usize::MAX));
             return limit_replies(replies, n_pins.saturating_add(MAX_EXTRA_ROWS));
         }
+
         stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
             let (this, mut replies) = state?;
             let reply = tokio::select! {
@@ -201,6 +205,7 @@ impl MemberClient {
         tokio::time::sleep(REQUEST_TIMEOUT).await;
         let lifetime = self.config.monitor_ping_interval.to_std() * MAX_MISSED_PINGS;
         let lifetime = i64::try_from(lifetime.max(REQUEST_TIMEOUT).as_nanos()).unwrap_or(i64::MAX);
+
         loop {
             let now = Time::now();
             let is_alive = self.monitor.latest_of(PING, peer).is_some_and(|ping| {
@@ -242,6 +247,7 @@ impl MemberClient {
         let Ok(Some(pin)) = self.consensus.pinset().get(cid) else {
             return Vec::new();
         };
+
         let allocations = pin.allocations.unwrap_or_default();
         let holds = |peer: PeerId| {
             peer != self.peer && (allocations.is_empty() || allocations.contains(&peer))
@@ -258,30 +264,13 @@ impl MemberClient {
 
     /// Returns each other online member with its IPFS daemon, and whether the member is trusted.
     pub(crate) fn daemons_by_member(&self) -> Vec<(PeerId, net::Contact, bool)> {
-        let pings = self
-            .monitor
-            .latest_valid(PING)
-            .into_iter()
-            .filter(|ping| ping.peer != Some(self.peer));
-        let contact = |Ping {
-                           ipfs_id,
-                           ipfs_addresses: mut addrs,
-                           ..
-                       }: Ping| {
-            for addr in addrs
-                .iter_mut()
-                .filter(|addr| addr.protocol_stack().last() == Some("p2p"))
-            {
-                addr.pop();
-            }
-            Some(net::Contact {
-                peer: ipfs_id?,
-                addrs,
-            })
-        };
-        let member = |peer, ping| Some((peer, contact(ping)?, self.consensus.is_trusted(&peer)));
+        let pings = self.monitor.latest_valid(PING).into_iter();
         pings
-            .filter_map(|ping| member(ping.peer?, Ping::parse(&ping.value)))
+            .filter_map(|ping| {
+                let member = ping.peer.filter(|peer| *peer != self.peer)?;
+                let daemon = Ping::parse(&ping.value).into_daemon_contact()?;
+                Some((member, daemon, self.consensus.is_trusted(&member)))
+            })
             .collect()
     }
 
@@ -312,6 +301,7 @@ impl Ping {
             ipfs_id: Option<String>,
             ipfs_addresses: Option<Vec<String>>,
         }
+
         let json: Json = serde_json::from_str(value).unwrap_or_default();
         Self {
             peer_name: json.peer_name.unwrap_or_default(),
@@ -323,6 +313,18 @@ impl Ping {
                 .filter_map(|addr| parse_multiaddr(addr).ok())
                 .collect(),
         }
+    }
+
+    /// Returns the daemon's id and its addresses without the `/p2p` suffix, if the id is known.
+    fn into_daemon_contact(self) -> Option<net::Contact> {
+        let peer = self.ipfs_id?;
+        let mut addrs = self.ipfs_addresses;
+        for addr in &mut addrs {
+            if addr.protocol_stack().last() == Some("p2p") {
+                addr.pop();
+            }
+        }
+        Some(net::Contact { peer, addrs })
     }
 }
 

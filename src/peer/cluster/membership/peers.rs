@@ -28,6 +28,16 @@ const MAX_LINKS_BYTES: usize = 64 << 20;
 /// Maximum number of peers that are read from one member's list.
 const MAX_LINKS: usize = 10_000;
 
+/// One member's part of the connection graph.
+struct Connections {
+    peer: PeerId,
+    /// The members that it can reach.
+    links: Result<Vec<Id>, rpc::Error>,
+    daemon: Option<PeerId>,
+    /// The IPFS nodes that its daemon is connected to.
+    swarm: Vec<PeerId>,
+}
+
 /// Describes this peer and the other members, and adds members.
 pub(crate) struct PeerDirectory {
     peer: PeerId,
@@ -72,16 +82,10 @@ impl PeerDirectory {
             .filter(|peer| **peer != self.peer)
             .copied()
             .collect();
-        let addresses = self.network.listen_addrs();
-        let own = libp2p_suffix(self.peer);
+
         Id {
             id: Some(self.peer),
-            addresses: Some(
-                addresses
-                    .into_iter()
-                    .map(|addr| addr.with(own.clone()))
-                    .collect(),
-            ),
+            addresses: Some(self.own_addrs()),
             cluster_peers: members,
             cluster_peers_addresses: Some(self.network.addrs_of(&others)),
             version: VERSION.into(),
@@ -112,6 +116,7 @@ impl PeerDirectory {
                 error!(target: "cluster", "an empty list of peers will be returned: {cause}");
                 Vec::new()
             });
+
             let until = Instant::now() + REQUEST_TIMEOUT;
             let requests = members.into_iter().map(move |peer| {
                 let this = Arc::clone(&this);
@@ -128,6 +133,7 @@ impl PeerDirectory {
         if peer == self.peer {
             return Some(self.id().await);
         }
+
         let mut replies = self
             .rpc
             .stream(peer, Call::IdStream, stream::empty().boxed());
@@ -138,6 +144,7 @@ impl PeerDirectory {
             let _ = replies.next().await;
             Ok(id)
         };
+
         let response = tokio::time::timeout_at(until, requests).await;
         match response.unwrap_or(Err(rpc::Error::Deadline(REQUEST_TIMEOUT))) {
             Ok(id) => Some(Id {
@@ -163,9 +170,11 @@ impl PeerDirectory {
             .await
             .map_err(internal_error)?;
         info!(target: "cluster", "Peer added {peer}");
+
         if peer == self.peer {
             return Ok(self.id().await);
         }
+
         let requests = async {
             let reply = self
                 .members
@@ -177,6 +186,7 @@ impl PeerDirectory {
             error!(target: "cluster", "{cause}");
             internal_error(cause)
         })?;
+
         id.id = Some(peer);
         // The new member's own list of cluster peers may not include this peer yet.
         let members = id.cluster_peers.get_or_insert_default();
@@ -197,91 +207,94 @@ impl PeerDirectory {
             cluster_trust_links: Default::default(),
             cluster_to_ipfs: Default::default(),
         };
+
         let members = self.consensus.peers().await.map_err(internal_error)?;
-        let requests = members.into_iter().map(|peer| async move {
-            let links = self.links_of(peer).await;
-            let own = links
-                .as_ref()
-                .ok()
-                .and_then(|ids| ids.iter().find(|id| id.id == Some(peer)));
-            let daemon = own
-                .filter(|own| own.ipfs.error.is_empty())
-                .and_then(|own| own.ipfs.id);
-            let swarm = match daemon {
-                Some(_) => self.swarm_of(peer).await,
-                None => Vec::new(),
-            };
-            (peer, links, daemon, swarm)
-        });
-        let responses: Vec<_> = stream::iter(requests)
+        let reports: Vec<Connections> = stream::iter(members)
+            .map(|peer| self.connections_of(peer))
             .buffered(MAX_CONCURRENT_REQUESTS)
             .collect()
             .await;
-        for (peer, links, daemon, swarm) in responses {
-            let name = peer.to_string();
-            graph
-                .cluster_trust_links
-                .insert(name.clone(), self.consensus.is_trusted(&peer));
-            let reached = graph.cluster_links.entry(name.clone()).or_default();
-            let ids = match links {
-                Ok(ids) => ids,
-                Err(cause) => {
-                    debug!(target: "cluster", "RPC error reaching cluster peer {peer}: {cause}");
-                    continue;
-                }
-            };
-            let mut peername = String::new();
-            let mut lists_itself = false;
-            for id in ids {
-                if id.id == Some(peer) {
-                    lists_itself = true;
-                    peername = id.peername;
-                } else {
-                    reached.extend(id.id);
-                }
-            }
-            graph.id_to_peername.insert(name.clone(), peername);
-            if !lists_itself {
-                warn!(target: "cluster", "cluster peer {peer} not its own peer.  No ipfs info ");
-            }
-            if let Some(daemon) = daemon {
-                graph.cluster_to_ipfs.insert(name, daemon);
-                graph.ipfs_links.insert(daemon.to_string(), swarm);
-            }
+
+        for connections in reports {
+            self.add_to_graph(&mut graph, connections);
         }
         Ok(graph)
     }
 
+    /// Asks a member for its cluster peers, and then for the swarm peers of its daemon.
+    async fn connections_of(self: &Arc<Self>, peer: PeerId) -> Connections {
+        let links = self.links_of(peer).await;
+        let own = links.iter().flatten().find(|id| id.id == Some(peer));
+        let daemon = own
+            .filter(|own| own.ipfs.error.is_empty())
+            .and_then(|own| own.ipfs.id);
+
+        let swarm = match daemon {
+            Some(_) => self.swarm_of(peer).await,
+            None => Vec::new(),
+        };
+        Connections {
+            peer,
+            links,
+            daemon,
+            swarm,
+        }
+    }
+
+    fn add_to_graph(&self, graph: &mut ConnectGraph, connections: Connections) {
+        let peer = connections.peer;
+        let name = peer.to_string();
+        graph
+            .cluster_trust_links
+            .insert(name.clone(), self.consensus.is_trusted(&peer));
+        let reached = graph.cluster_links.entry(name.clone()).or_default();
+        let ids = match connections.links {
+            Ok(ids) => ids,
+            Err(cause) => {
+                debug!(target: "cluster", "RPC error reaching cluster peer {peer}: {cause}");
+                return;
+            }
+        };
+
+        let mut peername = None;
+        for id in ids {
+            if id.id == Some(peer) {
+                peername = Some(id.peername);
+            } else {
+                reached.extend(id.id);
+            }
+        }
+        if peername.is_none() {
+            warn!(target: "cluster", "cluster peer {peer} not its own peer.  No ipfs info ");
+        }
+        graph
+            .id_to_peername
+            .insert(name.clone(), peername.unwrap_or_default());
+
+        if let Some(daemon) = connections.daemon {
+            graph.cluster_to_ipfs.insert(name, daemon);
+            graph
+                .ipfs_links
+                .insert(daemon.to_string(), connections.swarm);
+        }
+    }
+
     /// Returns the members that `peer` can reach, including itself.
-    async fn links_of(self: &Arc<Self>, peer: PeerId) -> Result<Vec<Id>, String> {
-        let ids: Vec<Id> = if peer == self.peer {
+    async fn links_of(self: &Arc<Self>, peer: PeerId) -> Result<Vec<Id>, rpc::Error> {
+        let mut ids: Vec<Id> = if peer == self.peer {
             self.peers()
                 .filter_map(|id| std::future::ready(id.ok()))
                 .collect()
                 .await
         } else {
             let replies = self.rpc.stream(peer, Call::Peers, stream::empty().boxed());
-            let requests = async {
-                let mut replies = replies.take(MAX_LINKS);
-                let mut ids = Vec::new();
-                let mut n_bytes = 0;
-                while let Some(reply) = replies.next().await {
-                    let reply = reply?;
-                    n_bytes += reply.len();
-                    if n_bytes > MAX_LINKS_BYTES {
-                        return Err(rpc::Error::TooMuch("bytes", MAX_LINKS_BYTES));
-                    }
-                    ids.push(wire::id::decode(&reply)?);
-                }
-                Ok::<_, rpc::Error>(ids)
-            };
-            let late = rpc::Error::Deadline(PEERS_TIMEOUT);
-            let requests = tokio::time::timeout(PEERS_TIMEOUT, requests)
+            tokio::time::timeout(PEERS_TIMEOUT, read_ids(replies))
                 .await
-                .unwrap_or(Err(late));
-            requests.map_err(|cause| cause.to_string())?
+                .unwrap_or(Err(rpc::Error::Deadline(PEERS_TIMEOUT)))?
         };
-        Ok(ids.into_iter().filter(|id| id.error.is_empty()).collect())
+
+        ids.retain(|id| id.error.is_empty());
+        Ok(ids)
     }
 
     /// Returns the swarm peers of a member's IPFS daemon, or an empty list if the request fails.
@@ -289,6 +302,7 @@ impl PeerDirectory {
         if peer == self.peer {
             return self.ipfs.swarm_peers().await.unwrap_or_default();
         }
+
         let reply = self
             .members
             .request(peer, Call::SwarmPeers, NOTHING, Some(REQUEST_TIMEOUT))
@@ -298,6 +312,22 @@ impl PeerDirectory {
             .and_then(|reply| Reader::new(&reply).peers().ok());
         peers.flatten().unwrap_or_default()
     }
+}
+
+/// Reads a member's list of peers, within [`MAX_LINKS`] and [`MAX_LINKS_BYTES`].
+async fn read_ids(replies: rpc::Replies) -> Result<Vec<Id>, rpc::Error> {
+    let mut replies = replies.take(MAX_LINKS);
+    let mut ids = Vec::new();
+    let mut n_bytes = 0;
+    while let Some(reply) = replies.next().await {
+        let reply = reply?;
+        n_bytes += reply.len();
+        if n_bytes > MAX_LINKS_BYTES {
+            return Err(rpc::Error::TooMuch("bytes", MAX_LINKS_BYTES));
+        }
+        ids.push(wire::id::decode(&reply)?);
+    }
+    Ok(ids)
 }
 
 fn libp2p_suffix(peer: cluster_compat::types::PeerId) -> libp2p::multiaddr::Protocol<'static> {

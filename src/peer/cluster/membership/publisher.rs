@@ -91,6 +91,7 @@ impl MetricPublisher {
                 .collect();
             self.daemon_seen.set(id, shown);
         }
+
         let (ipfs_id, ipfs_addresses) = self.daemon_seen.get();
         let value = PingValue {
             peer_name: &self.config.peername,
@@ -103,6 +104,7 @@ impl MetricPublisher {
             .monitor_ping_interval
             .0
             .saturating_mul(i64::from(PINGS_PER_TTL));
+
         self.monitor.publish(Metric {
             name: PING.into(),
             peer: Some(self.peer),
@@ -132,6 +134,7 @@ impl MetricPublisher {
         let Some(mut subscribers) = self.monitor.subscribers() else {
             return;
         };
+
         let this = Arc::clone(self);
         let mut n_before = *subscribers.borrow_and_update();
         self.tasks
@@ -139,12 +142,16 @@ impl MetricPublisher {
                 while subscribers.changed().await.is_ok() {
                     tokio::time::sleep(GREETING_DELAY).await;
                     let n_subscribers = *subscribers.borrow_and_update();
-                    if n_subscribers >= std::mem::replace(&mut n_before, n_subscribers).max(1) {
-                        this.publish_informers().await;
-                        this.ping().await;
-                        tokio::time::sleep(GREETING_PAUSE_PER_PEER * n_subscribers.min(100) as u32)
-                            .await;
+                    let has_new_subscriber = n_subscribers >= n_before.max(1);
+                    n_before = n_subscribers;
+                    if !has_new_subscriber {
+                        continue;
                     }
+
+                    this.publish_informers().await;
+                    this.ping().await;
+                    let pause = GREETING_PAUSE_PER_PEER * n_subscribers.min(100) as u32;
+                    tokio::time::sleep(pause).await;
                 }
             });
     }
@@ -157,6 +164,7 @@ impl MetricPublisher {
             Informer::Tags(_) => "informer tags",
             Informer::PinQueue(_) => "informer pinqueue",
         };
+
         self.tasks.spawn(name, async move {
             loop {
                 let pause = this.publish_informer(&informer).await;
@@ -179,19 +187,22 @@ impl MetricPublisher {
             .filter(|metric| metric.valid)
             .map(|metric| metric.expire - now)
             .min();
+
         let is_drained = self.placement.peers().is_drained(&self.peer);
         for metric in metrics {
-            match is_drained {
+            if is_drained {
                 // A drained peer withdraws its metrics, so that no allocator, including Go's, gives
                 // it new pins.
-                true => self.monitor.withdraw(&metric.name, self.peer),
-                false => self.monitor.publish(Metric {
+                self.monitor.withdraw(&metric.name, self.peer);
+            } else {
+                self.monitor.publish(Metric {
                     peer: Some(self.peer),
                     ..metric
-                }),
+                });
             }
         }
         self.n_publications.send_modify(|n| *n += 1);
+
         match left {
             Some(left) => {
                 Duration::from_nanos(u64::try_from(left / 2).unwrap_or(0)).max(MIN_INFORMER_PAUSE)
@@ -208,6 +219,7 @@ impl MetricPublisher {
         let trigger = self.ipfs.informer_trigger();
         let mut directives = self.placement.directive_changes();
         let stop = self.tasks.token();
+
         self.tasks.spawn("informer trigger", async move {
             loop {
                 tokio::select! {

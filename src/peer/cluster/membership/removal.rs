@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_compat::api::{Error, Result};
 use cluster_compat::config;
-use cluster_compat::types::PeerId;
+use cluster_compat::types::{Cid, PeerId};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
 use net::monitor::Monitor;
@@ -61,31 +61,41 @@ impl PeerRemoval {
     /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes
     /// it. Otherwise only an offline member can be removed, and all peers are told to forget it.
     pub(crate) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
-        if !self.consensus.can_remove() && self.placement.membership().is_missing(&peer) {
-            self.warn_about_last_replicas(peer).await;
-            self.forget_member(&peer).await;
-            // Notify all connected peers, not only the known members, because a member whose ping
-            // is late must also forget the removed peer.
-            let mut live: std::collections::BTreeSet<PeerId> =
-                self.network.connected_peers().into_iter().collect();
-            live.extend(self.consensus.peers().await.map_err(internal_error)?);
-            let others = live.into_iter().filter(|other| *other != self.peer);
-            let requests = stream::iter(others).map(|other| async move {
-                let argument = Writer::one(|out| out.peer(&peer));
-                if let Err(cause) =
-                    self.members.request(other, Call::RmPeer, &argument, Some(REQUEST_TIMEOUT)).await
-                {
-                    // Go peers reject the call, but they do not remember offline members anyway.
-                    debug!(target: "cluster", "cannot remove {peer} from the member list of {other}: {cause}");
-                }
-            });
-            requests
-                .buffer_unordered(MAX_CONCURRENT_REQUESTS)
-                .collect::<()>()
-                .await;
-            return Ok(());
+        if self.consensus.can_remove() || !self.placement.membership().is_missing(&peer) {
+            return self.remove_local(peer).await;
         }
-        self.remove_local(peer).await
+
+        self.warn_about_last_replicas(peer).await;
+        self.forget_member(&peer).await;
+
+        // Notify all connected peers, not only the known members, because a member whose ping is
+        // late must also forget the removed peer.
+        let mut others: std::collections::BTreeSet<PeerId> =
+            self.network.connected_peers().into_iter().collect();
+        others.extend(self.consensus.peers().await.map_err(internal_error)?);
+        others.remove(&self.peer);
+        stream::iter(others)
+            .map(|other| self.notify_removal(other, peer))
+            .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+            .collect::<()>()
+            .await;
+        Ok(())
+    }
+
+    /// Tells `other` to forget the member `peer`.
+    async fn notify_removal(&self, other: PeerId, peer: PeerId) {
+        let argument = Writer::one(|out| out.peer(&peer));
+        let reply = self
+            .members
+            .request(other, Call::RmPeer, &argument, Some(REQUEST_TIMEOUT))
+            .await;
+        if let Err(cause) = reply {
+            // Go peers reject the call, but they do not remember offline members anyway.
+            debug!(
+            target: "cluster",
+            "cannot remove {peer} from the member list of {other}: {cause}"
+            );
+        }
     }
 
     /// Removes a member like [`Self::peer_rm`], but without notifying other peers. This method also
@@ -93,7 +103,10 @@ impl PeerRemoval {
     pub(crate) async fn remove_local(&self, peer: PeerId) -> Result<()> {
         if self.consensus.can_remove() {
             if self.config.disable_repinning {
-                warn!(target: "cluster", "repinning is disabled. Will not re-allocate cids from {peer}");
+                warn!(
+                target: "cluster",
+                "repinning is disabled. Will not re-allocate cids from {peer}"
+                );
             } else {
                 info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");
                 self.placement.peers().evacuate(peer).await;
@@ -103,6 +116,7 @@ impl PeerRemoval {
             self.forget_member(&peer).await;
             return Ok(());
         }
+
         self.consensus.rm_peer(peer).await.map_err(internal_error)?;
         self.placement.peers().forget(peer).await;
         Ok(())
@@ -124,23 +138,13 @@ impl PeerRemoval {
         let counted = only_there.try_fold((0_u64, None), |(n_pins, example), pin| {
             future::ok((n_pins + 1, example.or(Some(pin.cid))))
         });
+
         let (done, finished) = oneshot::channel();
-        self.tasks.spawn_until_stopped("count last replicas", async move {
-            match counted.await {
-                Ok((_, None)) => {}
-                Ok((n_pins, Some(example))) => warn!(
-                    target: "cluster",
-                    "the removed peer {peer} may have the last replica of {n_pins} {}, for \
-                     example {example}; keep its IPFS repository",
-                    if n_pins == 1 { "pin" } else { "pins" }
-                ),
-                Err(cause) => {
-                    warn!(target: "cluster", "cannot check whether the removed peer {peer} has the \
-                        last replica of a pin: {cause}");
-                }
-            }
-            let _ = done.send(());
-        });
+        self.tasks
+            .spawn_until_stopped("count last replicas", async move {
+                log_last_replicas(peer, counted.await);
+                let _ = done.send(());
+            });
         let _ = tokio::time::timeout(COUNT_TIMEOUT, finished).await;
     }
 
@@ -150,6 +154,7 @@ impl PeerRemoval {
         if !membership.is_online(&peer) || membership.members() == [peer] {
             return Ok(());
         }
+
         let mut only_there = self
             .auditor
             .pins_at_risk(peer)
@@ -162,5 +167,23 @@ impl PeerRemoval {
                 pin.cid
             ))),
         }
+    }
+}
+
+/// Logs how many pins may have their last replica on a removed peer. `counted` has their number
+/// and one example.
+fn log_last_replicas(peer: PeerId, counted: Result<(u64, Option<Cid>)>) {
+    match counted {
+        Ok((_, None)) => {}
+        Ok((n_pins, Some(example))) => warn!(
+            target: "cluster",
+            "the removed peer {peer} may have the last replica of {n_pins} {}, for example \
+             {example}; keep its IPFS repository",
+            if n_pins == 1 { "pin" } else { "pins" }
+        ),
+        Err(cause) => warn!(
+            target: "cluster",
+            "cannot check whether the removed peer {peer} has the last replica of a pin: {cause}"
+        ),
     }
 }

@@ -54,19 +54,22 @@ impl Audit {
         } else {
             auditor.placement.membership().missing_peers()
         };
+
         let mut strays = HashMap::<Cid, Vec<PeerId>>::new();
         // Errors are ignored here, because a member that cannot list its pins also appears as
         // failed in the audit rows.
         let mut orphans = auditor.orphans.orphans_of_members(Wanted::default(), false);
-        while let Some(orphan) = orphans.next().await.filter(|_| strays.len() < MAX_STRAYS) {
+        while let Some(orphan) = orphans.next().await
+            && strays.len() < MAX_STRAYS
+        {
             if let Ok(orphan) = orphan
-                && let Some(cid) = orphan
-                    .cid
-                    .filter(|cid| matches!(auditor.reader.get_local(cid), Ok(Some(_))))
+                && let Some(cid) = orphan.cid
+                && matches!(auditor.reader.get_local(&cid), Ok(Some(_)))
             {
                 strays.entry(cid).or_default().push(orphan.peer);
             }
         }
+
         Self {
             now: auditor.placement.slowest_clock(),
             auditor,
@@ -84,55 +87,59 @@ impl Audit {
             self.sharded.lock().push(pin);
             return None;
         }
-        for peer in self
-            .strays
-            .get(&pin.cid)
-            .into_iter()
-            .flatten()
-            .filter(|peer| pin.is_remote(peer))
-        {
-            if let Some(mut short) = info
-                .peer_map
-                .get(&peer.to_string())
-                .filter(|short| short.retained.is_none())
-                .cloned()
+
+        self.mark_strays_pinned(&pin, &mut info);
+        if auditor.config.follower_mode {
+            keep_own_replica(&mut pin, auditor.peer);
+        }
+
+        let mut row = AuditRow::compose(&pin, &info, &self.missing, self.now);
+        if row.held > 0 && !auditor.config.follower_mode {
+            self.discount_unconfirmed(&mut row, &pin, &info);
+        }
+        for peer in row.peers.iter_mut().filter(|peer| peer.peername.is_empty()) {
+            peer.peername = auditor.members.last_ping(&peer.peer).peer_name;
+        }
+
+        let peers = pin.allocations.as_deref().unwrap_or_default();
+        row.shared_zone = peers.len() > 1
+            && peers.len() as u64 <= row.max
+            && auditor
+                .placement
+                .view()
+                .better_spread(&pin.cid, peers)
+                .is_some();
+        Some(row)
+    }
+
+    /// Shows a pin as pinned on the peers whose daemons pin it although it is not allocated to
+    /// them, unless they retain it on purpose.
+    fn mark_strays_pinned(&self, pin: &Pin, info: &mut GlobalPinInfo) {
+        let Some(peers) = self.strays.get(&pin.cid) else {
+            return;
+        };
+
+        for peer in peers.iter().filter(|peer| pin.is_remote(peer)) {
+            if let Some(short) = info.peer_map.get(&peer.to_string())
+                && short.retained.is_none()
             {
+                let mut short = short.clone();
                 short.status = TrackerStatus::PINNED;
                 info.add_view(peer, short);
             }
         }
-        if auditor.config.follower_mode {
-            keep_own_replica(&mut pin, auditor.peer);
-        }
-        let mut row = AuditRow::compose(&pin, &info, &self.missing, self.now);
-        // The statuses alone would count the word of untrusted peers.
-        if row.held > 0 && !auditor.config.follower_mode {
-            let count = auditor.placement.count_listed(&pin, &info);
-            for peer in count
-                .lacking
-                .into_iter()
-                .filter(|peer| peer.status == TrackerStatus::PINNED)
-            {
+    }
+
+    /// Removes from a row the replicas that are reported as pinned but do not count. The statuses
+    /// alone would count the word of untrusted peers.
+    fn discount_unconfirmed(&self, row: &mut AuditRow, pin: &Pin, info: &GlobalPinInfo) {
+        for peer in self.auditor.placement.count_listed(pin, info).lacking {
+            if peer.status == TrackerStatus::PINNED {
                 row.held = row.held.saturating_sub(1);
                 row.missing = row.max.min(row.missing + 1);
                 row.peers.push(peer);
             }
         }
-        for peer in row.peers.iter_mut().filter(|peer| peer.peername.is_empty()) {
-            peer.peername = self.auditor.members.last_ping(&peer.peer).peer_name;
-        }
-        let peers = pin
-            .allocations
-            .as_deref()
-            .filter(|peers| peers.len() > 1 && peers.len() as u64 <= row.max);
-        row.shared_zone = peers.is_some_and(|peers| {
-            auditor
-                .placement
-                .view()
-                .better_spread(&pin.cid, peers)
-                .is_some()
-        });
-        Some(row)
     }
 
     /// Builds the audit row of a sharded pin, which is only as well replicated as its least
@@ -149,6 +156,7 @@ impl Audit {
             .unwrap_or(0)
             .max(min);
         let missing = count.wanted.max(min).saturating_sub(count.confirmed);
+
         AuditRow {
             min,
             max,
@@ -205,6 +213,7 @@ impl Auditor {
         if let Err(cause) = self.sync.require() {
             return stream::iter([Err(cause)]).boxed();
         }
+
         let rows = stream::once(Audit::begin(Arc::clone(self))).flat_map(|audit| {
             let audit = Arc::new(audit);
             let pins = audit.auditor.pins_with_statuses();
@@ -240,20 +249,18 @@ impl Auditor {
         let infos = self
             .statuses
             .gather_lists(own.boxed(), Call::StatusAll, vec![filter]);
+
         let auditor = Arc::clone(self);
         let budget = Arc::new(Mutex::new(WaitBudget::new(TIME_PER_DIRECT_PIN)));
         let with_pin = move |mut info: GlobalPinInfo| {
             let auditor = Arc::clone(&auditor);
             let budget = Arc::clone(&budget);
             async move {
-                let Some(pin) = info
-                    .cid
-                    .map(|cid| auditor.reader.get_local(&cid))
-                    .transpose()?
-                    .flatten()
-                else {
+                let Some(cid) = info.cid else { return Ok(None) };
+                let Some(pin) = auditor.reader.get_local(&cid)? else {
                     return Ok(None);
                 };
+
                 if pin.max_depth == 0 {
                     let mut left = *budget.lock();
                     auditor
@@ -264,6 +271,7 @@ impl Auditor {
                 Ok(Some((pin, info)))
             }
         };
+
         let end =
             stream::once(async move { failure.get().map(|cause| Err(Error::internal(cause))) });
         infos
@@ -285,6 +293,7 @@ impl Auditor {
             .iter()
             .filter(|(_, short)| short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED);
         let peers: Vec<PeerId> = lost.filter_map(|(id, _)| parse_peer_id(id).ok()).collect();
+
         for peer in peers.into_iter().filter(|peer| *peer != self.peer) {
             let row = self.statuses.request_row(peer, Call::Status, cid);
             let row = if self.consensus.is_trusted(&peer) {
@@ -303,9 +312,8 @@ impl Auditor {
         let auditor = Arc::clone(self);
         let pins = async move {
             refuse_follower(&auditor.config)?;
-            Ok::<_, Error>(
-                auditor.pins_at_risk(auditor.placement.peers().known_member(&peer).await?),
-            )
+            let peer = auditor.placement.peers().known_member(&peer).await?;
+            Ok::<_, Error>(auditor.pins_at_risk(peer))
         };
         stream::once(pins).try_flatten().boxed()
     }

@@ -74,6 +74,7 @@ impl Diagnostics {
     pub(crate) async fn local_report(&self, cid: &Cid) -> Known {
         let row = self.tracker.status(cid).await;
         let status = row.short.status;
+
         let held = match status {
             TrackerStatus::PINNED => Some(true),
             TrackerStatus::UNEXPECTEDLY_UNPINNED => Some(false),
@@ -86,6 +87,7 @@ impl Diagnostics {
             }
             _ => None,
         };
+
         let next_try = match status {
             TrackerStatus::UNEXPECTEDLY_UNPINNED => self.pinset_watch.next_recover_at(),
             TrackerStatus::PIN_ERROR | TrackerStatus::UNPIN_ERROR => self
@@ -94,6 +96,7 @@ impl Diagnostics {
                 .and_then(|failure| failure.next_at),
             _ => None,
         };
+
         let blocks = self.tracker.n_blocks(cid);
         Known {
             row,
@@ -107,30 +110,30 @@ impl Diagnostics {
     /// Requests a member's report about a CID. A Go peer can only provide the pin status.
     async fn request_report(&self, peer: PeerId, cid: &Cid) -> Result<Known, String> {
         let argument = Writer::one(|out| out.cid(cid));
-        match self
-            .members
-            .request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT))
-            .await
-        {
-            Ok(reply) => wire::why::decode(&reply, peer).map_err(|cause| cause.to_string()),
-            Err(rpc::Error::Server(_)) => {
-                let reply = self
-                    .members
-                    .request(peer, Call::Status, &argument, Some(REQUEST_TIMEOUT))
-                    .await;
-                let row = wire::status::decode(&reply.map_err(|cause| cause.to_string())?, peer);
-                let row = row.map_err(|cause| cause.to_string())?;
-                let held = (row.short.status == TrackerStatus::PINNED).then_some(true);
-                Ok(Known {
-                    row,
-                    next_try: None,
-                    held,
-                    blocks: None,
-                    choice: None,
-                })
+        let request = |call| {
+            self.members
+                .request(peer, call, &argument, Some(REQUEST_TIMEOUT))
+        };
+        match request(Call::Why).await {
+            Ok(reply) => {
+                return wire::why::decode(&reply, peer).map_err(|cause| cause.to_string());
             }
-            Err(cause) => Err(cause.to_string()),
+            Err(rpc::Error::Server(_)) => {}
+            Err(cause) => return Err(cause.to_string()),
         }
+
+        let reply = request(Call::Status)
+            .await
+            .map_err(|cause| cause.to_string())?;
+        let row = wire::status::decode(&reply, peer).map_err(|cause| cause.to_string())?;
+        let held = (row.short.status == TrackerStatus::PINNED).then_some(true);
+        Ok(Known {
+            row,
+            next_try: None,
+            held,
+            blocks: None,
+            choice: None,
+        })
     }
 
     /// Collects the reports of several peers about a CID.
@@ -166,31 +169,31 @@ impl Diagnostics {
         &self,
         cid: Cid,
     ) -> Result<Vec<(Fetching, Option<u64>)>> {
-        let responses =
-            stream::iter(self.members.visible_members().await?).map(|peer| async move {
-                if peer == self.peer {
-                    return Some((
-                        Fetching {
-                            peer,
-                            blocks: self.tracker.n_blocks(&cid)?,
-                        },
-                        self.ipfs.fetched_bytes(&cid),
-                    ));
-                }
-                let argument = Writer::one(|out| out.cid(&cid));
-                let reply = self
-                    .members
-                    .request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT))
-                    .await
-                    .ok()?;
-                let blocks = wire::why::decode(&reply, peer).ok()?.blocks?;
-                Some((
-                    Fetching { peer, blocks },
-                    wire::why::decode_bytes(&reply).ok()?,
-                ))
-            });
-        let responses: Vec<_> = responses.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+        let responses: Vec<_> = stream::iter(self.members.visible_members().await?)
+            .map(|peer| self.progress_of(peer, cid))
+            .buffered(MAX_CONCURRENT_REQUESTS)
+            .collect()
+            .await;
         Ok(responses.into_iter().flatten().collect())
+    }
+
+    /// Returns the blocks and the bytes that a member has fetched, if it is fetching `cid`.
+    async fn progress_of(&self, peer: PeerId, cid: Cid) -> Option<(Fetching, Option<u64>)> {
+        if peer == self.peer {
+            let blocks = self.tracker.n_blocks(&cid)?;
+            return Some((Fetching { peer, blocks }, self.ipfs.fetched_bytes(&cid)));
+        }
+
+        let argument = Writer::one(|out| out.cid(&cid));
+        let reply = self
+            .members
+            .request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT))
+            .await
+            .ok()?;
+
+        let blocks = wire::why::decode(&reply, peer).ok()?.blocks?;
+        let n_bytes = wire::why::decode_bytes(&reply).ok()?;
+        Some((Fetching { peer, blocks }, n_bytes))
     }
 
     /// Explains the state of a CID by querying every member, and every allocated peer that is no
@@ -199,25 +202,12 @@ impl Diagnostics {
         let pin = self.reader.get_local(&cid)?;
         let members = self.members.visible_members().await?;
         let mut queried = members.clone();
-        let allocated = match &pin {
-            // Such a pin is also allocated to the members that are offline.
-            Some(pin)
-                if pin.is_pin_everywhere()
-                    && pin.pin_type != PinType::Meta
-                    && !self.is_follower =>
-            {
-                self.placement
-                    .membership()
-                    .missing_peers()
-                    .iter()
-                    .map(|offline| offline.id)
-                    .collect()
-            }
-            Some(pin) => pin.allocations.clone().unwrap_or_default(),
-            None => Vec::<PeerId>::new(),
-        };
-        queried.extend(allocated.into_iter().filter(|peer| !members.contains(peer)));
+        if let Some(pin) = &pin {
+            let allocated = self.allocated_besides_members(pin);
+            queried.extend(allocated.into_iter().filter(|peer| !members.contains(peer)));
+        }
         let mut responses = self.collect_reports(queried, &cid).await;
+
         let choices = responses
             .iter_mut()
             .filter_map(|(_, report)| report.as_mut().ok()?.choice.take());
@@ -226,6 +216,7 @@ impl Diagnostics {
             self.peer_row(peer, report, pin.as_ref(), members.contains(&peer))
         });
         let peers = peers.collect();
+
         let metrics = self
             .allocate_by
             .iter()
@@ -237,6 +228,17 @@ impl Diagnostics {
             choice,
             metrics: metrics.collect(),
         })
+    }
+
+    /// Returns the peers that a pin is allocated to and that may be missing from the list of
+    /// members: its allocations, or the offline members if it is pinned everywhere.
+    fn allocated_besides_members(&self, pin: &Pin) -> Vec<PeerId> {
+        if pin.is_pin_everywhere() && pin.pin_type != PinType::Meta && !self.is_follower {
+            let offline = self.placement.membership().missing_peers();
+            offline.iter().map(|member| member.id).collect()
+        } else {
+            pin.allocations.clone().unwrap_or_default()
+        }
     }
 
     fn peer_row(
@@ -255,6 +257,7 @@ impl Diagnostics {
                 None,
             ),
         };
+
         let last_seen = self
             .monitor
             .latest_of(PING, &peer)
@@ -298,6 +301,7 @@ impl Diagnostics {
                 Ok(members) => members,
                 Err(cause) => return stream::iter([Err(cause)]).boxed(),
             };
+
             let request = move |peer| {
                 let this = Arc::clone(&this);
                 async move { Ok(this.activity_of(peer).await) }
@@ -322,20 +326,21 @@ impl Diagnostics {
         if peer == self.peer {
             return self.tracker.activity().await;
         }
+
         let name = self.placement.membership().name_of(&peer);
-        let read = |reply: bytes::Bytes| wire::activity::decode(&reply, peer, name.clone());
-        match self
+        let reply = self
             .members
             .request(peer, Call::Activity, NOTHING, Some(REQUEST_TIMEOUT))
-            .await
-        {
-            Ok(reply) => {
-                read(reply).unwrap_or_else(|cause| Activity::silent(peer, name, cause.to_string()))
-            }
-            Err(rpc::Error::Server(_)) => {
-                Activity::silent(peer, name, UNSUPPORTED_BY_GO_PEER.into())
-            }
-            Err(cause) => Activity::silent(peer, name, cause.to_string()),
-        }
+            .await;
+
+        let reason = match reply {
+            Ok(reply) => match wire::activity::decode(&reply, peer, name.clone()) {
+                Ok(activity) => return activity,
+                Err(cause) => cause.to_string(),
+            },
+            Err(rpc::Error::Server(_)) => UNSUPPORTED_BY_GO_PEER.into(),
+            Err(cause) => cause.to_string(),
+        };
+        Activity::silent(peer, name, reason)
     }
 }

@@ -64,17 +64,16 @@ pub(crate) fn merge_rows(
         let rows = rows.scan((), |(), row| std::future::ready(row.ok()));
         return rows.map(PinInfo::into_global).boxed();
     }
+
     let emits_early = members.len() <= MAX_TRACKED_MEMBERS;
+    let active = if emits_early {
+        (0..members.len()).fold(0, |bits, index| bits | 1 << index)
+    } else {
+        0
+    };
     let merge = Merge {
         own,
-        active: if emits_early {
-            members
-                .iter()
-                .enumerate()
-                .fold(0, |bits, (index, _)| bits | 1 << index)
-        } else {
-            0
-        },
+        active,
         n_active: members.len(),
         n_own_rows: 0,
         n_excess_bytes: 0,
@@ -93,6 +92,7 @@ pub(crate) fn merge_rows(
         finished: VecDeque::new(),
         row_of,
     };
+
     stream::unfold(merge, |mut merge| async move {
         Some((merge.next().await?, merge))
     })
@@ -153,11 +153,13 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         let is_full =
             self.unfinished.len() > MAX_UNFINISHED || self.n_excess_bytes > MAX_EXCESS_BYTES;
         let lagging = if is_full { self.lagging() } else { u128::MAX };
+
         let mut progress = Poll::Pending;
         for index in 0..self.members.len() {
             if lagging >> (index % MAX_TRACKED_MEMBERS) & 1 == 0 {
                 continue;
             }
+
             let mut n_excess_bytes = 0;
             for _ in 0..ROWS_PER_TURN {
                 let Some(rows) = &mut self.members[index].rows else {
@@ -169,6 +171,7 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
                     Poll::Ready(Some(Err(ended))) => self.on_end(index, Some(ended)),
                     Poll::Ready(None) => self.on_end(index, None),
                 }
+
                 progress = Poll::Ready(());
                 if n_excess_bytes > MAX_EXCESS_BYTES {
                     break;
@@ -197,13 +200,20 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         if self.members[index].peer == self.own {
             self.n_own_rows += 1;
         }
+
         let max = MAX_ROWS.max(self.n_own_rows.saturating_mul(2));
         if self.members[index].n_rows > max {
             let error = format!("a list of more than {max} rows");
-            error!(target: "cluster", "{}: error in broadcast response from {}: {error}", self.own, self.members[index].peer);
+            error!(
+            target: "cluster",
+            "{}: error in broadcast response from {}: {error}",
+            self.own,
+            self.members[index].peer
+            );
             self.on_end(index, Some(RowError::Failed(error)));
             return 0;
         }
+
         let cid = row.cid;
         let entry = self.unfinished.entry(cid).or_insert_with(|| {
             self.oldest.push_back(cid);
@@ -221,6 +231,7 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
             entry.n_excess_bytes = entry.info.excess_bytes();
             self.n_excess_bytes += entry.n_excess_bytes;
         }
+
         let n_excess_bytes = entry.n_excess_bytes;
         if self.emits_early && entry.sent_by & self.active == self.active {
             self.finish(&cid);
@@ -237,9 +248,11 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         if let Some(RowError::Failed(error)) = ended {
             self.failed.push((index, self.members[index].peer, error));
         }
+
         if !self.emits_early && self.n_active > 0 {
             return;
         }
+
         let complete = self
             .unfinished
             .iter()
@@ -260,10 +273,12 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         else {
             return;
         };
+
         self.n_excess_bytes -= n_excess_bytes;
         if self.oldest.front() == Some(cid) {
             self.oldest.pop_front();
         }
+
         for (index, peer, error) in &self.failed {
             let has_sent = if self.emits_early {
                 sent_by >> index & 1 == 1

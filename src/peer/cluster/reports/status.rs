@@ -145,19 +145,11 @@ impl StatusQueries {
         } else {
             pin.allocations.clone().unwrap_or_default()
         };
-        // The CID and the name are initialized from the pinset, so they are set even if no member
-        // returns a row.
-        let mut global = GlobalPinInfo {
-            cid: Some(pin.cid),
-            name: pin.options.name.clone(),
-            ..Default::default()
-        };
-        let remote = members.iter().filter(|peer| !queried.contains(peer));
-        let remote = future::join_all(
-            remote
-                .map(|peer| self.remote_row(pin, *peer))
-                .collect::<Vec<_>>(),
-        );
+
+        let unallocated = members.iter().filter(|peer| !queried.contains(peer));
+        let remote_rows: Vec<_> = unallocated
+            .map(|peer| self.remote_row(pin, *peer))
+            .collect();
         let others: Vec<PeerId> = queried
             .iter()
             .filter(|peer| **peer != self.peer)
@@ -169,28 +161,48 @@ impl StatusQueries {
             .collect::<Vec<_>>();
         let own = async {
             if queried.contains(&self.peer) {
-                Some(own.await.map_err(|cause| cause.message))
+                Some(own.await.map_err(|cause| RowError::Failed(cause.message)))
             } else {
                 None
             }
         };
-        let (mut responses, own, remote) = tokio::join!(others, own, remote);
-        remote.into_iter().for_each(|row| global.add(row));
+        let (mut responses, own, remote_rows) =
+            tokio::join!(others, own, future::join_all(remote_rows));
+
         // The merged status takes the pin's fields from the row that is added last, so add the rows
         // in allocation order, as the Go implementation does.
-        let position_of =
-            |peer: &PeerId| queried.iter().position(|queried_peer| queried_peer == peer);
         if let Some(own) = own {
-            responses.push((self.peer, own.map_err(RowError::Failed)));
+            responses.push((self.peer, own));
         }
-        responses.sort_by_key(|(peer, _)| position_of(peer));
+        responses.sort_by_key(|(peer, _)| queried.iter().position(|other| other == peer));
+        Ok(self.merge_responses(pin, remote_rows, responses))
+    }
+
+    /// Merges the rows of the unallocated members and the responses of the allocated ones, in that
+    /// order. A failure becomes a `cluster_error` row.
+    fn merge_responses(
+        &self,
+        pin: &Pin,
+        remote_rows: Vec<PinInfo>,
+        responses: Vec<(PeerId, Result<PinInfo, RowError>)>,
+    ) -> GlobalPinInfo {
+        // The CID and the name are initialized from the pinset, so they are set even if no member
+        // returns a row.
+        let mut global = GlobalPinInfo {
+            cid: Some(pin.cid),
+            name: pin.options.name.clone(),
+            ..Default::default()
+        };
+        for row in remote_rows {
+            global.add(row);
+        }
+
         for (peer, response) in responses {
             match response {
                 Ok(row) => global.add(row),
                 Err(RowError::Refused) => {}
                 Err(RowError::Failed(cause)) => {
-                    let own = self.peer;
-                    error!(target: "cluster", "{own}: error in broadcast response from {peer}: {cause}");
+                    log_broadcast_error(self.peer, peer, &cause);
                     global.add(self.placeholder_row(
                         pin,
                         &peer,
@@ -200,7 +212,7 @@ impl StatusQueries {
                 }
             }
         }
-        Ok(global)
+        global
     }
 
     /// Builds a pin's status row for a member that the pin is not allocated to. The member is
@@ -211,15 +223,11 @@ impl StatusQueries {
         if peer == self.peer {
             row.short.retained = self.tracker.retained(&pin.cid);
         } else if self.placement.retains_replicas(&peer) {
-            let own = tokio::time::timeout(
-                RETAINED_TIMEOUT,
-                self.request_row(peer, Call::Status, &pin.cid),
-            )
-            .await;
-            row.short.retained = own
-                .ok()
-                .and_then(Result::ok)
-                .and_then(|own| own.short.retained);
+            let request = self.request_row(peer, Call::Status, &pin.cid);
+            row.short.retained = match tokio::time::timeout(RETAINED_TIMEOUT, request).await {
+                Ok(Ok(reported)) => reported.short.retained,
+                _ => None,
+            };
         }
         row
     }
@@ -252,6 +260,7 @@ impl StatusQueries {
         let own: Rows = own
             .map(|item| item.map_err(|cause| RowError::Failed(cause.to_string())))
             .boxed();
+
         let list = async move {
             let members = match this.members.visible_members().await {
                 Ok(members) => members,
@@ -262,6 +271,7 @@ impl StatusQueries {
                 let rows = this.request_rows(peer, call, arguments.clone());
                 lists.push((peer, log_failure(me, peer, rows)));
             }
+
             let placeholder_row = move |peer: &PeerId, cause| {
                 this.placeholder_status(peer, TrackerStatus::CLUSTER_ERROR, cause)
             };
@@ -276,20 +286,24 @@ impl StatusQueries {
         stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
             let (this, mut replies) = state?;
             loop {
-                let reply = replies.next().await?;
-                return match reply.map(|reply| (wire::status::decode(&reply, peer), reply.len())) {
-                    Ok((Ok(row), n_bytes)) if this.is_oversized(&row, n_bytes) => {
-                        let error = format!(
-                            "a row of {n_bytes} bytes exceeds its pin by more than {MAX_ROW_BYTES}"
-                        );
-                        Some((Err(RowError::Failed(error)), None))
-                    }
-                    Ok((Ok(row), _)) => Some((Ok(row), Some((this, replies)))),
-                    // A pin status without a CID is skipped.
-                    Ok((Err(wire::Error::RowWithoutCid), _)) => continue,
-                    Ok((Err(cause), _)) => Some((Err(RowError::Failed(cause.to_string())), None)),
-                    Err(cause) => Some((Err(to_row_error(cause)), None)),
+                let reply = match replies.next().await? {
+                    Ok(reply) => reply,
+                    Err(cause) => return Some((Err(to_row_error(cause)), None)),
                 };
+
+                let n_bytes = reply.len();
+                let error = match wire::status::decode(&reply, peer) {
+                    Ok(row) if this.is_oversized(&row, n_bytes) => {
+                        format!(
+                            "a row of {n_bytes} bytes exceeds its pin by more than {MAX_ROW_BYTES}"
+                        )
+                    }
+                    Ok(row) => return Some((Ok(row), Some((this, replies)))),
+                    // A pin status without a CID is skipped.
+                    Err(wire::Error::RowWithoutCid) => continue,
+                    Err(cause) => cause.to_string(),
+                };
+                return Some((Err(RowError::Failed(error)), None));
             }
         })
         .boxed()
@@ -298,16 +312,15 @@ impl StatusQueries {
     /// Whether an untrusted member's row is much larger than its pin. Such rows are rejected,
     /// because rows are buffered in memory until the other members' rows arrive.
     fn is_oversized(&self, row: &PinInfo, n_bytes: usize) -> bool {
-        let pin_bytes = || {
-            self.reader
-                .get_local(&row.cid)
-                .ok()
-                .flatten()
-                .map_or(0, |pin| wire::pin::encode(&pin).len())
+        if n_bytes <= MAX_ROW_BYTES || self.consensus.is_trusted(&row.peer) {
+            return false;
+        }
+
+        let pin_bytes = match self.reader.get_local(&row.cid) {
+            Ok(Some(pin)) => wire::pin::encode(&pin).len(),
+            _ => 0,
         };
-        n_bytes > MAX_ROW_BYTES
-            && !self.consensus.is_trusted(&row.peer)
-            && n_bytes > MAX_ROW_BYTES + pin_bytes()
+        n_bytes > MAX_ROW_BYTES + pin_bytes
     }
 
     /// Builds the status of a CID that is not in the pinset. Every member is reported as `unpinned`
@@ -417,6 +430,7 @@ impl StatusQueries {
                     "{other} is not a member of the cluster"
                 )));
             }
+
             let Some(cids) = this.candidate_cids(other).await? else {
                 let me = this.peer.to_string();
                 let other = other.to_string();
@@ -425,16 +439,13 @@ impl StatusQueries {
                     .try_filter(move |info| future::ready(!info.agree(&me, &other)))
                     .boxed());
             };
+
             let infos = stream::iter(cids).map(move |cid| {
                 let this = Arc::clone(&this);
                 async move { this.if_differing(cid, other).await }
             });
-            Ok::<_, Error>(
-                infos
-                    .buffered(MAX_CONCURRENT)
-                    .try_filter_map(future::ok)
-                    .boxed(),
-            )
+            let infos = infos.buffered(MAX_CONCURRENT).try_filter_map(future::ok);
+            Ok::<_, Error>(infos.boxed())
         };
         stream::once(infos).try_flatten().boxed()
     }
@@ -452,11 +463,13 @@ impl StatusQueries {
         let Some(differing) = differing else {
             return Ok(None);
         };
+
         let mut cids: BTreeSet<Cid> = differing.into_iter().collect();
         let mut own = self.tracker.status_all(PENDING_OR_FAILED);
         while let Some(info) = own.next().await {
             cids.insert(info.map_err(internal_error)?.cid);
         }
+
         let mut theirs = self.request_rows(
             other,
             Call::StatusAll,
@@ -483,6 +496,7 @@ impl StatusQueries {
             RowError::Refused => Error::internal(format!("{other} does not respond to this peer")),
             RowError::Failed(cause) => Error::internal(format!("{other}: {cause}")),
         })?;
+
         let mut info = GlobalPinInfo::default();
         // The merged status takes the pin's fields from the row that is added last. The order
         // matters because one of the two peers may not know the pin.
@@ -491,8 +505,14 @@ impl StatusQueries {
         } else {
             [theirs, own]
         };
-        rows.into_iter().for_each(|row| info.add(row));
-        Ok((!info.agree(&self.peer.to_string(), &other.to_string())).then_some(info))
+        for row in rows {
+            info.add(row);
+        }
+
+        if info.agree(&self.peer.to_string(), &other.to_string()) {
+            return Ok(None);
+        }
+        Ok(Some(info))
     }
 }
 
@@ -510,8 +530,12 @@ fn log_failure(me: PeerId, peer: PeerId, lists: Rows) -> Rows {
     lists
         .inspect(move |item| {
             if let Err(RowError::Failed(cause)) = item {
-                error!(target: "cluster", "{me}: error in broadcast response from {peer}: {cause}");
+                log_broadcast_error(me, peer, cause);
             }
         })
         .boxed()
+}
+
+fn log_broadcast_error(me: PeerId, peer: PeerId, cause: &str) {
+    error!(target: "cluster", "{me}: error in broadcast response from {peer}: {cause}");
 }
