@@ -78,6 +78,7 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
     if min < 0 && max < 0 {
         return Ok(Vec::new());
     }
+
     let groups = Groups::of(args);
     let n_current = i64::try_from(groups.current.len()).unwrap_or(i64::MAX);
     let needed = min - n_current;
@@ -85,20 +86,12 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
     debug!(target: "cluster", cid = %args.cid, n_current, needed, wanted, "allocating");
 
     if wanted < 0 {
-        let n_kept = usize::try_from(max).unwrap_or(0);
-        let zones = zones(args);
-        let (complete, others) = in_tie_break_order(&groups.current)
-            .into_iter()
-            .partition(|peer| args.complete.contains(peer));
-        let mut kept = spread(complete, &[], n_kept, |peer| &zones[peer]);
-        kept.extend(spread(others, &kept, n_kept - kept.len(), |peer| {
-            &zones[peer]
-        }));
-        return Ok(kept);
+        return Ok(drop_surplus(args, &groups.current));
     }
     if needed <= 0 {
         return Ok(args.current.to_vec());
     }
+
     let available: Vec<PeerId> = groups
         .preferred
         .keys()
@@ -108,31 +101,44 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
     if i64::try_from(available.len()).unwrap_or(i64::MAX) < needed {
         return Err(not_enough(args.cid, needed, wanted, &available));
     }
+
     let mut ordered = order(args.metrics, &groups.preferred);
     ordered.extend(order(args.metrics, &groups.candidates));
     if i64::try_from(ordered.len()).unwrap_or(i64::MAX) < needed {
         return Err(not_enough(args.cid, needed, wanted, &ordered));
     }
+
     let n_new = usize::try_from(wanted).unwrap_or(0).min(ordered.len());
     if groups.current.is_empty() {
         ordered.truncate(n_new);
         return Ok(ordered);
     }
-    let zones: _ = zones(args);
+
+    let zones = zones(args);
     let mut chosen: Vec<PeerId> = groups.current.into_keys().collect();
     let n_wanted = chosen.len() + n_new;
     let (preferred, others) = ordered
         .into_iter()
         .partition(|peer| groups.preferred.contains_key(peer));
     for candidates in [preferred, others] {
-        chosen.extend(spread(
-            candidates,
-            &chosen,
-            n_wanted - chosen.len(),
-            |peer| &zones[peer],
-        ));
+        let n_missing = n_wanted - chosen.len();
+        chosen.extend(spread(candidates, &chosen, n_missing, |peer| &zones[peer]));
     }
     Ok(chosen)
+}
+
+/// Returns the `args.max` current peers that keep their replicas, preferring complete ones.
+fn drop_surplus(args: &AllocateArgs<'_>, current: &Peers) -> Vec<PeerId> {
+    let n_kept = usize::try_from(args.max).unwrap_or(0);
+    let zones = zones(args);
+    let (complete, others) = in_tie_break_order(current)
+        .into_iter()
+        .partition(|peer| args.complete.contains(peer));
+
+    let mut kept = spread(complete, &[], n_kept, |peer| &zones[peer]);
+    let n_missing = n_kept - kept.len();
+    kept.extend(spread(others, &kept, n_missing, |peer| &zones[peer]));
+    kept
 }
 
 /// The failure domain of a peer: the values of its partitionable metrics (its tags), from the
@@ -145,7 +151,9 @@ pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<
     let mut counts = vec![0; zone.len()];
     for other in others {
         let n_shared = zone.iter().zip(other).take_while(|(a, b)| a == b).count();
-        counts[..n_shared].iter_mut().for_each(|count| *count += 1);
+        for count in &mut counts[..n_shared] {
+            *count += 1;
+        }
     }
     counts
 }
@@ -181,14 +189,15 @@ fn zones(args: &AllocateArgs<'_>) -> BTreeMap<PeerId, Zone> {
         .iter()
         .map(|peer| (*peer, Zone::new()))
         .collect();
+
     for metric in args.metrics.iter().flat_map(|(_, metrics)| metrics) {
-        if let Some(peer) = metric.peer {
-            zones
-                .entry(peer)
-                .or_default()
-                .extend(metric.partitionable.then(|| metric.value.clone()));
+        let Some(peer) = metric.peer else { continue };
+        let zone = zones.entry(peer).or_default();
+        if metric.partitionable {
+            zone.push(metric.value.clone());
         }
     }
+
     zones
 }
 
@@ -264,19 +273,22 @@ impl Groups {
         {
             n_metrics.insert(*holder, args.metrics.len());
         }
+
         let mut groups = Self {
             current: Peers::new(),
             preferred: Peers::new(),
             candidates: Peers::new(),
         };
+
         let cid = args.cid.to_bytes();
         for (peer, n) in n_metrics {
-            if n != args.metrics.len()
-                || args.blacklist.contains(&peer)
-                || !(args.is_eligible)(&peer)
-            {
+            let is_usable = n == args.metrics.len()
+                && !args.blacklist.contains(&peer)
+                && (args.is_eligible)(&peer);
+            if !is_usable {
                 continue;
             }
+
             let group = if args.current.contains(&peer) {
                 &mut groups.current
             } else if args.preferred.contains(&peer) {
@@ -286,6 +298,7 @@ impl Groups {
             };
             group.insert(peer, tie_breaker(&cid, &peer));
         }
+
         groups
     }
 }
@@ -330,63 +343,75 @@ fn weight_of(metric: &Metric) -> i64 {
     }
 }
 
+/// The peers that share a value of one metric, and the sum of their weights.
+struct ValueGroup {
+    value: String,
+    weight: i64,
+    peers: Peers,
+}
+
+/// Groups `peers` by their values in `samples`. Peers without a sample are left out.
+fn group_by_value(samples: &[Metric], peers: &Peers) -> Vec<ValueGroup> {
+    let mut groups: Vec<ValueGroup> = Vec::new();
+    let mut index_of_value: BTreeMap<&str, usize> = BTreeMap::new();
+    for metric in samples {
+        let Some((peer, tie_breaker)) = metric.peer.and_then(|peer| peers.get_key_value(&peer))
+        else {
+            continue;
+        };
+
+        // Peers with equal values are grouped only if the metric is partitionable. Otherwise
+        // three peers with 100 free bytes each would outweigh one with 200.
+        if metric.partitionable {
+            let index = *index_of_value.entry(&metric.value).or_insert(groups.len());
+            if let Some(group) = groups.get_mut(index) {
+                group.weight = group.weight.saturating_add(weight_of(metric));
+                group.peers.insert(*peer, *tie_breaker);
+                continue;
+            }
+        }
+
+        groups.push(ValueGroup {
+            value: metric.value.clone(),
+            weight: weight_of(metric),
+            peers: Peers::from([(*peer, *tie_breaker)]),
+        });
+    }
+    groups
+}
+
+impl Partition {
+    /// Creates the partition of a group, whose peers are partitioned further by `deeper` metrics.
+    fn build(group: ValueGroup, deeper: &[(String, Vec<Metric>)]) -> Self {
+        let mut aggregate = group.weight;
+        let contents = match Level::build(deeper, &group.peers) {
+            Some(level) => {
+                let below = level.partitions.iter().map(|partition| partition.aggregate);
+                aggregate = aggregate.saturating_add(below.fold(0, i64::saturating_add));
+                Contents::Level(level)
+            }
+            None => Contents::Peers(in_tie_break_order(&group.peers).into_iter().rev().collect()),
+        };
+
+        Self {
+            value: group.value,
+            weight: group.weight,
+            aggregate,
+            contents,
+        }
+    }
+}
+
 impl Level {
     /// Builds the partition tree of `peers`. Returns `None` if `metrics` is empty.
     fn build(metrics: &[(String, Vec<Metric>)], peers: &Peers) -> Option<Self> {
         let ((_, samples), deeper) = metrics.split_first()?;
-        let mut groups: Vec<(String, i64, Peers)> = Vec::new();
-        let mut by_value: BTreeMap<&str, usize> = BTreeMap::new();
-        for metric in samples {
-            let Some((peer, tie_breaker)) = metric.peer.and_then(|peer| peers.get_key_value(&peer))
-            else {
-                continue;
-            };
-            // Peers with equal values are grouped only if the metric is partitionable. Otherwise
-            // three peers with 100 free bytes each would outweigh one with 200.
-            let existing = metric
-                .partitionable
-                .then(|| by_value.get(metric.value.as_str()).copied())
-                .flatten();
-            if let Some(group) = existing.and_then(|i| groups.get_mut(i)) {
-                group.1 = group.1.saturating_add(weight_of(metric));
-                group.2.insert(*peer, *tie_breaker);
-                continue;
-            }
-            if metric.partitionable {
-                by_value.insert(&metric.value, groups.len());
-            }
-            groups.push((
-                metric.value.clone(),
-                weight_of(metric),
-                Peers::from([(*peer, *tie_breaker)]),
-            ));
-        }
-        let mut partitions: Vec<(TieBreaker, Partition)> = groups
+
+        let mut partitions: Vec<(TieBreaker, Partition)> = group_by_value(samples, peers)
             .into_iter()
-            .filter_map(|(value, weight, peers)| {
-                let first = *peers.values().min()?;
-                let (aggregate, contents) = match Self::build(deeper, &peers) {
-                    Some(level) => {
-                        let below = level
-                            .partitions
-                            .iter()
-                            .fold(0_i64, |sum, p| sum.saturating_add(p.aggregate));
-                        (weight.saturating_add(below), Contents::Level(level))
-                    }
-                    None => (
-                        weight,
-                        Contents::Peers(in_tie_break_order(&peers).into_iter().rev().collect()),
-                    ),
-                };
-                Some((
-                    first,
-                    Partition {
-                        value,
-                        weight,
-                        aggregate,
-                        contents,
-                    },
-                ))
+            .filter_map(|group| {
+                let first = *group.peers.values().min()?;
+                Some((first, Partition::build(group, deeper)))
             })
             .collect();
         partitions.sort_by(|(first_a, a), (first_b, b)| {
@@ -395,6 +420,7 @@ impl Level {
                 .then_with(|| a.value.as_bytes().cmp(b.value.as_bytes()))
                 .then(first_a.cmp(first_b))
         });
+
         Some(Self {
             partitions: partitions
                 .into_iter()
@@ -410,6 +436,7 @@ impl Level {
         for _ in 0..n_partitions {
             let partition = self.partitions.get_mut(self.next)?;
             self.next = (self.next + 1) % n_partitions;
+
             let peer = match &mut partition.contents {
                 Contents::Peers(peers) => peers.pop(),
                 Contents::Level(level) => level.draw(),

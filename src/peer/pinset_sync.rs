@@ -16,7 +16,7 @@ use std::time::Duration;
 use cluster_compat::api::{Error, Result};
 use cluster_compat::config;
 use cluster_compat::types::{
-    Multiaddr, PeerId, Pin, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr,
+    Cid, Multiaddr, PeerId, Pin, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
@@ -73,6 +73,16 @@ enum Answer {
     Open,
 }
 
+/// What this peer has received of the pins of a peer that lacks `Cluster.Heads`.
+enum Evidence {
+    /// Some of its pins may not have arrived yet.
+    Incomplete,
+    /// Its pins have arrived, and none is older than this peer's state.
+    NoOldPins,
+    /// Its pins have arrived, and some are older than this peer's state.
+    OldPins,
+}
+
 /// Finds out whether this peer knows the pinset, and brings it up to date before somebody acts on
 /// it.
 pub struct PinsetSync {
@@ -119,14 +129,22 @@ impl PinsetSync {
             .filter(|id| *id != peer)
             .collect();
         let has_unnamed = ids.contains(&None);
+
         let is_synced = match consensus.dag_heads() {
             // A Raft member that has no pins knows that there are none once its consensus is ready.
-            None => consensus.pinset().is_empty().is_ok_and(|is_empty| !is_empty),
+            None => consensus
+                .pinset()
+                .is_empty()
+                .is_ok_and(|is_empty| !is_empty),
             Some(_) => load(&*db, told_of.is_empty() && !has_unnamed).unwrap_or_else(|cause| {
-                error!(target: "cluster", "reading whether this peer has received the pinset: {cause}");
+                error!(
+                target: "cluster",
+                "reading whether this peer has received the pinset: {cause}"
+                );
                 false
             }),
         };
+
         Arc::new(Self {
             peer,
             rpc: rpc::Client::on(Arc::clone(&network)),
@@ -167,6 +185,7 @@ impl PinsetSync {
                 "this peer has not received the pinset, because it has not joined its cluster",
             ));
         }
+
         let unanswered = self.unanswered.lock();
         let named: Vec<String> = unanswered
             .iter()
@@ -178,6 +197,7 @@ impl PinsetSync {
             0 => named.join(", "),
             n_more => format!("{} and {n_more} more", named.join(", ")),
         };
+
         Err(Error::internal(format!(
             "this peer has not received the pinset since its state was created or cleaned, and \
              is waiting for {awaited}. Start a trusted member that has the pinset. If there is \
@@ -205,6 +225,7 @@ impl PinsetSync {
         if self.consensus.dag_heads().is_none() {
             return self.require();
         }
+
         if !self.is_synced() {
             warn!(target: "cluster", "an operator has declared the pinset of this peer complete");
         }
@@ -220,6 +241,7 @@ impl PinsetSync {
             let written = written.map_err(|cause| Error::internal(cause.to_string()))?;
             written.map_err(|cause| Error::internal(cause.to_string()))?;
         }
+
         self.is_synced.send_replace(true);
         Ok(())
     }
@@ -231,23 +253,26 @@ impl PinsetSync {
         if self.consensus.dag_heads().is_none() {
             return Ok(());
         }
+
         let merges = stream::iter(self.trusted_neighbours()).map(|peer| async move {
             // A peer that cannot be asked has no changes to offer.
             let Ok(position) = self.position_of(peer).await else {
                 return Ok(());
             };
-            timeout(
-                MERGE_TIMEOUT,
-                self.consensus.merge_heads(Some(peer), &position.heads),
-            )
-            .await
-            .map_err(|_| {
-                Error::internal(format!(
-                    "this peer is still fetching the changes of {peer}; try again later"
-                ))
-            })
+            if self.merge_in_time(peer, &position.heads).await {
+                return Ok(());
+            }
+            Err(Error::internal(format!(
+                "this peer is still fetching the changes of {peer}; try again later"
+            )))
         });
         merges.buffer_unordered(MAX_CONCURRENT).try_collect().await
+    }
+
+    /// Merges the heads of a peer. Returns `false` if that takes longer than [`MERGE_TIMEOUT`].
+    async fn merge_in_time(&self, peer: PeerId, heads: &[Cid]) -> bool {
+        let merged = self.consensus.merge_heads(Some(peer), heads);
+        timeout(MERGE_TIMEOUT, merged).await.is_ok()
     }
 
     /// Fails unless a majority of `members` confirms that this peer has all of their changes. A
@@ -256,40 +281,33 @@ impl PinsetSync {
         if self.consensus.dag_heads().is_none() {
             return Ok(());
         }
+
         let n_members = members.len();
         let n_needed = members.len() / 2 + 1;
-        let answers = stream::iter(members)
+        let n_confirmed = stream::iter(members)
             .map(|peer| self.confirms(peer))
-            .buffer_unordered(MAX_CONCURRENT);
-        match answers
+            .buffer_unordered(MAX_CONCURRENT)
             .filter(|confirms| future::ready(*confirms))
             .take(n_needed)
             .count()
-            .await
-        {
-            n_confirmed if n_confirmed == n_needed => Ok(()),
-            n => Err(Error::internal(format!(
-                "it has compared its pinset with only {n} of {n_members} members, itself included"
-            ))),
+            .await;
+
+        if n_confirmed < n_needed {
+            return Err(Error::internal(format!(
+                "it has compared its pinset with only {n_confirmed} of {n_members} members, itself \
+                 included"
+            )));
         }
+        Ok(())
     }
 
     async fn confirms(&self, peer: PeerId) -> bool {
         if peer == self.peer {
             return true;
         }
+
         match self.position_of(peer).await {
-            Ok(Position {
-                is_synced, heads, ..
-            }) => {
-                is_synced
-                    && timeout(
-                        MERGE_TIMEOUT,
-                        self.consensus.merge_heads(Some(peer), &heads),
-                    )
-                    .await
-                    .is_ok()
-            }
+            Ok(position) => position.is_synced && self.merge_in_time(peer, &position.heads).await,
             Err(rpc::Error::Server(_)) => {
                 // A pin that the peer lists may still be on its way here.
                 for pause in [Duration::ZERO, PAUSE_BOUNDS[0], PAUSE_BOUNDS[0] * 10] {
@@ -312,16 +330,22 @@ impl PinsetSync {
         while let Err(waiting) = self.require() {
             if self.consensus.dag_heads().is_none() || self.round(&mut partial).await {
                 match self.mark_synced().await {
-                    Ok(()) if has_warned => {
-                        return info!(target: "cluster", "this peer has received the pinset");
+                    Ok(()) => {
+                        if has_warned {
+                            info!(target: "cluster", "this peer has received the pinset");
+                        }
+                        return;
                     }
-                    Ok(()) => return,
-                    Err(cause) => {
-                        error!(target: "cluster", "recording the first synchronisation: {}", cause.message)
-                    }
+                    Err(cause) => error!(
+                    target: "cluster",
+                    "recording the first synchronisation: {}",
+                    cause.message
+                    ),
                 }
             }
-            if began.elapsed() >= WARN_AFTER && !std::mem::replace(&mut has_warned, true) {
+
+            if !has_warned && began.elapsed() >= WARN_AFTER {
+                has_warned = true;
                 warn!(target: "cluster", "{}", waiting.message);
             }
             sleep((began.elapsed() / 8).clamp(PAUSE_BOUNDS[0], PAUSE_BOUNDS[1])).await;
@@ -340,9 +364,10 @@ impl PinsetSync {
             .chain(self.trusted_neighbours())
             .collect();
         let mut wave: Vec<PeerId> = asked.iter().copied().collect();
-        let mut unanswered: _ = BTreeSet::new();
+        let mut unanswered = BTreeSet::new();
         // Connected peers respond first, and one of them may be enough.
         wave.sort_by_cached_key(|peer| !self.rpc.is_connected(peer));
+
         while !wave.is_empty() {
             let answers = stream::iter(std::mem::take(&mut wave))
                 .map(|peer| async move { (peer, self.ask(peer).await) });
@@ -351,55 +376,62 @@ impl PinsetSync {
                 match answer {
                     Answer::Synced => return true,
                     Answer::Partial if was_partial.contains(&peer) => return true,
-                    Answer::Partial => _ = (partial.insert(peer), unanswered.insert(peer)),
-                    Answer::Open => _ = unanswered.insert(peer),
+                    Answer::Partial => {
+                        partial.insert(peer);
+                        unanswered.insert(peer);
+                    }
+                    Answer::Open => {
+                        unanswered.insert(peer);
+                    }
                     Answer::Exhausted(awaited) => {
-                        let is_new = |other: &PeerId| {
-                            *other != self.peer && asked.len() < MAX_AWAITED && asked.insert(*other)
-                        };
-                        wave.extend(awaited.into_iter().filter(is_new));
+                        for other in awaited {
+                            if other != self.peer
+                                && asked.len() < MAX_AWAITED
+                                && asked.insert(other)
+                            {
+                                wave.push(other);
+                            }
+                        }
                     }
                 }
             }
         }
+
         let is_complete = unanswered.is_empty() && !(self.has_unnamed && asked.is_empty());
         *self.unanswered.lock() = unanswered;
         is_complete
     }
 
     async fn ask(&self, peer: PeerId) -> Answer {
-        let Position {
-            is_synced,
-            heads,
-            awaited,
-        } = match self.position_of(peer).await {
+        let position = match self.position_of(peer).await {
             Ok(position) => position,
             Err(rpc::Error::Server(_)) => return self.compare_pins(peer).await,
             Err(_) => return Answer::Open,
         };
+
         if !self.consensus.is_trusted(&peer) {
             let own = self.consensus.dag_heads().unwrap_or_default();
-            let has_more = heads.iter().any(|head| !own.contains(head));
+            let has_more = position.heads.iter().any(|head| !own.contains(head));
             return if has_more {
                 Answer::Open
             } else {
                 Answer::Exhausted(Vec::new())
             };
         }
-        if timeout(
-            MERGE_TIMEOUT,
-            self.consensus.merge_heads(Some(peer), &heads),
-        )
-        .await
-        .is_err()
-        {
+
+        if !self.merge_in_time(peer, &position.heads).await {
             return Answer::Open;
         }
-        match (self.consensus.is_caught_up().await, is_synced) {
-            (true, true) => Answer::Synced,
-            (false, true) => Answer::Partial,
-            (true, false) => Answer::Exhausted(awaited),
-            (false, false) => Answer::Open,
+
+        let is_caught_up = self.consensus.is_caught_up().await;
+        if position.is_synced && is_caught_up {
+            Answer::Synced
+        } else if position.is_synced {
+            Answer::Partial
+        } else if is_caught_up {
+            Answer::Exhausted(position.awaited)
+        } else {
+            Answer::Open
         }
     }
 
@@ -407,60 +439,77 @@ impl PinsetSync {
     /// a pin that is older than this peer's state. A newer pin shows nothing, because a cleaned
     /// peer accepts and replicates writes.
     async fn compare_pins(&self, peer: PeerId) -> Answer {
-        let pinset = self.consensus.pinset();
-        let is_old =
-            |pin: &Pin| kv::read(&*self.db, |view| predates_state(view, pin)).unwrap_or(false);
-        let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
-        let replies = self
-            .rpc
-            .stream(peer, Call::StatusAll, stream::iter([filter.into()]).boxed());
-        let rows = replies.and_then(|reply| {
-            future::ready(wire::status::decode(&reply, peer).map_err(Into::into))
-        });
-        let compared = async {
-            let mut rows = rows.take(MAX_COMPARED_PINS);
-            let mut has_old_pins = false;
-            while let Some(row) = rows.try_next().await? {
-                let is_unpin =
-                    Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none();
-                match pinset.get(&row.cid) {
-                    _ if is_unpin => {}
-                    Ok(Some(pin)) => has_old_pins |= is_old(&pin),
-                    Ok(None) | Err(_) => return Ok(None),
+        let evidence = match timeout(LISTING_TIMEOUT, self.check_listed_pins(peer)).await {
+            Ok(Ok(evidence)) => evidence,
+            Ok(Err(rpc::Error::Authorization(_))) => self.check_announced_pins(peer).await,
+            _ => Evidence::Incomplete,
+        };
+
+        match evidence {
+            Evidence::Incomplete => Answer::Open,
+            Evidence::OldPins if self.consensus.is_trusted(&peer) => {
+                if self.consensus.is_caught_up().await {
+                    Answer::Synced
+                } else {
+                    Answer::Partial
                 }
             }
-            Ok::<_, rpc::Error>(Some(has_old_pins))
-        };
-        let has_old_pins = match timeout(LISTING_TIMEOUT, compared).await {
-            Ok(Ok(Some(has_old_pins))) => has_old_pins,
-            // A peer that does not trust this one only announces its heads, and announces nothing
-            // if it has none.
-            Ok(Err(rpc::Error::Authorization(_))) => {
-                let reached_at = *self
-                    .listening_since
-                    .lock()
-                    .entry(peer)
-                    .or_insert_with(Instant::now);
-                let Ok(page) = pinset
-                    .pages()
-                    .try_next()
-                    .await
-                    .map(Option::unwrap_or_default)
-                else {
-                    return Answer::Open;
-                };
-                if page.is_empty() && reached_at.elapsed() < self.max_silence {
-                    return Answer::Open;
-                }
-                page.iter().any(is_old)
-            }
-            _ => return Answer::Open,
-        };
-        match has_old_pins && self.consensus.is_trusted(&peer) {
-            true if self.consensus.is_caught_up().await => Answer::Synced,
-            true => Answer::Partial,
-            false => Answer::Exhausted(Vec::new()),
+            Evidence::OldPins | Evidence::NoOldPins => Answer::Exhausted(Vec::new()),
         }
+    }
+
+    /// Looks up the first pins that a peer lists in the local pinset.
+    async fn check_listed_pins(&self, peer: PeerId) -> Result<Evidence, rpc::Error> {
+        let pinset = self.consensus.pinset();
+        let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
+        let mut replies = self
+            .rpc
+            .stream(peer, Call::StatusAll, stream::iter([filter.into()]).boxed())
+            .take(MAX_COMPARED_PINS);
+
+        let mut evidence = Evidence::NoOldPins;
+        while let Some(reply) = replies.try_next().await? {
+            let row = wire::status::decode(&reply, peer)?;
+            let is_unpin =
+                Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none();
+            if is_unpin {
+                continue;
+            }
+
+            let Ok(Some(pin)) = pinset.get(&row.cid) else {
+                return Ok(Evidence::Incomplete);
+            };
+            if self.is_old(&pin) {
+                evidence = Evidence::OldPins;
+            }
+        }
+        Ok(evidence)
+    }
+
+    /// Judges a peer that does not trust this one by the first page of the local pinset. Such a
+    /// peer only announces its heads, and announces nothing if it has none.
+    async fn check_announced_pins(&self, peer: PeerId) -> Evidence {
+        let reached_at = *self
+            .listening_since
+            .lock()
+            .entry(peer)
+            .or_insert_with(Instant::now);
+        let Ok(page) = self.consensus.pinset().pages().try_next().await else {
+            return Evidence::Incomplete;
+        };
+        let page = page.unwrap_or_default();
+
+        if page.is_empty() && reached_at.elapsed() < self.max_silence {
+            Evidence::Incomplete
+        } else if page.iter().any(|pin| self.is_old(pin)) {
+            Evidence::OldPins
+        } else {
+            Evidence::NoOldPins
+        }
+    }
+
+    fn is_old(&self, pin: &Pin) -> bool {
+        kv::read(&*self.db, |view| predates_state(view, pin)).unwrap_or(false)
     }
 
     async fn position_of(&self, peer: PeerId) -> Result<Position, rpc::Error> {

@@ -39,6 +39,7 @@ impl Disk {
                 }
             }
         };
+
         if metric.valid {
             metrics::INFORMER_DISK.set(metric.weight);
         }
@@ -61,6 +62,7 @@ fn measured(kind: DiskMetric, stat: IpfsRepoStat) -> Metric {
         // The cast and the negation wrap around for sizes that do not fit in an `i64`.
         DiskMetric::Reposize => (stat.repo_size, (stat.repo_size as i64).wrapping_neg(), true),
     };
+
     Metric {
         name: kind.name().into(),
         value: value.to_string(),

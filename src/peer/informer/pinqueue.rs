@@ -47,11 +47,10 @@ impl PinQueue {
         } else {
             -queued
         };
-        let name = "pinqueue".into();
-        let value = queued.to_string();
+
         let mut metric = Metric {
-            name,
-            value,
+            name: "pinqueue".into(),
+            value: queued.to_string(),
             weight,
             valid: true,
             ..Metric::default()

@@ -31,27 +31,29 @@ impl Tags {
 
     /// Returns one metric per tag, or a single invalid metric if there are no tags.
     pub(super) fn metrics(&self, now: Time) -> Vec<Metric> {
-        let metric = |name: &str, value: &str, valid: bool| {
-            let name = format!("tag:{name}");
-            let value = value.to_owned();
-            let mut metric = Metric {
-                name,
-                value,
-                valid,
-                partitionable: true,
-                ..Metric::default()
-            };
-            metric.set_ttl(now, self.metric_ttl);
-            metric
-        };
         if self.tags.is_empty() {
             debug!(target: "tags", "no tags defined in tags informer");
-            return vec![metric("none", "", false)];
+            let mut metric = self.metric("none", "", now);
+            metric.valid = false;
+            return vec![metric];
         }
+
         self.tags
             .iter()
-            .map(|(name, value)| metric(name, value, true))
+            .map(|(name, value)| self.metric(name, value, now))
             .collect()
+    }
+
+    fn metric(&self, name: &str, value: &str, now: Time) -> Metric {
+        let mut metric = Metric {
+            name: format!("tag:{name}"),
+            value: value.to_owned(),
+            valid: true,
+            partitionable: true,
+            ..Metric::default()
+        };
+        metric.set_ttl(now, self.metric_ttl);
+        metric
     }
 }
 

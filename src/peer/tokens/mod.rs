@@ -86,6 +86,7 @@ impl Tokens {
         let registry = Registry::open(kv)?;
         let is_current =
             watch::Sender::new(!knows_peers || registry.snapshot().set.records().len() == 0);
+
         let syncer = Syncer {
             registry: registry.clone(),
             network,
@@ -96,6 +97,7 @@ impl Tokens {
         };
         let syncer = Arc::new(syncer);
         syncer.start(streams, tasks);
+
         Ok(Self {
             registry,
             syncer,
@@ -141,34 +143,12 @@ impl Tokens {
         let details = record.token.clone();
         let (_, warning) = self
             .change(move |set| {
-                let name = &record.token.name;
-                if set
-                    .records()
-                    .any(|other| other.token.name == *name && other.token.is_active(Time::now()))
-                {
-                    return Err(Error::bad_request(format!(
-                        "a token named {name} exists already; revoke it or choose another name"
-                    )));
-                }
-                if set.records().len() >= MAX_TOKENS {
-                    return Err(Error::bad_request(format!(
-                        "the cluster has {MAX_TOKENS} tokens, which is the limit"
-                    )));
-                }
+                check_room_for(&record.token.name, set)?;
                 Ok(vec![record])
             })
             .await?;
-        match publish {
-            [] => {
-                info!(target: "cluster", "created the token {} with the scope {}", details.name, details.scope)
-            }
-            [own] if own == set::OWN => {
-                info!(target: "cluster", "created the token {} with the scope own", details.name)
-            }
-            names => {
-                info!(target: "cluster", "created the token {} to publish {}", details.name, names.join(", "))
-            }
-        }
+
+        log_created(&details, publish);
         Ok(CreatedToken {
             token: secret,
             details,
@@ -186,6 +166,7 @@ impl Tokens {
             }
             listed
         };
+
         let mut tokens: Vec<ListedToken> =
             self.registry.snapshot().set.records().map(listed).collect();
         tokens.sort_by_cached_key(|token| (token.details.created_at, token.details.name.clone()));
@@ -197,8 +178,13 @@ impl Tokens {
         let name_or_id = token_id_of(given).unwrap_or(given);
         let wanted = name_or_id.to_owned();
         let is_id = self.registry.snapshot().set.get(name_or_id).is_some();
-        let is_wanted =
-            move |token: &Token| wanted == if is_id { &token.id } else { &token.name }.as_str();
+        let is_wanted = move |token: &Token| {
+            if is_id {
+                token.id == wanted
+            } else {
+                token.name == wanted
+            }
+        };
         let matching: Vec<Token> = self
             .list()
             .into_iter()
@@ -206,49 +192,36 @@ impl Tokens {
             .filter(&is_wanted)
             .collect();
         if matching.is_empty() {
-            let shown: String = name_or_id.chars().take(24).collect();
-            let message = format!(
-                "no token has the name or id {}; `token ls` lists them",
-                quote(&shown)
-            );
-            return Err(Error {
-                kind: ErrorKind::NotFound,
-                message,
-            });
+            return Err(unknown_token(name_or_id));
         }
-        let revoked_at = Some(Time::now().truncate_to_secs());
-        let revoke = move |record: &Record| Record {
-            token: Token {
-                revoked_at,
-                ..record.token.clone()
-            },
-            ..record.clone()
-        };
-        let revoked = self.change(move |set| {
-            let wanted = set
-                .records()
-                .filter(|record| is_wanted(&record.token) && record.token.revoked_at.is_none());
-            Ok(wanted.map(revoke).collect())
+
+        let now = Time::now().truncate_to_secs();
+        let changed = self.change(move |set| {
+            let mut records = Vec::new();
+            for record in set.records() {
+                if is_wanted(&record.token) && record.token.revoked_at.is_none() {
+                    let mut record = record.clone();
+                    record.token.revoked_at = Some(now);
+                    records.push(record);
+                }
+            }
+            Ok(records)
         });
-        let (revoked, warning) = revoked.await?;
-        let revoked: Vec<Token> = revoked.into_iter().map(|record| record.token).collect();
+        let (records, warning) = changed.await?;
+        let mut revoked: Vec<Token> = records.into_iter().map(|record| record.token).collect();
         for token in &revoked {
             info!(target: "cluster", "revoked the token {}", token.name);
         }
+
         // A repeated revocation succeeds, so that a client can retry it.
-        let revoked = if revoked.is_empty() {
-            matching
-        } else {
-            revoked
-        };
-        let warnings = [
+        if revoked.is_empty() {
+            revoked = matching;
+        }
+        let mut warnings = vec![
             warning,
             warn_of_created(&self.registry.snapshot().set, &revoked),
         ];
-        let warnings: Vec<String> = warnings
-            .into_iter()
-            .filter(|warning| !warning.is_empty())
-            .collect();
+        warnings.retain(|warning| !warning.is_empty());
         Ok(Revocation {
             revoked,
             warning: warnings.join("; "),
@@ -265,6 +238,7 @@ impl Tokens {
             )
             .await;
         }
+
         let verified = active(self.registry.snapshot().set.find(secret), Time::now());
         verified.map_err(|message| Error {
             kind: ErrorKind::Unauthorized,
@@ -282,11 +256,14 @@ impl Tokens {
                 Ok(token) => token.expires_at,
                 Err(message) => return message,
             };
+
             // An expiry beyond the range of `unix_nanos` is only checked at the interval.
-            let is_near = |at: &Time| at.unix() - now.unix() <= 60;
-            let left = expires_at.filter(is_near).map_or(Duration::MAX, |at| {
-                Duration::from_nanos((at.unix_nanos() - now.unix_nanos()).unsigned_abs())
-            });
+            let left = match expires_at {
+                Some(at) if at.unix() - now.unix() <= 60 => {
+                    Duration::from_nanos((at.unix_nanos() - now.unix_nanos()).unsigned_abs())
+                }
+                _ => Duration::MAX,
+            };
             let _ = timeout(left.min(EXPIRY_CHECK_INTERVAL), changes.changed()).await;
         }
     }
@@ -298,6 +275,7 @@ impl Tokens {
         choose: impl FnOnce(&TokenSet) -> Result<Vec<Record>> + Send + 'static,
     ) -> Result<(Vec<Record>, String)> {
         let changed = self.registry.update(choose).await?;
+
         let warning = match self.syncer.publish(PUBLISH_TIMEOUT).await {
             (0, 0) if !self.knows_peers && self.syncer.network.peerstore_lines().is_empty() => {
                 return Ok((changed, String::new()));
@@ -318,6 +296,49 @@ impl Tokens {
     }
 }
 
+/// Fails if an active token has this name, or if no further token may be created.
+fn check_room_for(name: &str, set: &TokenSet) -> Result<()> {
+    let is_taken = set
+        .records()
+        .any(|other| other.token.name == name && other.token.is_active(Time::now()));
+    if is_taken {
+        return Err(Error::bad_request(format!(
+            "a token named {name} exists already; revoke it or choose another name"
+        )));
+    }
+
+    if set.records().len() >= MAX_TOKENS {
+        return Err(Error::bad_request(format!(
+            "the cluster has {MAX_TOKENS} tokens, which is the limit"
+        )));
+    }
+    Ok(())
+}
+
+fn log_created(token: &Token, publish: &[String]) {
+    let Token { name, scope, .. } = token;
+    match publish {
+        [] => info!(target: "cluster", "created the token {name} with the scope {scope}"),
+        [own] if own == set::OWN => {
+            info!(target: "cluster", "created the token {name} with the scope own");
+        }
+        names => {
+            info!(target: "cluster", "created the token {name} to publish {}", names.join(", "));
+        }
+    }
+}
+
+fn unknown_token(name_or_id: &str) -> Error {
+    let shown: String = name_or_id.chars().take(24).collect();
+    Error {
+        kind: ErrorKind::NotFound,
+        message: format!(
+            "no token has the name or id {}; `token ls` lists them",
+            quote(&shown)
+        ),
+    }
+}
+
 /// Names the active tokens that were created with a revoked one, because whoever stole it may hold
 /// them too.
 fn warn_of_created(set: &TokenSet, revoked: &[Token]) -> String {
@@ -333,6 +354,7 @@ fn warn_of_created(set: &TokenSet, revoked: &[Token]) -> String {
     if names.is_empty() {
         return String::new();
     }
+
     names.sort();
     format!(
         "these tokens were created with the revoked one, and stay active until you revoke them: {}",

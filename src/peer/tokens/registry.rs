@@ -41,11 +41,10 @@ impl Registry {
         let rows = kv::read(&*kv, store::tokens::all).map_err(|cause| cause.to_string())?;
         let records: Result<Vec<Record>, _> =
             rows.iter().map(|row| serde_json::from_slice(row)).collect();
+        let records = records.map_err(|cause| format!("a stored token is damaged: {cause}"))?;
+
         let mut set = TokenSet::default();
-        set.merge(
-            records.map_err(|cause| format!("a stored token is damaged: {cause}"))?,
-            Time::ZERO,
-        );
+        set.merge(records, Time::ZERO);
         Ok(Self {
             kv,
             current: watch::Sender::new(Snapshot::of(set)),
@@ -75,6 +74,7 @@ impl Registry {
             let now = Time::now();
             let pruned = set.prune(now);
             let changed = set.merge(choose(&set)?, now);
+
             if !changed.is_empty() || !pruned.is_empty() {
                 registry.save(&changed, &pruned).map_err(|cause| {
                     api::Error::internal(format!("the tokens cannot be stored: {cause}"))
@@ -83,6 +83,7 @@ impl Registry {
             }
             Ok(changed)
         });
+
         updated
             .await
             .map_err(|cause| api::Error::internal(cause.to_string()))?

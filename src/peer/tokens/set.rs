@@ -50,31 +50,28 @@ pub(super) fn issue(
 ) -> (Record, String) {
     let (id, key) = random.split_at(ID_BYTES);
     let id = hex::encode(id);
-    let created_at = now.truncate_to_secs();
     let mut secret = format!("{TOKEN_PREFIX}{id}_{}", hex::encode(key));
     if publish == [OWN] {
         secret = format!("{secret}_{OWN_SUFFIX}");
     } else if !publish.is_empty() {
         secret = format!("{secret}_{}", hex::encode(publish.join(",")));
     }
-    let expires_at = request.expire_in.map(|lifetime| now.add(lifetime));
+
     let token = Token {
         id,
         name: request.name.clone(),
         scope: request.scope,
-        created_at,
-        expires_at,
+        created_at: now.truncate_to_secs(),
+        expires_at: request.expire_in.map(|lifetime| now.add(lifetime)),
         revoked_at: None,
     };
-    (
-        Record {
-            token,
-            sha256: hash(&secret),
-            created_by: creator.to_owned(),
-            publish: publish.to_vec(),
-        },
-        secret,
-    )
+    let record = Record {
+        token,
+        sha256: hash(&secret),
+        created_by: creator.to_owned(),
+        publish: publish.to_vec(),
+    };
+    (record, secret)
 }
 
 /// Returns whether the token of a verified secret has the scope `own`. The hash covers that too.
@@ -85,10 +82,10 @@ pub(crate) fn is_own_only(secret: &str) -> bool {
 /// Returns the names that the token of a verified secret is limited to publishing. The hash covers
 /// them, so the holder can neither change nor drop them.
 pub(crate) fn publishable_names(secret: &str) -> Vec<String> {
-    let Some(encoded) = encoded_names(secret).filter(|_| !is_own_only(secret)) else {
-        return Vec::new();
+    let names = match encoded_names(secret) {
+        None | Some(OWN_SUFFIX) => return Vec::new(),
+        Some(encoded) => hex::decode(encoded).unwrap_or_default(),
     };
-    let names = hex::decode(encoded).unwrap_or_default();
     String::from_utf8_lossy(&names)
         .split(',')
         .map(str::to_owned)
@@ -142,6 +139,26 @@ fn is_well_formed(Record { token, sha256, .. }: &Record) -> bool {
     is_hex(&token.id, ID_BYTES) && is_hex(sha256, 32) && check_token_name(&token.name).is_ok()
 }
 
+/// Adds to a record what another version of it knows. The earlier revocation wins. Returns whether
+/// the record has changed.
+fn merge_record(existing: &mut Record, other: Record) -> bool {
+    let learns_creator = existing.created_by.is_empty() && !other.created_by.is_empty();
+    if learns_creator {
+        existing.created_by = other.created_by;
+    }
+
+    let learns_names = existing.publish.is_empty() && !other.publish.is_empty();
+    if learns_names {
+        existing.publish = other.publish;
+    }
+
+    let before = existing.token.revoked_at;
+    let revoked_at = before.into_iter().chain(other.token.revoked_at).min();
+    existing.token.revoked_at = revoked_at;
+
+    learns_creator || learns_names || revoked_at != before
+}
+
 impl TokenSet {
     pub(super) fn records(&self) -> impl ExactSizeIterator<Item = &Record> {
         self.0.values()
@@ -167,30 +184,16 @@ impl TokenSet {
             if !is_well_formed(&record) || is_obsolete(&record, now) {
                 continue;
             }
+
             record.created_by = plain_creator(&record.created_by);
             if record.publish != [OWN] && check_publishable_names(&record.publish).is_err() {
                 record.publish.clear();
             }
+
             let has_capacity = self.0.len() < MAX_MERGED;
             match self.0.get_mut(&record.token.id) {
                 Some(existing) => {
-                    let revoked_at = existing
-                        .token
-                        .revoked_at
-                        .into_iter()
-                        .chain(record.token.revoked_at)
-                        .min();
-                    let learns_creator =
-                        existing.created_by.is_empty() && !record.created_by.is_empty();
-                    if learns_creator {
-                        existing.created_by = record.created_by;
-                    }
-                    let learns_names = existing.publish.is_empty() && !record.publish.is_empty();
-                    if learns_names {
-                        existing.publish = record.publish;
-                    }
-                    if learns_creator || learns_names || revoked_at != existing.token.revoked_at {
-                        existing.token.revoked_at = revoked_at;
+                    if merge_record(existing, record) {
                         changed.push(existing.clone());
                     }
                 }

@@ -21,7 +21,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use state::consensus::Consensus;
 use tokio::sync::broadcast::error::TryRecvError;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
 use wire::tokens::{Hello, Offer, PROTOCOL, Record};
@@ -92,31 +92,33 @@ impl Syncer {
         let syncer = Arc::clone(self);
         tasks.spawn_until_stopped("answering token exchanges", async move {
             let admission = Admission::new(TRUSTED_QUOTA, UNTRUSTED_QUOTA);
-            let respond = async |(peer, stream)| {
-                let admitted = async {
-                    let _permit = admission
-                        .admit(peer, syncer.network.has_trusted_quota(&peer), 1)
-                        .await;
-                    syncer.respond(peer, BufReader::new(stream)).await
-                };
-                if let Err(cause) = timeout(EXCHANGE_TIMEOUT, admitted)
-                    .await
-                    .context("timed out")
-                    .flatten()
-                {
-                    debug!(target: "cluster", "token exchange started by {peer}: {cause:#}");
-                }
-            };
             // No concurrency limit is needed here, because the network layer limits the number of
             // incoming streams that can wait.
             stream::poll_fn(|cx| streams.poll_recv(cx))
-                .for_each_concurrent(None, respond)
+                .for_each_concurrent(None, |(peer, stream)| {
+                    syncer.serve(&admission, peer, stream)
+                })
                 .await;
         });
+
         // Exchanges with untrusted peers run in a separate task, so that they cannot delay the
         // spread of a revocation among trusted peers.
         for is_trusted in [true, false] {
             tasks.spawn_until_stopped("token exchanges", Arc::clone(self).run(is_trusted));
+        }
+    }
+
+    /// Responds to an exchange that another peer has started, once that peer's quota allows it.
+    async fn serve(&self, admission: &Admission, peer: PeerId, stream: Stream) {
+        let admitted = async {
+            let has_trusted_quota = self.network.has_trusted_quota(&peer);
+            let _permit = admission.admit(peer, has_trusted_quota, 1).await;
+            self.respond(peer, BufReader::new(stream)).await
+        };
+
+        let served = timeout(EXCHANGE_TIMEOUT, admitted).await;
+        if let Err(cause) = served.context("timed out").flatten() {
+            debug!(target: "cluster", "token exchange started by {peer}: {cause:#}");
         }
     }
 
@@ -125,39 +127,74 @@ impl Syncer {
         let mut exchanges = stream::FuturesUnordered::new();
         let mut changes = self.registry.subscribe();
         let mut due_at = Instant::now();
+
         loop {
             // Without tokens there is nothing to send, so only the first token wakes this task.
             let has_tokens = changes.borrow_and_update().set.records().len() > 0;
+            let is_idle = due_at > Instant::now() + TICK;
             tokio::select! {
                 Some(_) = exchanges.next() => {}
                 Ok(()) = changes.changed() => due_at = due_at.min(Instant::now() + TICK),
-                event = events.recv(), if has_tokens && due_at > Instant::now() + TICK && !events.is_closed() => {
+                event = events.recv(), if has_tokens && is_idle && !events.is_closed() => {
                     match event {
-                        Ok(PeerEvent::Identified(peer) | PeerEvent::Disconnected(peer)) => _ = self.schedule.lock().remove(&peer),
-                        Ok(PeerEvent::Connected(_)) => {}
+                        Ok(event) => self.on_peer_event(event),
                         Err(_) => self.schedule.lock().clear(),
                     }
                     due_at = Instant::now() + TICK;
                 }
                 () = tokio::time::sleep_until(due_at), if has_tokens => {
-                    loop {
-                        match events.try_recv() {
-                            Ok(PeerEvent::Identified(peer) | PeerEvent::Disconnected(peer)) => _ = self.schedule.lock().remove(&peer),
-                            Ok(PeerEvent::Connected(_)) => {}
-                            Err(TryRecvError::Lagged(_)) => self.schedule.lock().clear(),
-                            Err(TryRecvError::Empty | TryRecvError::Closed) => break,
-                        }
-                    }
+                    self.read_queued_events(&mut events);
+
                     let peers = self.partners(is_trusted).await;
-                    let due = peers.into_iter().filter(|peer| self.claim(peer)).take(MAX_EXCHANGES - exchanges.len());
-                    exchanges.extend(due.map(|peer| self.exchange_with(peer)).collect::<Vec<_>>());
-                    let now = Instant::now();
-                    let retry_at = self.schedule.lock().values().map(|next| next.at).filter(|at| *at > now).min();
-                    let idle_until = retry_at.unwrap_or(now + IDLE_TICK).clamp(now + TICK, now + IDLE_TICK);
-                    due_at = if exchanges.is_empty() { idle_until } else { now + TICK };
+                    let due = peers.into_iter().filter(|peer| self.claim(peer));
+                    for peer in due.take(MAX_EXCHANGES - exchanges.len()) {
+                        exchanges.push(self.exchange_with(peer));
+                    }
+
+                    due_at = if exchanges.is_empty() {
+                        self.idle_until()
+                    } else {
+                        Instant::now() + TICK
+                    };
                 }
             }
         }
+    }
+
+    /// Makes an exchange with a peer due if it has reconnected or may do so.
+    fn on_peer_event(&self, event: PeerEvent) {
+        match event {
+            PeerEvent::Identified(peer) | PeerEvent::Disconnected(peer) => {
+                self.schedule.lock().remove(&peer);
+            }
+            PeerEvent::Connected(_) => {}
+        }
+    }
+
+    /// Handles the events that are waiting. If some were lost, all exchanges become due.
+    fn read_queued_events(&self, events: &mut broadcast::Receiver<PeerEvent>) {
+        loop {
+            match events.try_recv() {
+                Ok(event) => self.on_peer_event(event),
+                Err(TryRecvError::Lagged(_)) => self.schedule.lock().clear(),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => return,
+            }
+        }
+    }
+
+    /// Returns the time of the next scheduled exchange, between [`TICK`] and [`IDLE_TICK`] from
+    /// now.
+    fn idle_until(&self) -> Instant {
+        let now = Instant::now();
+        let schedule = self.schedule.lock();
+        let next_at = schedule
+            .values()
+            .map(|next| next.at)
+            .filter(|at| *at > now)
+            .min();
+        next_at
+            .unwrap_or(now + IDLE_TICK)
+            .clamp(now + TICK, now + IDLE_TICK)
     }
 
     /// Sends the token set to all trusted peers now. Returns how many have stored it within
@@ -183,6 +220,7 @@ impl Syncer {
         if self.registry.snapshot().set.records().len() == 0 {
             return Vec::new();
         }
+
         let connected = self.network.connected_peers();
         let mut peers = if is_trusted {
             self.consensus.peers().await.unwrap_or_default()
@@ -209,6 +247,7 @@ impl Syncer {
         if next.is_some_and(|next| now < next.at) {
             return false;
         }
+
         let backoff = next.map_or(FIRST_BACKOFF, |next| next.backoff);
         schedule.insert(
             *peer,
@@ -228,28 +267,27 @@ impl Syncer {
             .await
             .context("timed out")
             .flatten();
+
         let mut schedule = self.schedule.lock();
-        let has_succeeded = exchanged.is_ok();
-        match (exchanged, schedule.get_mut(&peer)) {
-            (Ok(digest), _) => {
-                schedule.insert(
-                    peer,
-                    NextExchange {
-                        digest,
-                        at: Instant::now() + REPEAT_EVERY,
-                        backoff: FIRST_BACKOFF,
-                    },
-                );
+        match exchanged {
+            Ok(digest) => {
+                let next = NextExchange {
+                    digest,
+                    at: Instant::now() + REPEAT_EVERY,
+                    backoff: FIRST_BACKOFF,
+                };
+                schedule.insert(peer, next);
+                true
             }
-            (Err(cause), next) => {
+            Err(cause) => {
                 debug!(target: "cluster", "token exchange with {peer}: {cause:#}");
-                if let Some(next) = next {
+                if let Some(next) = schedule.get_mut(&peer) {
                     next.at = Instant::now() + next.backoff;
                     next.backoff = (next.backoff * 2).min(MAX_BACKOFF);
                 }
+                false
             }
         }
-        has_succeeded
     }
 
     /// Runs the initiator's side of an exchange. Returns the digest of the token set that the other
@@ -257,14 +295,12 @@ impl Syncer {
     async fn initiate(&self, peer: PeerId) -> anyhow::Result<String> {
         let mut stream = BufReader::new(self.network.open(peer, &[PROTOCOL]).await?.0);
         let digest = self.registry.snapshot().digest.clone();
-        send(
-            &mut stream,
-            &Hello {
-                cluster: self.cluster.clone(),
-                digest: digest.clone(),
-            },
-        )
-        .await?;
+        let hello = Hello {
+            cluster: self.cluster.clone(),
+            digest: digest.clone(),
+        };
+        send(&mut stream, &hello).await?;
+
         let offer: Offer = receive(&mut stream, MAX_RECORDS_BYTES).await?;
         let is_equal = offer.records.is_none();
         if self.trusts(&peer).await {
@@ -273,6 +309,7 @@ impl Syncer {
         if is_equal {
             return Ok(digest);
         }
+
         ensure!(offer.wants_records, "it does not trust this peer");
         let snapshot = self.registry.snapshot();
         send(&mut stream, &snapshot.set.records().collect::<Vec<_>>()).await?;
@@ -286,28 +323,23 @@ impl Syncer {
             hello.cluster == self.cluster,
             "it belongs to another cluster"
         );
+
         let snapshot = self.registry.snapshot();
         let is_trusted = self.trusts(&peer).await;
         let differs = hello.digest != snapshot.digest;
-        let records = differs.then(|| snapshot.set.records().cloned().collect());
-        send(
-            &mut stream,
-            &Offer {
-                records,
-                wants_records: differs && is_trusted,
-            },
-        )
-        .await?;
-        if is_trusted {
-            let records = if differs {
-                receive(&mut stream, MAX_RECORDS_BYTES).await?
-            } else {
-                Vec::new()
-            };
+        let offer = Offer {
+            records: differs.then(|| snapshot.set.records().cloned().collect()),
+            wants_records: differs && is_trusted,
+        };
+        send(&mut stream, &offer).await?;
+        drop(offer);
+
+        if is_trusted && differs {
+            let records = receive(&mut stream, MAX_RECORDS_BYTES).await?;
             self.merge(peer, records).await?;
-            if differs {
-                send(&mut stream, &true).await?;
-            }
+            send(&mut stream, &true).await?;
+        } else if is_trusted {
+            self.merge(peer, Vec::new()).await?;
         }
         Ok(stream.close().await?)
     }
@@ -332,9 +364,15 @@ impl Syncer {
                 } else {
                     "token"
                 };
-                info!(target: "cluster", "received the {change} {} (scope {}) from {peer}", token.name, token.scope);
+                info!(
+                target: "cluster",
+                "received the {change} {} (scope {}) from {peer}",
+                token.name,
+                token.scope
+                );
             }
         }
+
         self.is_current.send_replace(true);
         Ok(())
     }
