@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use base::task::Tasks;
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::PeerId;
 use futures::io::BufReader;
 use futures::{
@@ -36,9 +37,8 @@ const TICK: Duration = Duration::from_millis(250);
 
 /// Longest pause between two looks for members that are not connected and lack the tokens.
 const IDLE_TICK: Duration = Duration::from_secs(5);
-/// Backoff after an exchange that failed or was declined: the first pause, and the longest.
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// Backoff after an exchange that failed or was declined.
+const RETRY_BACKOFF: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(60));
 /// Time until a successful exchange is repeated if the token set does not change.
 const REPEAT_EVERY: Duration = Duration::from_secs(300);
 /// Maximum number of concurrent outgoing exchanges. Trusted and untrusted peers each have this
@@ -79,7 +79,8 @@ pub(super) struct Syncer {
 pub(super) struct NextExchange {
     digest: String,
     at: Instant,
-    backoff: Duration,
+    /// The number of consecutive exchanges that failed or were declined.
+    n_failures: u32,
 }
 
 impl Syncer {
@@ -248,13 +249,13 @@ impl Syncer {
             return false;
         }
 
-        let backoff = next.map_or(FIRST_BACKOFF, |next| next.backoff);
+        let n_failures = next.map_or(0, |next| next.n_failures);
         schedule.insert(
             *peer,
             NextExchange {
                 digest,
                 at: now + EXCHANGE_TIMEOUT,
-                backoff,
+                n_failures,
             },
         );
         true
@@ -274,7 +275,7 @@ impl Syncer {
                 let next = NextExchange {
                     digest,
                     at: Instant::now() + REPEAT_EVERY,
-                    backoff: FIRST_BACKOFF,
+                    n_failures: 0,
                 };
                 schedule.insert(peer, next);
                 true
@@ -282,8 +283,8 @@ impl Syncer {
             Err(cause) => {
                 debug!(target: "cluster", "token exchange with {peer}: {cause:#}");
                 if let Some(next) = schedule.get_mut(&peer) {
-                    next.at = Instant::now() + next.backoff;
-                    next.backoff = (next.backoff * 2).min(MAX_BACKOFF);
+                    next.at = Instant::now() + RETRY_BACKOFF.delay(next.n_failures);
+                    next.n_failures = next.n_failures.saturating_add(1);
                 }
                 false
             }

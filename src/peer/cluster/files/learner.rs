@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster_compat::api::Result;
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::{Cid, PeerId, Pin, PinType};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
@@ -28,8 +29,8 @@ use crate::cluster::internal_error;
 /// Maximum number of new pins that wait for an attempt.
 const MAX_WAITING: usize = 4096;
 
-/// Delay before the first attempt for a new pin. It doubles with each attempt.
-const FIRST_DELAY: Duration = Duration::from_secs(1);
+/// The delays before the attempts for a new pin.
+const ATTEMPT_BACKOFF: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(64));
 
 /// Number of attempts for a new pin, which take about two minutes.
 const MAX_ATTEMPTS: u32 = 7;
@@ -113,9 +114,10 @@ impl Learner {
     fn wait(&self, cid: Cid, n_attempts: u32) {
         let mut waiting = self.waiting.lock();
         if waiting.len() < MAX_WAITING {
-            waiting
-                .entry(cid)
-                .or_insert((Instant::now() + FIRST_DELAY * (1 << n_attempts), n_attempts));
+            waiting.entry(cid).or_insert((
+                Instant::now() + ATTEMPT_BACKOFF.delay(n_attempts),
+                n_attempts,
+            ));
             self.has_waiting.notify_one();
         } else if n_attempts == 0 {
             self.has_missed.store(true, Ordering::Relaxed);
@@ -144,7 +146,7 @@ impl Learner {
                 if is_idle {
                     self.has_waiting.notified().await;
                 } else {
-                    sleep(FIRST_DELAY / 2).await;
+                    sleep(ATTEMPT_BACKOFF.first() / 2).await;
                 }
                 continue;
             }

@@ -16,6 +16,7 @@ use base::protobuf::{Fields, Value};
 use base::task::Tasks;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cluster_compat::backoff::Policy;
 use cluster_compat::config;
 use cluster_compat::go::query::escape;
 use cluster_compat::go::time::Time;
@@ -26,9 +27,8 @@ use serde::de::IgnoredAny;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-/// Pause after the first failure. It doubles with each further one, and a success resets it.
-const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
-const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// The pauses after failures to publish a record. A success resets them.
+const RETRY_BACKOFF: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(60));
 /// Interval at which an unchanged version is published again, in case the daemon's key or record
 /// was replaced.
 const REFRESH_EVERY: Duration = Duration::from_secs(3600);
@@ -184,7 +184,7 @@ impl IpnsPublisher {
         config: config::Names,
         mut versions: watch::Receiver<Versions>,
     ) {
-        let mut backoff = FIRST_RETRY_PAUSE;
+        let mut backoff = RETRY_BACKOFF.start();
         loop {
             let target = Target::of(&versions.borrow_and_update(), &name);
             let error = self
@@ -197,7 +197,7 @@ impl IpnsPublisher {
             });
 
             let pause = if error.is_empty() {
-                backoff = FIRST_RETRY_PAUSE;
+                backoff.reset();
                 REFRESH_EVERY
             } else {
                 if error != previous {
@@ -206,8 +206,7 @@ impl IpnsPublisher {
                     "cannot publish the IPNS record of {name}, and will retry: {error}"
                     );
                 }
-                let next = (backoff * 2).min(MAX_RETRY_PAUSE);
-                std::mem::replace(&mut backoff, next)
+                backoff.next_delay()
             };
 
             let changed = async {

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster_compat::api::Result;
+use cluster_compat::backoff::Policy;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Party, PartyKind, Pin, PinType, PinTypes, Purpose, Threshold};
 use futures::TryStreamExt as _;
@@ -29,10 +30,11 @@ use crate::cluster::uploads::running::RunningUploads;
 use crate::cluster::writes::{Change, PinWriter, Request, UPLOAD_LIFETIME};
 use crate::pinset_sync::PinsetSync;
 
-/// The pause between two passes starts at the first value, and doubles up to the second while
-/// nothing changes.
+/// The shortest pause between two passes.
 const MIN_PAUSE: Duration = Duration::from_secs(3);
-const MAX_PAUSE: Duration = Duration::from_secs(600);
+
+/// The pauses between passes while nothing changes.
+const PASS_BACKOFF: Policy = Policy::new(MIN_PAUSE, Duration::from_secs(600));
 
 /// A pass is followed by a pause of at least this multiple of the time that it took.
 const IDLE_FACTOR: u32 = 10;
@@ -122,7 +124,7 @@ impl ShardKeeper {
 
     async fn run(self: Arc<Self>) {
         let mut before = Findings::default();
-        let mut pause = MIN_PAUSE;
+        let mut backoff = PASS_BACKOFF.start();
         sleep(MIN_PAUSE).await;
 
         loop {
@@ -139,17 +141,16 @@ impl ShardKeeper {
             sleep((began.elapsed() * IDLE_FACTOR).clamp(MIN_PAUSE, MIN_PAUSE * IDLE_FACTOR)).await;
 
             if before.needs_another_pass() {
-                let has_changed = timeout(pause - MIN_PAUSE, self.changed.notified())
+                let rest_of_pause = backoff.next_delay() - MIN_PAUSE;
+                if timeout(rest_of_pause, self.changed.notified())
                     .await
-                    .is_ok();
-                pause = if has_changed {
-                    MIN_PAUSE
-                } else {
-                    MAX_PAUSE.min(pause * 2)
-                };
+                    .is_ok()
+                {
+                    backoff.reset();
+                }
             } else {
                 self.changed.notified().await;
-                pause = MIN_PAUSE;
+                backoff.reset();
             }
         }
     }

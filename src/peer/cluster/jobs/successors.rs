@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::Result;
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::{
     Cid, Party, PeerId, Pin, Purpose, REVIEW_KEY, REVIEW_SUCCESSOR, Threshold,
 };
@@ -23,16 +24,14 @@ use crate::cluster::writes::{Change, PinWriter, Request};
 use crate::pinset_sync::PinsetSync;
 use crate::placement::{Placement, n_closer};
 
-/// The delay between two checks of a successor starts at the first value, and doubles up to the
-/// second.
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// The pauses between the checks of a successor.
+const CHECK_BACKOFF: Policy = Policy::new(Duration::from_millis(50), Duration::from_secs(10));
 
 /// Interval between searches if no pin is waiting and no event says that one is.
 const IDLE_EVERY: Duration = Duration::from_secs(3600);
 
-/// When a replaced pin is checked next, and the delay after that.
-type Schedule = HashMap<Cid, (Instant, Duration)>;
+/// When a replaced pin is checked next, and the number of pauses so far.
+type Schedule = HashMap<Cid, (Instant, u32)>;
 
 /// Ends the claims of successors.
 pub(crate) struct Successors {
@@ -89,7 +88,7 @@ impl Successors {
     async fn run(self: Arc<Self>) {
         let mut schedule = Schedule::new();
         // A search at startup would compete with the first requests.
-        let mut next_at = Instant::now() + MAX_BACKOFF;
+        let mut next_at = Instant::now() + CHECK_BACKOFF.max();
         loop {
             let _ = timeout_at(next_at, self.changed.notified()).await;
             let searched = self.search(&mut schedule).await;
@@ -101,10 +100,10 @@ impl Successors {
                 .unwrap_or_else(|| Instant::now() + IDLE_EVERY);
             if let Err(cause) = searched {
                 warn!(target: "cluster", "replaced pins are kept for now: {cause}");
-                next_at = Instant::now() + MAX_BACKOFF;
+                next_at = Instant::now() + CHECK_BACKOFF.max();
             }
 
-            sleep(FIRST_BACKOFF).await;
+            sleep(CHECK_BACKOFF.first()).await;
         }
     }
 
@@ -112,12 +111,7 @@ impl Successors {
     async fn search(&self, schedule: &mut Schedule) -> Result<()> {
         let membership = self.placement.membership();
         let now = Instant::now();
-        schedule.extend(
-            self.own
-                .lock()
-                .drain(..)
-                .map(|cid| (cid, (now, FIRST_BACKOFF))),
-        );
+        schedule.extend(self.own.lock().drain(..).map(|cid| (cid, (now, 0))));
 
         let mut pins = self
             .writer
@@ -125,22 +119,21 @@ impl Successors {
             .with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR);
         let mut next = Schedule::new();
         while let Some(pin) = pins.try_next().await? {
-            let (mut at, mut backoff) = schedule.get(&pin.cid).copied().unwrap_or_else(|| {
+            let (mut at, mut n_pauses) = schedule.get(&pin.cid).copied().unwrap_or_else(|| {
                 let n_closer = n_closer(&pin.cid, &self.peer, &membership.live_members());
-                (
-                    now + MAX_BACKOFF + membership.turn() * n_closer,
-                    MAX_BACKOFF,
-                )
+                let at = now + CHECK_BACKOFF.max() + membership.turn() * n_closer;
+                // A pin that was replaced through another peer gets the longest pause at once.
+                (at, u32::MAX)
             });
 
             if at <= now {
                 for claim in pin.claims() {
                     self.check(pin.cid, claim.party).await?;
                 }
-                at = Instant::now() + backoff;
-                backoff = MAX_BACKOFF.min(backoff * 2);
+                at = Instant::now() + CHECK_BACKOFF.delay(n_pauses);
+                n_pauses = n_pauses.saturating_add(1);
             }
-            next.insert(pin.cid, (at, backoff));
+            next.insert(pin.cid, (at, n_pauses));
         }
 
         *schedule = next;

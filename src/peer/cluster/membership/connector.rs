@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
+use cluster_compat::backoff::Policy;
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
@@ -47,9 +48,8 @@ const SETTLED_EVERY: Duration = Duration::from_secs(3);
 /// How long a dial waits for another member to report the current addresses.
 const LEARN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The backoff between attempts to reach a member doubles from the first value to the second.
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// The pauses between attempts to reach a member.
+const DIAL_BACKOFF: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(10));
 
 /// A member that has been unreachable for the first duration is dialled with the second as its
 /// backoff.
@@ -217,7 +217,7 @@ impl Connector {
     async fn keep_dialling(&self, peer: PeerId) {
         let began = Instant::now();
         let last_known = self.network.addrs_of(&[peer]);
-        let mut backoff = MIN_BACKOFF;
+        let mut backoff = DIAL_BACKOFF.start();
         let mut has_warned = false;
 
         loop {
@@ -242,14 +242,12 @@ impl Connector {
                 );
             }
 
-            let is_long_offline = began.elapsed() >= LONG_OFFLINE_AFTER;
-            tokio::time::sleep(if is_long_offline {
+            let pause = if began.elapsed() >= LONG_OFFLINE_AFTER {
                 LONG_OFFLINE_BACKOFF
             } else {
-                backoff
-            })
-            .await;
-            backoff = MAX_BACKOFF.min(backoff * 2);
+                backoff.next_delay()
+            };
+            tokio::time::sleep(pause).await;
         }
     }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_compat::api::{Error, ErrorKind, MfsWrite, Result};
+use cluster_compat::backoff::Policy;
 use cluster_compat::config;
 use cluster_compat::types::{
     CLAIM_PREFIX, Cid, Claim, Party, PartyKind, Pin, PinOptions, PinQuery, Purpose, Threshold,
@@ -43,7 +44,11 @@ const MAX_DEBOUNCE: Duration = Duration::from_secs(10);
 /// Interval between checks for writes that bypassed the proxy, and the longest backoff while a root
 /// is not replicated.
 const CHECK_EVERY: Duration = Duration::from_secs(60);
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
+
+/// The pauses between checks while a root is not replicated. After a failure, they are at least
+/// those of [`FAILURE_BACKOFF`].
+const PENDING_BACKOFF: Policy = Policy::new(Duration::from_millis(50), CHECK_EVERY);
+const FAILURE_BACKOFF: Policy = Policy::new(DEBOUNCE, CHECK_EVERY);
 
 /// How long a garbage collection waits for all replicas of the current root, and how long for its
 /// first replica.
@@ -163,28 +168,33 @@ impl MfsReplicator {
     }
 
     async fn run(&self) {
-        let mut backoff = FIRST_BACKOFF;
+        let mut backoff = PENDING_BACKOFF.start();
         loop {
             let pause = match self.sync().await {
                 Ok(None) => {
-                    backoff = FIRST_BACKOFF;
+                    // This check counts as the first one of the next series.
+                    backoff = PENDING_BACKOFF.start();
+                    backoff.next_delay();
                     CHECK_EVERY
                 }
-                Ok(Some(_)) => backoff,
+                Ok(Some(_)) => backoff.next_delay(),
                 Err(cause) => {
                     warn!(target: "cluster", "the MFS root is not replicated yet: {cause}");
-                    backoff = backoff.max(DEBOUNCE);
-                    backoff
+                    let mut pause = backoff.next_delay();
+                    if pause < FAILURE_BACKOFF.first() {
+                        backoff = FAILURE_BACKOFF.start();
+                        pause = backoff.next_delay();
+                    }
+                    pause
                 }
             };
-            backoff = CHECK_EVERY.min(backoff * 2);
 
             if timeout(pause, self.written.notified()).await.is_ok() {
                 let until = Instant::now() + MAX_DEBOUNCE;
                 while Instant::now() < until
                     && timeout(DEBOUNCE, self.written.notified()).await.is_ok()
                 {}
-                backoff = FIRST_BACKOFF;
+                backoff = PENDING_BACKOFF.start();
             }
         }
     }
@@ -270,7 +280,7 @@ impl MfsReplicator {
         let until = Instant::now() + REPLICATION_TIMEOUT;
         if self.has_writes.load(Ordering::Relaxed) {
             while matches!(self.sync().await, Ok(Some(_))) && Instant::now() < until {
-                sleep(FIRST_BACKOFF).await;
+                sleep(PENDING_BACKOFF.first()).await;
             }
         }
     }
@@ -296,7 +306,7 @@ impl MfsReplicator {
             };
 
             if started_at.elapsed() < REPLICATION_TIMEOUT {
-                sleep(FIRST_BACKOFF).await;
+                sleep(PENDING_BACKOFF.first()).await;
                 continue;
             }
 
