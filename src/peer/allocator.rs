@@ -266,6 +266,7 @@ impl Groups {
                 *n_metrics.entry(peer).or_default() += 1;
             }
         }
+
         for holder in args
             .complete
             .iter()

@@ -122,6 +122,7 @@ impl PinsetSync {
             .chain(contacts.bootstrap)
             .chain(config.peer_addresses.iter().cloned());
         let ids: Vec<Option<PeerId>> = addrs.map(|addr| multiaddr_peer(&addr)).collect();
+
         let told_of: BTreeSet<PeerId> = ids
             .iter()
             .flatten()
@@ -138,8 +139,8 @@ impl PinsetSync {
                 .is_ok_and(|is_empty| !is_empty),
             Some(_) => load(&*db, told_of.is_empty() && !has_unnamed).unwrap_or_else(|cause| {
                 error!(
-                target: "cluster",
-                "reading whether this peer has received the pinset: {cause}"
+                    target: "cluster",
+                    "reading whether this peer has received the pinset: {cause}"
                 );
                 false
             }),
@@ -327,6 +328,7 @@ impl PinsetSync {
         let began = Instant::now();
         let mut has_warned = false;
         let mut partial = BTreeSet::new();
+
         while let Err(waiting) = self.require() {
             if self.consensus.dag_heads().is_none() || self.round(&mut partial).await {
                 match self.mark_synced().await {
@@ -337,9 +339,9 @@ impl PinsetSync {
                         return;
                     }
                     Err(cause) => error!(
-                    target: "cluster",
-                    "recording the first synchronisation: {}",
-                    cause.message
+                        target: "cluster",
+                        "recording the first synchronisation: {}",
+                        cause.message
                     ),
                 }
             }

@@ -171,8 +171,8 @@ impl Lifecycle {
             error!(target: "cluster", "{reason}");
         } else {
             error!(
-            target: "cluster",
-            "***** ipfs-cluster consensus start timed out (tips below) *****"
+                target: "cluster",
+                "***** ipfs-cluster consensus start timed out (tips below) *****"
             );
             error!(target: "cluster", multiline = true, "{TIPS}");
         }

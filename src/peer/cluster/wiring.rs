@@ -121,6 +121,7 @@ impl Components {
         let rpc = rpc::Client::on(args.network.clone());
         let events = feed.clone();
         let scratch = args.db.scratch_directory().to_owned();
+
         let sync = PinsetSync::new(
             &args.config,
             contacts,
@@ -180,6 +181,7 @@ impl Components {
         let content = Content::new(&handles, &reader, &daemons);
         let fetcher = PinFetcher::new(&handles, &members, &writer, &daemons);
         let mfs = MfsReplicator::new(&handles, args.db.clone(), &daemons, &writer);
+
         let successors = Successors::start(&handles, &writer);
         let name_directory = NameDirectory::start(&handles);
         let names = Publisher::start(&handles, &name_directory, &writer);
@@ -228,6 +230,7 @@ impl Components {
             &connector,
             &daemon_connector,
         );
+
         let temp_pins = TempPinReleaser::new(&handles, &reader);
         let lifecycle = Lifecycle::new(
             &handles,
@@ -243,6 +246,7 @@ impl Components {
         let archives = Archives::new(&handles, Arc::clone(&args.db));
         let health = Health::new(&handles, args.db, &members, &readiness, &mfs, &shard_keeper);
         let alerts = Alerts::new(&handles, &members);
+
         let dispatcher = EventDispatcher::new(
             &handles,
             conflicts.clone(),

@@ -141,6 +141,7 @@ impl Tokens {
             Time::now(),
         );
         let details = record.token.clone();
+
         let (_, warning) = self
             .change(move |set| {
                 check_room_for(&record.token.name, set)?;
@@ -185,6 +186,7 @@ impl Tokens {
                 token.name == wanted
             }
         };
+
         let matching: Vec<Token> = self
             .list()
             .into_iter()
@@ -208,6 +210,7 @@ impl Tokens {
             Ok(records)
         });
         let (records, warning) = changed.await?;
+
         let mut revoked: Vec<Token> = records.into_iter().map(|record| record.token).collect();
         for token in &revoked {
             info!(target: "cluster", "revoked the token {}", token.name);

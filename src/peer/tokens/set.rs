@@ -65,6 +65,7 @@ pub(super) fn issue(
         expires_at: request.expire_in.map(|lifetime| now.add(lifetime)),
         revoked_at: None,
     };
+
     let record = Record {
         token,
         sha256: hash(&secret),
@@ -190,18 +191,14 @@ impl TokenSet {
                 record.publish.clear();
             }
 
-            let has_capacity = self.0.len() < MAX_MERGED;
-            match self.0.get_mut(&record.token.id) {
-                Some(existing) => {
-                    if merge_record(existing, record) {
-                        changed.push(existing.clone());
-                    }
+            if let Some(existing) = self.0.get_mut(&record.token.id) {
+                let has_changed = merge_record(existing, record);
+                if has_changed {
+                    changed.push(existing.clone());
                 }
-                None if has_capacity => {
-                    self.0.insert(record.token.id.clone(), record.clone());
-                    changed.push(record);
-                }
-                None => {}
+            } else if self.0.len() < MAX_MERGED {
+                self.0.insert(record.token.id.clone(), record.clone());
+                changed.push(record);
             }
         }
         changed

@@ -133,6 +133,7 @@ impl Syncer {
             // Without tokens there is nothing to send, so only the first token wakes this task.
             let has_tokens = changes.borrow_and_update().set.records().len() > 0;
             let is_idle = due_at > Instant::now() + TICK;
+
             tokio::select! {
                 Some(_) = exchanges.next() => {}
                 Ok(()) = changes.changed() => due_at = due_at.min(Instant::now() + TICK),
@@ -229,6 +230,7 @@ impl Syncer {
             Vec::new()
         };
         peers.retain(|peer| *peer != self.network.local_peer() && !connected.contains(peer));
+
         peers.extend(
             connected
                 .into_iter()
@@ -366,10 +368,10 @@ impl Syncer {
                     "token"
                 };
                 info!(
-                target: "cluster",
-                "received the {change} {} (scope {}) from {peer}",
-                token.name,
-                token.scope
+                    target: "cluster",
+                    "received the {change} {} (scope {}) from {peer}",
+                    token.name,
+                    token.scope
                 );
             }
         }

@@ -35,6 +35,7 @@ impl ArchiveApi for Cluster {
                 .filter(|token| token.details.is_active(Time::now()))
                 .map(|token| token.details.name)
                 .collect();
+
             archives.exchange(Some(settings)).await?;
         } else {
             settings.private = archives.configured.get().and_then(|own| own.private);

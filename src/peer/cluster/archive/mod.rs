@@ -107,6 +107,7 @@ impl Archives {
             .flatten()
             .map(ToString::to_string)
             .collect();
+
         encode(&Message {
             record,
             heads,

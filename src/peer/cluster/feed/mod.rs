@@ -164,6 +164,7 @@ impl Feed {
                 Some((batch, (inner, updates, last)))
             },
         );
+
         EventFeed {
             after,
             is_gone,

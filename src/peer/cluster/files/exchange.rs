@@ -81,6 +81,7 @@ impl Exchange {
                         .await;
                 }
             });
+
         this
     }
 
@@ -137,6 +138,7 @@ impl Exchange {
             .request(peer, Call::Files, argument, Some(CALL_TIMEOUT))
             .await;
         let is_unsupported = reply.as_ref().is_err_and(rpc::Error::is_unknown_method);
+
         let merged = async {
             let reply = reply.map_err(internal_error)?;
             let records = wire::files::decode(&reply).map_err(internal_error)?;

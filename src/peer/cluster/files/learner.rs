@@ -207,6 +207,7 @@ impl Learner {
         let mut lacking = Vec::new();
         let mut updates = Vec::new();
         let mut stored_at = Instant::now();
+
         for pin in self.lacking(pins).await? {
             let holders = pin.allocations.as_deref().unwrap_or_default();
             let is_holder = holders.is_empty() || holders.contains(&self.peer);
@@ -246,6 +247,7 @@ impl Learner {
     async fn run_rounds(self: Arc<Self>) {
         let mut ended_at = Instant::now();
         let mut was_alone = false;
+
         loop {
             sleep(ROUND_CHECK_EVERY).await;
 

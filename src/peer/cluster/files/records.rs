@@ -136,6 +136,7 @@ impl Records {
                 () = work => {}
             }
         });
+
         this
     }
 

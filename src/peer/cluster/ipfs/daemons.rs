@@ -199,6 +199,7 @@ impl Daemons {
                 .map(Bytes::from)
                 .map_err(internal_error)
         });
+
         Ok(DaemonResponse::Output {
             headers: HEADERS.into_iter().filter_map(header).collect(),
             body: holding(memory, holding(slot, body.boxed())),

@@ -247,9 +247,9 @@ impl GcWindows {
             && let Err(cause) = self.close(lock, roots).await
         {
             warn!(
-            target: "cluster",
-            "the content of new pins is not protected from garbage collection until the IPFS \
-                             daemon has pinned it: {cause}"
+                target: "cluster",
+                "the content of new pins is not protected from garbage collection until the IPFS \
+                 daemon has pinned it: {cause}"
             );
         }
     }
@@ -306,9 +306,9 @@ impl GcWindows {
             }
         };
         tokio::select! {
-                    biased;
-                    () = pinned => Ok(None),
-        local = self.find_local(root) => local,
+            biased;
+            () = pinned => Ok(None),
+            local = self.find_local(root) => local,
         }
     }
 

@@ -202,8 +202,8 @@ impl IpnsPublisher {
             } else {
                 if error != previous {
                     warn!(
-                    target: "cluster",
-                    "cannot publish the IPNS record of {name}, and will retry: {error}"
+                        target: "cluster",
+                        "cannot publish the IPNS record of {name}, and will retry: {error}"
                     );
                 }
                 backoff.next_delay()
@@ -255,6 +255,7 @@ impl IpnsPublisher {
             escape(key),
             escape(&config.ipns_ttl.to_string()),
         );
+
         let numbered = format!("{command}&sequence={sequence}");
         let published = match self.ipfs.call::<IgnoredAny>(&numbered).await {
             Err(kubo::Error::Daemon { message, .. }) if message.contains("sequence") => {

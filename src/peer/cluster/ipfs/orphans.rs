@@ -78,6 +78,7 @@ impl Orphans {
                 .flatten_unordered(MAX_CONCURRENT_REQUESTS);
             Ok::<_, Error>(rows.map(Ok).boxed())
         };
+
         stream::once(rows).try_flatten().boxed()
     }
 
@@ -102,6 +103,7 @@ impl Orphans {
             let orphans = this.tracker.orphans(wanted);
             Ok::<_, String>(orphans.map_err(|cause| cause.to_string()))
         };
+
         stream::once(rows).try_flatten().boxed()
     }
 

@@ -75,13 +75,14 @@ impl EventDispatcher {
                     let request = Request::new(cid, Party::users(), Change::Restore(lost));
                     if let Err(cause) = writer.apply(request).await {
                         error!(
-                        target: "cluster",
-                        "a concurrent claim on {cid} was overwritten and could not be \
-                                                     restored: {cause}"
+                            target: "cluster",
+                            "a concurrent claim on {cid} was overwritten and could not be \
+                             restored: {cause}"
                         );
                     }
                 });
         }
+
         applied.author
     }
 
@@ -91,12 +92,12 @@ impl EventDispatcher {
         self.tasks.spawn("pinset events", async move {
             loop {
                 tokio::select! {
-                                    biased;
-                                    () = stop.cancelled() => return,
-                                    event = events.recv() => match event {
-                Some(event) => this.dispatch(event),
-                None => return,
-                },
+                    biased;
+                    () = stop.cancelled() => return,
+                    event = events.recv() => match event {
+                        Some(event) => this.dispatch(event),
+                        None => return,
+                    },
                 }
             }
         });

@@ -77,6 +77,7 @@ impl Expiry {
         let shared = self.reader.with_metadata(REVIEW_KEY, REVIEW_EXPIRY);
         let mut pins = self.reader.expired(now).chain(shared);
         let mut cached_quorum = None;
+
         while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
             // The parts of a sharded pin are skipped here, because they are unpinned together with
             // its root (the meta pin).
@@ -96,12 +97,13 @@ impl Expiry {
 
             if listed.is_expired_at(due) {
                 info!(
-                target: "cluster",
-                "Unpinning {}: pin expired at {}",
-                listed.cid,
-                listed.options.expire_at
+                    target: "cluster",
+                    "Unpinning {}: pin expired at {}",
+                    listed.cid,
+                    listed.options.expire_at
                 );
             }
+
             // The write reads the pin again behind a read barrier, because any member may have
             // edited it meanwhile.
             let request = Request::new(listed.cid, Party::users(), Change::Expire(due));

@@ -91,6 +91,7 @@ impl ShardKeeper {
             broken: Mutex::default(),
             changed: Notify::new(),
         });
+
         handles
             .tasks
             .spawn_until_stopped("shard keeper", Arc::clone(&this).run());
@@ -228,6 +229,7 @@ impl ShardKeeper {
         } else {
             None
         };
+
         let is_broken = !parts.is_empty()
             || has_root == Some(false)
             || was_broken && !replicas.has(root, Threshold::One, Purpose::Report).await;
@@ -243,11 +245,12 @@ impl ShardKeeper {
         {
             return Ok(());
         }
+
         info!(
-        target: "cluster",
-        "restoring {} parts of the sharded pin {}",
-        parts.len(),
-        root.cid
+            target: "cluster",
+            "restoring {} parts of the sharded pin {}",
+            parts.len(),
+            root.cid
         );
         parts::keep(&self.writer, root, parts).await?;
         Ok(())
@@ -317,9 +320,9 @@ impl ShardKeeper {
             |cid| matches!(reader.get_local(cid), Ok(Some(pin)) if pin.max_depth == 0),
         );
         info!(
-        target: "cluster",
-        "releasing {} parts of sharded pins that have no root",
-        due.len()
+            target: "cluster",
+            "releasing {} parts of sharded pins that have no root",
+            due.len()
         );
         parts::remove_unused(&self.writer, due).await
     }

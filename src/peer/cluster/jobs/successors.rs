@@ -57,6 +57,7 @@ impl Successors {
             own: Mutex::default(),
             changed: Notify::new(),
         });
+
         if !handles.config.follower_mode {
             handles
                 .tasks
@@ -89,6 +90,7 @@ impl Successors {
         let mut schedule = Schedule::new();
         // A search at startup would compete with the first requests.
         let mut next_at = Instant::now() + CHECK_BACKOFF.max();
+
         loop {
             let _ = timeout_at(next_at, self.changed.notified()).await;
             let searched = self.search(&mut schedule).await;

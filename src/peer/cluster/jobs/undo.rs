@@ -151,6 +151,7 @@ impl Undo {
                     })
                     .collect::<Result<Vec<_>, store::Error>>()
             });
+
             let mut surplus = classified.await?;
             surplus.retain(|(position, is_restricted)| {
                 let n_kept = &mut n_kept[usize::from(*is_restricted)];
@@ -202,6 +203,7 @@ impl Undo {
             .as_ref()
             .map(Pin::claims)
             .unwrap_or_default();
+
         let mut claims = record.pin.claims();
         if !present.is_empty() && record.pin.has_versions() {
             // No content is lost while the pin is there, so only the versions that their name would
@@ -235,6 +237,7 @@ impl Undo {
         let pager = Arc::clone(self);
         let this = Arc::clone(self);
         let horizon = self.horizon(since);
+
         let pages = stream::try_unfold(None, move |after| {
             let this = Arc::clone(&pager);
             async move {
@@ -419,6 +422,7 @@ impl Undo {
             .into_iter()
             .flatten()
             .collect();
+
         if missed.is_empty() {
             return Ok(());
         }

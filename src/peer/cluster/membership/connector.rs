@@ -155,6 +155,7 @@ impl Connector {
                 .copied()
                 .filter(|peer| connected.contains(peer));
             let before = std::mem::replace(&mut reached, connected_members.collect());
+
             if reached != before {
                 changed_at = Instant::now();
             }
@@ -237,8 +238,8 @@ impl Connector {
                 has_warned = true;
                 let cause = cause.to_string().replace('\n', "");
                 warn!(
-                target: "cluster",
-                "cannot reach member {peer}, and will keep trying: {cause}"
+                    target: "cluster",
+                    "cannot reach member {peer}, and will keep trying: {cause}"
                 );
             }
 

@@ -51,6 +51,7 @@ impl GoRecovery {
             placement: handles.placement.clone(),
             members: Arc::clone(members),
         };
+
         let every = handles.config.monitor_ping_interval.to_std();
         handles
             .tasks
@@ -76,8 +77,8 @@ impl GoRecovery {
                 Ok(0) => spent += began.elapsed(),
                 Ok(n_pins) => {
                     info!(
-                    target: "cluster",
-                    "asked the Go peer {peer} to recover {n_pins} lost pins"
+                        target: "cluster",
+                        "asked the Go peer {peer} to recover {n_pins} lost pins"
                     );
                 }
                 Err(cause) => {
@@ -93,6 +94,7 @@ impl GoRecovery {
         let mut rows = self
             .members
             .request_list(peer, Call::StatusAll, vec![filter]);
+
         let mut lost = Vec::new();
         while let Some(row) = rows.try_next().await?
             && lost.len() < MAX_PER_ROUND

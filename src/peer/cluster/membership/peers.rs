@@ -72,6 +72,7 @@ impl PeerDirectory {
                 ..IpfsId::default()
             },
         };
+
         let (members, error) = match self.consensus.peers().await {
             Ok(members) => (Some(members), String::new()),
             Err(cause) => (None, cause.to_string()),
@@ -126,6 +127,7 @@ impl PeerDirectory {
                 .buffer_unordered(MAX_CONCURRENT_REQUESTS)
                 .filter_map(std::future::ready)
         };
+
         stream::once(responses).flatten().boxed()
     }
 
@@ -247,6 +249,7 @@ impl PeerDirectory {
         graph
             .cluster_trust_links
             .insert(name.clone(), self.consensus.is_trusted(&peer));
+
         let reached = graph.cluster_links.entry(name.clone()).or_default();
         let ids = match connections.links {
             Ok(ids) => ids,
@@ -264,6 +267,7 @@ impl PeerDirectory {
                 reached.extend(id.id);
             }
         }
+
         if peername.is_none() {
             warn!(target: "cluster", "cluster peer {peer} not its own peer.  No ipfs info ");
         }

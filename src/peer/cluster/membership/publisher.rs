@@ -80,6 +80,7 @@ impl MetricPublisher {
         let daemon = self.ipfs.id().await;
         self.tracker
             .on_daemon_id(daemon.as_ref().ok().and_then(|daemon| daemon.id));
+
         if let Ok(daemon) = daemon
             && let Some(id) = daemon.id
         {

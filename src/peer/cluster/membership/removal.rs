@@ -92,8 +92,8 @@ impl PeerRemoval {
         if let Err(cause) = reply {
             // Go peers reject the call, but they do not remember offline members anyway.
             debug!(
-            target: "cluster",
-            "cannot remove {peer} from the member list of {other}: {cause}"
+                target: "cluster",
+                "cannot remove {peer} from the member list of {other}: {cause}"
             );
         }
     }
@@ -104,8 +104,8 @@ impl PeerRemoval {
         if self.consensus.can_remove() {
             if self.config.disable_repinning {
                 warn!(
-                target: "cluster",
-                "repinning is disabled. Will not re-allocate cids from {peer}"
+                    target: "cluster",
+                    "repinning is disabled. Will not re-allocate cids from {peer}"
                 );
             } else {
                 info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");

@@ -64,6 +64,7 @@ impl NameDirectory {
             all: watch::Sender::default(),
             current: watch::Sender::default(),
         });
+
         handles
             .tasks
             .spawn_until_stopped("published names", Arc::clone(&this).announce_changes());

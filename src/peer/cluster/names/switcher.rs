@@ -172,10 +172,10 @@ impl Switcher {
     async fn take(&self, key: Key, version: NameVersion) -> Key {
         if let Err(cause) = self.try_take(&key, &version).await {
             warn!(
-            target: "cluster",
-            "version {} of {} stays as it is for now: {cause}",
-            version.version,
-            version.name
+                target: "cluster",
+                "version {} of {} stays as it is for now: {cause}",
+                version.version,
+                version.name
             );
         }
         key

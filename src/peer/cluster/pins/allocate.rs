@@ -91,6 +91,7 @@ impl PinAllocator {
             let counted: Vec<PeerId> = holders.pinned.iter().chain(maintained).copied().collect();
             self.allocate(cid, &current, options, &counted)?
         };
+
         Ok(holders.kept_after(chosen, was_everywhere))
     }
 
@@ -235,6 +236,7 @@ impl PinAllocator {
         pin.options.check_expiry().map_err(internal_error)?;
 
         self.wait_for_own_metrics().await;
+
         if pin.options.replication_factor_min < 0 {
             let mut live: Vec<PeerId> = self
                 .monitor
@@ -248,6 +250,7 @@ impl PinAllocator {
             }
             return Ok(live);
         }
+
         self.allocate_except(&pin.cid, &[], &pin.options, &[], excluded, sent)
     }
 

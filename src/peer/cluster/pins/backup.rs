@@ -138,6 +138,7 @@ impl Backups {
 
         let (mut encoder, header) =
             Encoder::begin(self.peer, created_at, warnings.join("; ")).map_err(internal_error)?;
+
         let mut batch = vec![Ok(header)];
         let mut n_bytes = 0;
         while let Some(pin) = snapshot.next_pin().map_err(internal_error)? {

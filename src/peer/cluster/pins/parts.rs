@@ -61,6 +61,7 @@ async fn edit_parts(writer: &PinWriter, before: &Pin, now: &Pin, edit: &PinEdit)
             .as_ref()
             .zip(suffix)
             .map(|(name, suffix)| format!("{name}{suffix}"));
+
         let mut factors = now.options.factors();
         let mut of_part = PinEdit {
             name,
@@ -145,10 +146,10 @@ pub(crate) async fn release(writer: &PinWriter, root: &Pin) {
     };
     if let Err(cause) = released.await {
         warn!(
-        target: "cluster",
-        "the shards of {} stay pinned for now: {}",
-        root.cid,
-        cause.message
+            target: "cluster",
+            "the shards of {} stay pinned for now: {}",
+            root.cid,
+            cause.message
         );
     }
 }

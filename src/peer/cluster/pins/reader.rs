@@ -71,6 +71,7 @@ impl PinReader {
             metadata: [(key.to_owned(), value.to_owned())].into(),
             ..PinQuery::default()
         };
+
         let pages = self
             .consensus
             .pinset()

@@ -208,6 +208,7 @@ impl ShardedPins {
             .map_err(internal_error);
         let others = roots
             .try_filter(|root| future::ready(Some(root.cid) != except && root.reference.is_some()));
+
         let parts = others.map_ok(|root| async move {
             let parts = self.parts_of(&root).await;
             parts.map_err(|cause| {

@@ -245,6 +245,7 @@ impl Auditor {
                 }
             }
         });
+
         let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
         let infos = self
             .statuses

@@ -311,6 +311,7 @@ impl Diagnostics {
                 .buffered(MAX_CONCURRENT_REQUESTS)
                 .boxed()
         };
+
         stream::once(responses).flatten().boxed()
     }
 

@@ -71,6 +71,7 @@ pub(crate) fn merge_rows(
     } else {
         0
     };
+
     let merge = Merge {
         own,
         active,
@@ -205,10 +206,10 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         if self.members[index].n_rows > max {
             let error = format!("a list of more than {max} rows");
             error!(
-            target: "cluster",
-            "{}: error in broadcast response from {}: {error}",
-            self.own,
-            self.members[index].peer
+                target: "cluster",
+                "{}: error in broadcast response from {}: {error}",
+                self.own,
+                self.members[index].peer
             );
             self.on_end(index, Some(RowError::Failed(error)));
             return 0;
@@ -222,6 +223,7 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         if self.emits_early {
             entry.sent_by |= 1 << index;
         }
+
         if entry.has_own {
             entry.info.add_view(&row.peer, row.short);
         } else {

@@ -150,6 +150,7 @@ impl StatusQueries {
         let remote_rows: Vec<_> = unallocated
             .map(|peer| self.remote_row(pin, *peer))
             .collect();
+
         let others: Vec<PeerId> = queried
             .iter()
             .filter(|peer| **peer != self.peer)
@@ -159,6 +160,7 @@ impl StatusQueries {
             .map(|peer| async move { (peer, self.request_row(peer, call, &pin.cid).await) })
             .buffer_unordered(MAX_CONCURRENT_REQUESTS)
             .collect::<Vec<_>>();
+
         let own = async {
             if queried.contains(&self.peer) {
                 Some(own.await.map_err(|cause| RowError::Failed(cause.message)))
@@ -166,6 +168,7 @@ impl StatusQueries {
                 None
             }
         };
+
         let (mut responses, own, remote_rows) =
             tokio::join!(others, own, future::join_all(remote_rows));
 
@@ -331,6 +334,7 @@ impl StatusQueries {
             allocations: Some(Vec::new()),
             ..Pin::new(cid)
         };
+
         let mut global = GlobalPinInfo::default();
         for peer in self.members.visible_members().await? {
             let row = self.placeholder_row(&pin, &peer, TrackerStatus::UNPINNED, String::new());
@@ -372,6 +376,7 @@ impl StatusQueries {
         if *peer != self.peer {
             return self.members.status_from_ping(peer, status, error);
         }
+
         let (ipfs_peer_id, ipfs_peer_addresses) = self.daemon_seen.get();
         PinInfoShort {
             peername: self.config.peername.clone(),
@@ -447,6 +452,7 @@ impl StatusQueries {
             let infos = infos.buffered(MAX_CONCURRENT).try_filter_map(future::ok);
             Ok::<_, Error>(infos.boxed())
         };
+
         stream::once(infos).try_flatten().boxed()
     }
 

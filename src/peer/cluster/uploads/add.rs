@@ -408,10 +408,10 @@ impl UploadHost {
 
         if let Err(cause) = cleanup.await {
             warn!(
-            target: "adder",
-            "the shards of {} keep the claim of their upload for now: {}",
-            pin.cid,
-            cause.message
+                target: "adder",
+                "the shards of {} keep the claim of their upload for now: {}",
+                pin.cid,
+                cause.message
             );
         }
         Ok(pin)
@@ -488,6 +488,7 @@ impl Host for UploadHost {
             && self.client.local != LocalBlocks::Never
             && !destinations.is_empty()
             && destinations.iter().all(is_go);
+
         let is_destination = destinations.contains(&self.uploads.peer)
             || has_only_go_peers
             || self.client.local == LocalBlocks::Always;

@@ -179,6 +179,7 @@ impl BlockSender {
                 let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
             }
         });
+
         response.await.unwrap_or(Err(Error::Interrupted))
     }
 
@@ -241,6 +242,7 @@ impl BlockSender {
         for (peer, ended) in ended_early {
             tally.record(peer, is_trusted(&peer), ended);
         }
+
         loop {
             let next = match tally.deadline() {
                 Some(deadline) => timeout_at(deadline, ends.next()).await,
@@ -318,6 +320,7 @@ impl BlockSender {
         let has_trusted = open
             .iter()
             .any(|destination| self.consensus.is_trusted(&destination.peer));
+
         let mut pushes = Vec::new();
         for Destination {
             peer,
@@ -398,6 +401,7 @@ impl BlockSender {
             }
             Ok(())
         };
+
         let ended = tokio::select! {
             ended = ended => ended,
             () = self.members.wait_until_offline(&peer) => Err(rpc::Error::Gone),

@@ -178,6 +178,7 @@ impl Ingest {
             .collect();
         let mut segment = Segment::new(self.ipfs.lock_gc_later(unstored, SMALL_PIN_TIMEOUT));
         segment.add(&blocks);
+
         match pin(segment).await {
             Ok(pinned) => return Ok(Some(pinned)),
             Err(cause) => {

@@ -123,8 +123,8 @@ impl Coordinators {
                 // applied it.
                 Err(cause) => {
                     debug!(
-                    target: "cluster",
-                    "{peer} does not coordinate a write of {cid}: {cause}"
+                        target: "cluster",
+                        "{peer} does not coordinate a write of {cid}: {cause}"
                     );
                 }
             }
@@ -180,7 +180,7 @@ impl Coordinators {
         });
         let fetched = pin!(async {
             if version.nodes.is_empty() {
-                future::pending().await
+                future::pending::<()>().await;
             } else {
                 self.consensus.merge_heads(source, &version.nodes).await;
             }

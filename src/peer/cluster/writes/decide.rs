@@ -430,6 +430,7 @@ fn claim_part(party: &Party, mut pin: Pin, upload: &Party, facts: Facts<'_>) -> 
         Claim::new(Party::users(), pin.options.clone()),
         Claim::new(upload.clone(), lease),
     ]);
+
     pin.set_claims(claims);
     pin.timestamp = facts.now;
     clear_allocations_if_everywhere(&mut pin);
@@ -498,6 +499,7 @@ fn edit(existing: &Pin, edit: &PinEdit, facts: Facts<'_>) -> Decision {
     let has_new_factors = pin.options.factors() != existing.options.factors();
     let is_moved =
         sets_factors(edit) && has_replicas(&pin) && (has_new_factors || other_changes.is_empty());
+
     let action = if is_moved {
         Action::Allocate { is_required: true }
     } else {

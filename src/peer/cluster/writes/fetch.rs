@@ -297,6 +297,7 @@ impl PinFetcher {
                 ..request.clone()
             };
             let result = self.fetch_on(peer, &forwarded, progress).await;
+
             if result.is_ok() || !limits.is_offline {
                 return Some(result);
             }

@@ -68,6 +68,7 @@ impl PendingWrites {
         if writes.len() >= MAX_WRITES {
             writes.clear();
         }
+
         writes.insert(
             cid,
             Write {

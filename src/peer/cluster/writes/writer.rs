@@ -266,6 +266,7 @@ impl PinWriter {
             }
             None => None,
         };
+
         let shards = match (&request.change, &read) {
             (Change::Claim(..), Some(read)) if read.pin.pin_type == PinType::Meta => {
                 self.shard_state(&read.pin).await
@@ -284,6 +285,7 @@ impl PinWriter {
             peername: &self.config.peername,
             now: Time::now(),
         };
+
         let (pin, action) = decide(request, facts)?;
         Ok((read, pin, action))
     }
@@ -351,6 +353,7 @@ impl PinWriter {
         let cid = pin.cid;
         let is_claim = request.wanted().is_some();
         let is_removal = action == Action::Delete;
+
         let is_unchanged = |read: &Stored| {
             !is_claim && !is_removal && pin_pb::encode(&read.pin) == pin_pb::encode(pin)
         };

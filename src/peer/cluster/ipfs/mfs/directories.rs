@@ -131,6 +131,7 @@ impl Pruner<'_> {
             } else {
                 None
             };
+
             if entries.is_none() {
                 if self.daemons.find_content(cid, false).await == ContentState::Present {
                     if self.complete.len() < MAX_COMPLETE {
@@ -183,6 +184,7 @@ impl Pruner<'_> {
                 });
             }
         }
+
         if self.gaps.len() == n_gaps {
             return Ok(Some(cid));
         }

@@ -99,7 +99,9 @@ mod tests {
         let mut history = History::default();
         for n in [1, 2] {
             history.observe(root(n));
-            root(n).into_iter().for_each(|root| history.add(root));
+            if let Some(root) = root(n) {
+                history.add(root);
+            }
         }
         for (found, was_unwatched, expected) in [
             (root(2), true, false),

@@ -261,8 +261,8 @@ impl MfsReplicator {
         };
         if let Err(cause) = claimed.await {
             warn!(
-            target: "cluster",
-            "{cid} is in MFS, but is not protected until the MFS root is replicated: {cause}"
+                target: "cluster",
+                "{cid} is in MFS, but is not protected until the MFS root is replicated: {cause}"
             );
         }
     }
@@ -298,8 +298,8 @@ impl MfsReplicator {
                 // remedy.
                 Err(cause) => {
                     warn!(
-                    target: "cluster",
-                    "collecting garbage although the MFS root is not replicated: {cause}"
+                        target: "cluster",
+                        "collecting garbage although the MFS root is not replicated: {cause}"
                     );
                     break;
                 }
@@ -316,6 +316,7 @@ impl MfsReplicator {
             if has_replica {
                 break;
             }
+
             if started_at.elapsed() >= FIRST_REPLICA_TIMEOUT {
                 return Err(Error::internal(format!(
                     "no daemon has all of the MFS root {} yet, so a garbage collection could \
@@ -422,6 +423,7 @@ impl MfsReplicator {
                  restore-mfs {other}`, and then remove that pin"
             );
         }
+
         Ok(history)
     }
 

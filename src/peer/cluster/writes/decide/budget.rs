@@ -63,6 +63,7 @@ pub(super) fn check(party: &Party, before: &[Claim], pin: &Pin) -> Result<()> {
     } else {
         MAX_NEW_PIN_BYTES
     };
+
     let n_bytes = budget.n_used(&claims);
     if n_bytes > limit && n_bytes > budget.n_used(before) {
         let parties = if budget == Budget::Names {
