@@ -98,6 +98,7 @@ pub use self::stats::{Limits, Opened, Stats};
 use self::streams::Streams;
 pub use self::streams::{PeerEvent, Stream};
 pub use self::websocket::Certificate;
+pub use self::worker::DialFailure;
 use self::worker::Worker;
 
 /// Capacity of the command queue of the swarm's event loop. A burst of published messages can fill

@@ -28,6 +28,7 @@ use tracing::{debug, warn};
 
 use self::content::Content;
 use self::dial::Dial;
+pub use self::dial::DialFailure;
 pub(super) use self::dial::reason;
 use self::liveness::Probes;
 use self::reachability::Reachability;

@@ -22,6 +22,12 @@ const MAX_DISCOVERED_DIALS: usize = 64;
 /// Maximum number of times that a connection attempt restarts because another peer has answered.
 const MAX_TAKEN_ADDRS: usize = 8;
 
+/// The start of the reason for a peer without addresses.
+const NO_ADDRESSES: &str = "no addresses";
+
+/// The start of the reason for an address at which another peer has answered, in libp2p's words.
+const WRONG_PEER: &str = "Dial error: Unexpected peer ID";
+
 /// A connection attempt, which tries direct addresses, then relays, then a DHT lookup.
 #[derive(Debug, Default)]
 pub(super) struct Dial {
@@ -110,7 +116,7 @@ impl Worker {
             .waiting
             .extend(respond_to);
         if is_new {
-            self.advance_dial(peer, "no addresses are known".to_owned());
+            self.advance_dial(peer, format!("{NO_ADDRESSES} are known"));
         }
         self.dials.contains_key(&peer)
     }
@@ -373,11 +379,44 @@ impl Worker {
     }
 }
 
+/// Why a peer could not be dialled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DialFailure {
+    /// No address of the peer is known.
+    NoAddresses,
+    /// A peer with another ID answered at the address.
+    WrongPeer,
+    /// Any other failure, such as a refused connection or a failed handshake.
+    Other,
+}
+
+impl Error {
+    /// Returns why a dial failed, or `None` if this is not an [`Error::Dial`].
+    pub fn dial_failure(&self) -> Option<DialFailure> {
+        // The released variant cannot get another field, so this reads the text of `reason`.
+        let Self::Dial { reason, .. } = self else {
+            return None;
+        };
+
+        if reason.starts_with(NO_ADDRESSES) {
+            Some(DialFailure::NoAddresses)
+        } else if reason.contains(WRONG_PEER) {
+            Some(DialFailure::WrongPeer)
+        } else {
+            Some(DialFailure::Other)
+        }
+    }
+}
+
 /// Formats the root causes of a failed dial. API clients see this text, so it follows go-libp2p's
 /// wording as far as possible.
 pub(crate) fn reason(error: &DialError) -> String {
     match error {
-        DialError::NoAddresses => "no addresses".to_owned(),
+        DialError::NoAddresses => NO_ADDRESSES.to_owned(),
+        DialError::WrongPeerId { obtained, address } => {
+            format!("{WRONG_PEER} {obtained} at {address:?}.")
+        }
         DialError::Transport(failures) => {
             let each = failures
                 .iter()
@@ -420,5 +459,35 @@ fn socket(addr: &Multiaddr) -> Option<SocketAddr> {
     match parts.next()? {
         Protocol::Tcp(port) => Some(SocketAddr::new(ip, port)),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn classify(error: &DialError) -> Option<DialFailure> {
+        let error = Error::Dial {
+            peer: PeerId::random(),
+            reason: reason(error),
+        };
+        error.dial_failure()
+    }
+
+    #[test]
+    fn a_dial_error_keeps_its_kind_of_failure() {
+        let wrong_peer = DialError::WrongPeerId {
+            obtained: PeerId::random(),
+            address: "/ip4/127.0.0.1/tcp/9096".parse().unwrap(),
+        };
+
+        assert_eq!(reason(&wrong_peer), wrong_peer.to_string());
+        assert_eq!(classify(&wrong_peer), Some(DialFailure::WrongPeer));
+        assert_eq!(
+            classify(&DialError::NoAddresses),
+            Some(DialFailure::NoAddresses)
+        );
+        assert_eq!(classify(&DialError::Aborted), Some(DialFailure::Other));
+        assert_eq!(Error::Stopped.dial_failure(), None);
     }
 }

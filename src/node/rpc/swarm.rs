@@ -290,11 +290,10 @@ fn dial_failure(swarm: &Swarm, peer: PeerId, cause: &net::Error) -> String {
     if peer == swarm.local_peer() {
         return "failed to dial: dial to self attempted".to_owned();
     }
-    match cause {
-        net::Error::Dial { reason, .. } if reason.starts_with("no addresses") => {
-            "routing: not found".to_owned()
-        }
-        cause => format!("failed to dial: {cause}"),
+
+    match cause.dial_failure() {
+        Some(net::DialFailure::NoAddresses) => "routing: not found".to_owned(),
+        _ => format!("failed to dial: {cause}"),
     }
 }
 

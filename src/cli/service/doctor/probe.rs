@@ -11,6 +11,7 @@ use base::task::Tasks;
 use cluster_compat::types::{Multiaddr, PeerId};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
+use net::DialFailure;
 use net::host::{Host, HostArgs};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -85,8 +86,7 @@ pub(super) async fn probe(
     let opened = host.open(peer, std::slice::from_ref(addr), PING).await;
     tasks.stop();
     match opened {
-        // This is libp2p's text for `DialError::WrongPeerId`.
-        Err(net::Error::Dial { reason, .. }) if reason.contains("Unexpected peer ID") => {
+        Err(cause) if cause.dial_failure() == Some(DialFailure::WrongPeer) => {
             Err(Obstacle::WrongPeer)
         }
         Err(net::Error::Dial { .. }) if endpoint.is_some() => Err(Obstacle::WrongSecret),
