@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::Multiaddr;
 
 use super::Verdict;
@@ -29,9 +30,8 @@ const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// fault of its own.
 const MAX_FAILURES: u32 = 2;
 
-/// Initial and maximum backoff after a test that did not succeed.
-const FIRST_BACKOFF: Duration = Duration::from_secs(10);
-const MAX_BACKOFF: Duration = Duration::from_secs(5 * 60);
+/// The pauses after tests that did not succeed.
+const BACKOFF: Policy = Policy::new(Duration::from_secs(10), Duration::from_secs(5 * 60));
 
 /// Returns the addresses worth testing: the announced public ones, each listening port at the IP
 /// addresses that most peers observe, and the most often observed addresses themselves, because a
@@ -126,7 +126,7 @@ impl Addresses {
             .retain(|addr, state| candidates.contains(addr) || state.is_reachable(now));
         for state in self.tested.values_mut().filter(|_| has_moved) {
             if let Some(at) = state.confirmed_at {
-                state.due_at = state.due_at.min(at + FIRST_BACKOFF);
+                state.due_at = state.due_at.min(at + BACKOFF.first());
             }
         }
         for addr in candidates {
@@ -174,7 +174,7 @@ impl Addresses {
             };
             return;
         }
-        state.due_at = now + MAX_BACKOFF.min(FIRST_BACKOFF * (1 << state.n_attempts.min(8)));
+        state.due_at = now + BACKOFF.delay(state.n_attempts);
         state.n_attempts = state.n_attempts.saturating_add(1);
         // Servers refuse many tests of an IP address that they do not see the node at. If nobody
         // sees it there any more, the address needs a successful test to stay.
@@ -203,7 +203,7 @@ impl Addresses {
         // An address for which there is no server, such as one of the other IP version, must not
         // hold up the verdict.
         let is_tried =
-            |state: &State| state.n_attempts > 0 || now >= state.due_at + 2 * FIRST_BACKOFF;
+            |state: &State| state.n_attempts > 0 || now >= state.due_at + 2 * BACKOFF.first();
         let have_all_failed = self.tested.values().all(is_tried)
             && self.tested.values().any(|state| state.n_failures > 0);
         self.is_private = reachable.is_empty() && (self.is_private || have_all_failed);
@@ -292,16 +292,16 @@ mod tests {
             parse(&[TCP])
         );
         assert_eq!(
-            round(&mut addresses, &both, &both, start + FIRST_BACKOFF).reachable,
+            round(&mut addresses, &both, &both, start + BACKOFF.first()).reachable,
             parse(&both)
         );
-        let later = start + FIRST_BACKOFF + RETEST_EVERY;
+        let later = start + BACKOFF.first() + RETEST_EVERY;
         assert_eq!(
             round(&mut addresses, &both, &[QUIC], later).reachable,
             parse(&both)
         );
         assert_eq!(
-            round(&mut addresses, &both, &[QUIC], later + FIRST_BACKOFF).reachable,
+            round(&mut addresses, &both, &[QUIC], later + BACKOFF.first()).reachable,
             parse(&[QUIC])
         );
     }
@@ -312,9 +312,9 @@ mod tests {
         let start = Instant::now();
         let new = ["/ip4/11.2.0.1/tcp/4001"];
         round(&mut addresses, &[TCP], &[TCP], start);
-        round(&mut addresses, &new, &new, start + FIRST_BACKOFF);
+        round(&mut addresses, &new, &new, start + BACKOFF.first());
         assert_eq!(
-            round(&mut addresses, &new, &new, start + 2 * FIRST_BACKOFF).reachable,
+            round(&mut addresses, &new, &new, start + 2 * BACKOFF.first()).reachable,
             parse(&new)
         );
     }
@@ -349,10 +349,10 @@ mod tests {
         addresses.record(
             &TCP.parse().unwrap(),
             Outcome::Failed,
-            start + FIRST_BACKOFF,
+            start + BACKOFF.first(),
         );
         assert_eq!(
-            addresses.due(start + 2 * FIRST_BACKOFF),
+            addresses.due(start + 2 * BACKOFF.first()),
             parse::<Vec<_>>(&[TCP, QUIC])
         );
     }
@@ -365,7 +365,7 @@ mod tests {
         let end = start + CONFIRMATION_LIFETIME;
         addresses.record(&TCP.parse().unwrap(), Outcome::Untested, end);
         assert_eq!(addresses.verdict(end), Verdict::default());
-        assert!(round(&mut addresses, &[TCP], &[], end + FIRST_BACKOFF).is_private);
-        assert!(!round(&mut addresses, &[TCP], &[TCP], end + MAX_BACKOFF).is_private);
+        assert!(round(&mut addresses, &[TCP], &[], end + BACKOFF.first()).is_private);
+        assert!(!round(&mut addresses, &[TCP], &[TCP], end + BACKOFF.max()).is_private);
     }
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::{Cid, PeerId, max_block_bytes};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use parking_lot::{Mutex, MutexGuard};
@@ -34,9 +35,8 @@ const MAX_LOOK_UPS: usize = 256;
 /// that has been idle for 10 seconds, and a message that is on its way at that moment is lost.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Initial and maximum backoff before a broken stream is reopened.
-const FIRST_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// The pauses before a broken stream is reopened.
+const REOPEN_BACKOFF: Policy = Policy::new(Duration::from_millis(250), Duration::from_secs(30));
 
 /// The bitswap server, which holds the block source and the wantlists of other peers.
 #[derive(Default)]
@@ -450,7 +450,7 @@ impl Outbox {
 /// Sends our wantlist updates to a peer until cancelled. Returns only if the peer does not support
 /// bitswap.
 pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbox>) {
-    let mut backoff = FIRST_BACKOFF;
+    let mut backoff = REOPEN_BACKOFF.start();
     // Only the successor of a broken stream starts with a full wantlist. Otherwise the peer's list
     // is up to date.
     let mut was_broken = false;
@@ -464,15 +464,15 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
                 match write_wants(&mut stream, protocol, &outbox, was_broken).await {
                     Ok(()) => {
                         close(Some((stream, protocol))).await;
-                        backoff = FIRST_BACKOFF;
+                        backoff.reset();
                         was_broken = false;
                         continue;
                     }
                     Err(e) => {
                         outbox.resend_all();
                         was_broken = true;
-                        if opened_at.elapsed() > MAX_BACKOFF {
-                            backoff = FIRST_BACKOFF;
+                        if opened_at.elapsed() > REOPEN_BACKOFF.max() {
+                            backoff.reset();
                         }
                         e.to_string()
                     }
@@ -482,8 +482,7 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
             Err(e) => e.to_string(),
         };
         debug!(target: "bitswap", %peer, "cannot send our wants: {failure}");
-        tokio::time::sleep(backoff).await;
-        backoff = MAX_BACKOFF.min(backoff * 2);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
