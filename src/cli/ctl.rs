@@ -25,24 +25,28 @@ pub fn main() -> ExitCode {
     super::set_build_commit();
     let env = |name: &str| std::env::var(name).ok();
     let mut args: Vec<_> = std::env::args_os().skip(1).collect();
+
     // Scripts get the help page for a bare `health`, as from the Go implementation.
-    if std::io::stdout().is_terminal()
+    let wants_summary = std::io::stdout().is_terminal()
         && app()
             .globals(args.clone(), &env)
-            .is_ok_and(|(_, rest)| rest == ["health"])
-    {
+            .is_ok_and(|(_, rest)| rest == ["health"]);
+    if wants_summary {
         args.push("summary".into());
     }
+
     let run = match app().parse(args, &env) {
         Parsed::Done(done) => return exit::done(&done),
         Parsed::Run(run) => run,
     };
+
     if let Some(line) = complete::line(&run) {
         return exit::finish(offers::print(&app(), &line, &env, &dialer));
     }
     if let Some(answer) = complete::answer(&app(), &run, true) {
         return exit::finish(answer.map(|text| exit::print(&text)));
     }
+
     let is_shell = run.path == ["shell"];
     start_log(&env, run.globals.bool("debug"), is_shell);
     if is_shell {
@@ -54,6 +58,7 @@ pub fn main() -> ExitCode {
             dialer,
         ));
     }
+
     let mut stdout = std::io::stdout().lock();
     let mut output = Output::new(run.globals.string("encoding") == "json", &mut stdout);
     let runtime = match tokio::runtime::Builder::new_current_thread()
@@ -63,6 +68,7 @@ pub fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return ExitCode::from(output.finish(Err(Failure::new("starting", error)))),
     };
+
     let result = runtime.block_on(async {
         if run.path.first() == Some(&"archive") {
             return run_archive(&run, &dialer, &mut output).await;
@@ -71,6 +77,7 @@ pub fn main() -> ExitCode {
         run_command(client, &run, &mut output).await
     });
     let code = output.finish(result);
+
     // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for
     // it.
     runtime.shutdown_background();
@@ -87,6 +94,7 @@ pub(in crate::cli) fn start_log(env: &dyn Fn(&str) -> Option<String>, debug: boo
     if is_shell && !debug && !is_asked_for {
         return;
     }
+
     // The command can still run if logging cannot be set up.
     let _ = log::init(&log::LogArgs {
         program: log::Program::Client,

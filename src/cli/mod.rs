@@ -36,10 +36,11 @@ mod tests;
 /// `ipfs-cluster-service` alone, with links for the other programs.
 pub fn main() -> ExitCode {
     let called = std::env::args_os().next().unwrap_or_default();
-    match Path::new(&called)
+    let name = Path::new(&called)
         .file_name()
-        .and_then(|name| name.to_str())
-    {
+        .and_then(|name| name.to_str());
+
+    match name {
         Some("ipfs-cluster-ctl") => ctl::main(),
         Some("ipfs-cluster-follow") => follow::main(),
         Some("ipfs-cluster-repl") => repl::main(),

@@ -46,6 +46,7 @@ async fn dial(host: &Host, address: &Multiaddr) -> Result<Box<dyn Duplex>, Strin
     if matches!(addr.iter().last(), Some(Protocol::P2p(_))) {
         addr.pop();
     }
+
     match host.open(peer, &[addr], HTTP).await {
         Ok(stream) => Ok(Box::new(stream.compat())),
         Err(error @ Error::Dial { .. }) => Err(format!("failed to dial: {error}")),

@@ -59,34 +59,23 @@ pub(in crate::cli) fn parse(
     let mut globals = Values::defaults(&program.flags);
     let stopped = |stop| stopped(stop, &Page::Program(&program));
     apply_env(&program.flags, &mut globals, env).map_err(stopped)?;
-    let mut own = program.flags.clone();
-    own.push(Flag::bool("version, v", ""));
+
+    let mut accepted = program.flags.clone();
+    accepted.push(Flag::bool("version, v", ""));
     globals.declare("version");
-    let mut rest = parse_flags(&own, &mut globals, args, false).map_err(stopped)?;
+    let mut rest = parse_flags(&accepted, &mut globals, args, false).map_err(stopped)?;
+
     if globals.bool("man") {
-        let program = self::program(Path::new("~/.ipfs-cluster-follow"));
-        return Err(printed(man::page_of_named(
-            &program,
-            &cluster("<clusterName>"),
-        )));
+        return Err(manual_page());
     }
     if globals.is_set("completion") {
-        let levels =
-            complete::levels_of_named(&program, &cluster("<clusterName>"), LIST_CLUSTERS_COMMAND);
-        return Err(
-            match complete::script(NAME, &levels, globals.string("completion")) {
-                Ok(script) => printed(script),
-                Err(failure) => Done {
-                    stderr: format!("{}\n", failure.line),
-                    code: failure.code,
-                    ..Done::default()
-                },
-            },
-        );
+        return Err(completion_script(&program, globals.string("completion")));
     }
+
     if globals.bool("version") {
         return Err(printed(format!("{NAME} version {VERSION}\n")));
     }
+
     let folder = globals.string("config").to_owned();
     if rest.is_empty() {
         return Ok(Request {
@@ -94,6 +83,7 @@ pub(in crate::cli) fn parse(
             action: Action::Clusters,
         });
     }
+
     let name = rest.remove(0).to_string_lossy().into_owned();
     if is_help(&name) {
         return Err(match rest.first() {
@@ -101,10 +91,29 @@ pub(in crate::cli) fn parse(
             None => printed(pages::page(&Page::Program(&program))),
         });
     }
+
     Ok(Request {
         folder,
         action: parse_cluster(name, rest, env)?,
     })
+}
+
+fn manual_page() -> Done {
+    let program = program(Path::new("~/.ipfs-cluster-follow"));
+    printed(man::page_of_named(&program, &cluster("<clusterName>")))
+}
+
+fn completion_script(program: &App, shell: &str) -> Done {
+    let levels =
+        complete::levels_of_named(program, &cluster("<clusterName>"), LIST_CLUSTERS_COMMAND);
+    match complete::script(NAME, &levels, shell) {
+        Ok(script) => printed(script),
+        Err(failure) => Done {
+            stderr: format!("{}\n", failure.line),
+            code: failure.code,
+            ..Done::default()
+        },
+    }
 }
 
 /// Parses the arguments that follow the cluster name.
@@ -122,18 +131,12 @@ fn parse_cluster(
         .unwrap_or_default()
         .to_string_lossy()
         .into_owned();
-    let find = |word: &str| app.commands.iter().find(|command| command.name == word);
+
     if is_help(&word) {
-        let topic = rest
-            .next()
-            .map(|topic| topic.to_string_lossy().into_owned());
-        return Err(match topic.as_deref().map(|topic| (topic, find(topic))) {
-            None => printed(pages::page(&Page::Cluster(&app))),
-            Some((_, Some(command))) => printed(pages::page(&Page::Command(&app, command))),
-            Some((topic, None)) => no_topic(topic),
-        });
+        return Err(cluster_help(&app, rest.next()));
     }
-    let Some(command) = find(&word) else {
+
+    let Some(command) = find_command(&app, &word) else {
         return Ok(Action::Cluster {
             name,
             command: "info",
@@ -141,6 +144,7 @@ fn parse_cluster(
             args: Vec::new(),
         });
     };
+
     let page = Page::Command(&app, command);
     let mut flags = Values::defaults(&command.flags);
     apply_env(&command.flags, &mut flags, env).map_err(|stop| stopped(stop, &page))?;
@@ -152,12 +156,30 @@ fn parse_cluster(
     {
         return Err(printed(pages::page(&page)));
     }
+
     Ok(Action::Cluster {
         name,
         command: command.name,
         flags,
         args,
     })
+}
+
+/// Returns the help page of the command `topic`, or that of the cluster if there is no topic.
+fn cluster_help(app: &App, topic: Option<OsString>) -> Done {
+    let Some(topic) = topic else {
+        return printed(pages::page(&Page::Cluster(app)));
+    };
+
+    let topic = topic.to_string_lossy();
+    match find_command(app, &topic) {
+        Some(command) => printed(pages::page(&Page::Command(app, command))),
+        None => no_topic(&topic),
+    }
+}
+
+fn find_command<'a>(app: &'a App, name: &str) -> Option<&'a Command> {
+    app.commands.iter().find(|command| command.name == name)
 }
 
 fn is_help(word: &str) -> bool {

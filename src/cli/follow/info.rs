@@ -22,6 +22,7 @@ pub(super) fn clusters(parent: &Path) -> Result<(), Failure> {
         line: go_error("open", parent, cause),
         code: 1,
     };
+
     let mut names = Vec::new();
     match std::fs::read_dir(parent) {
         Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
@@ -36,6 +37,7 @@ pub(super) fn clusters(parent: &Path) -> Result<(), Failure> {
             }
         }
     }
+
     names.sort_unstable();
     print(&listing(&names));
     Ok(())
@@ -44,13 +46,16 @@ pub(super) fn clusters(parent: &Path) -> Result<(), Failure> {
 fn listing(names: &[String]) -> String {
     if names.is_empty() {
         return format!(
-            "\nNo clusters configured yet!\n \nIf this is the first time you are running {NAME},\nbe sure to check out \
-             the usage documentation. Here are some\nexamples to get you going:\n\n\
-             $ {NAME} --help                     - general description and usage help\n\
-             $ {NAME} <clusterName> --help       - Help and subcommands for the <clusterName>'s follower peer\n\
-             $ {NAME} <clusterName> info --help  - Help for the \"info\" subcommand (same for others).\n"
+            "\nNo clusters configured yet!\n \nIf this is the first time you are running \
+             {NAME},\nbe sure to check out the usage documentation. Here are some\n\
+             examples to get you going:\n\n$ {NAME} --help                     - general \
+             description and usage help\n$ {NAME} <clusterName> --help       - Help and \
+             subcommands for the <clusterName>'s follower peer\n\
+             $ {NAME} <clusterName> info --help  - Help for the \"info\" subcommand (same for \
+             others).\n"
         );
     }
+
     let lines: String = names
         .iter()
         .map(|name| format!("{NAME} \"{}\"\n", one_line(name)))
@@ -66,6 +71,7 @@ fn listing(names: &[String]) -> String {
 /// daemon are online.
 pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
     follower.check_initialized()?;
+
     let (source, daemon) = match follower.load().await {
         Ok((config, _)) => {
             let source = format!(
@@ -85,6 +91,7 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
         }
         Err(cause) => return Err(follower.load_failure(&cause)),
     };
+
     print(&format!(
         "Information about follower peer for Cluster \"{}\":\n\nConfig folder: {}\nConfig source \
          URL: {}\n",
@@ -92,8 +99,10 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
         follower.folder.display(),
         one_line(&source)
     ));
+
     let is_online = follower.client().await?.version().await.is_ok();
     print(&format!("Cluster Peer online: {is_online}\n"));
+
     let is_online = match kubo::Client::new(&daemon) {
         Ok(client) => client.id().await.is_ok(),
         Err(_) => false,
@@ -118,8 +127,10 @@ fn daemon_of(follower: &Follower, config: &Config) -> IpfsHttp {
 pub(super) async fn list(follower: &Follower) -> Result<(), Failure> {
     follower.check_initialized()?;
     let client = follower.client().await?;
+
     let mut items = client.status_all("", true);
     let mut has_printed = false;
+
     while let Some(item) = items.next().await {
         match item {
             Ok(info) => {
@@ -170,19 +181,19 @@ fn list_offline(follower: &Follower) -> Result<(), Failure> {
     config
         .apply_env(&follower.env, false)
         .map_err(|cause| failure(cause, operation))?;
+
     if !store::exists(&config.datastore.lmdb.path(&config.folder)) {
-        for pin in takeover::pending_pins(&config)
-            .map_err(|cause| failure(cause, operation))?
-            .into_iter()
-            .flatten()
-        {
+        let pending = takeover::pending_pins(&config).map_err(|cause| failure(cause, operation))?;
+        for pin in pending.into_iter().flatten() {
             let pin = pin.map_err(|cause| failure(cause, operation))?;
             print(&row("offline", Some(&pin.cid), &pin.options.name, ""));
         }
         return Ok(());
     }
+
     let peer = Offline::open(&config).map_err(|cause| failure(cause, operation))?;
     let pinset = peer.pinset();
+
     let mut after = None;
     loop {
         let (pins, cursor) = pinset
@@ -193,6 +204,7 @@ fn list_offline(follower: &Follower) -> Result<(), Failure> {
             .map(|pin| row("offline", Some(&pin.cid), &pin.options.name, ""))
             .collect();
         print(&rows);
+
         if cursor.is_none() {
             return Ok(());
         }

@@ -23,6 +23,7 @@ pub(super) fn init(follower: &Follower, flags: &Values, url: &str) -> Result<(),
         ));
         return Err(silent_failure());
     }
+
     write(follower, flags, url)
 }
 
@@ -35,12 +36,13 @@ pub(super) fn init_if_missing(
 ) -> Result<(), Failure> {
     if follower.folder.exists() {
         print(&format!(
-            "Configuration for this cluster already exists. Skipping initialization.\nIf you wish to \
-             re-initialize, simply delete {}\n\n",
+            "Configuration for this cluster already exists. Skipping initialization.\n\
+             If you wish to re-initialize, simply delete {}\n\n",
             follower.folder.display()
         ));
         return Ok(());
     }
+
     write(follower, flags, url)
 }
 
@@ -54,9 +56,11 @@ fn write(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> 
             "error applying environment variables to the identity",
         )
     })?;
+
     // Only the source URL is saved, so the consensus and datastore chosen here do not matter.
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);
     config.source = Some(source);
+
     let path = follower.identity_json();
     let saving = format!("error saving {}", path.display());
     make_folder(&follower.folder).map_err(|cause| failure(cause, &saving))?;
@@ -64,10 +68,12 @@ fn write(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> 
         .save(&path)
         .map_err(|cause| failure(cause, &saving))?;
     print(&format!("Identity written to {}.\n", path.display()));
+
     let path = follower.service_json();
     config
         .save(&path)
         .map_err(|cause| failure(cause, &format!("saving {}", path.display())))?;
+
     let name = &follower.name;
     let reminder = if flags.bool("embedded") {
         ""
@@ -75,8 +81,9 @@ fn write(follower: &Follower, flags: &Values, url: &str) -> Result<(), Failure> 
         "(Remember to start your IPFS daemon before)\n"
     };
     print(&format!(
-        "Configuration written to {}.\nCluster \"{name}\" follower peer initialized.\n\nYou can now use \"{NAME} \
-         {name} run\" to start a follower peer for this cluster.\n{reminder}",
+        "Configuration written to {}.\nCluster \"{name}\" follower peer initialized.\n\n\
+         You can now use \"{NAME} {name} run\" to start a follower peer for this cluster.\n\
+         {reminder}",
         path.display()
     ));
     Ok(())
@@ -88,10 +95,12 @@ fn source(gateway: &str, url: &str) -> String {
     if url.starts_with("http://") || url.starts_with("https://") {
         return url.to_owned();
     }
+
     print(&format!(
-        "{url} will be assumed to be an DNSLink-powered address: /ipns/{url}.\nIt will be resolved using the local \
-         IPFS daemon's gateway ({gateway}).\nIf this is not the case, specify the full url starting with http:// or \
-         https://.\n(You can override the gateway URL by setting IPFS_GATEWAY)\n\n"
+        "{url} will be assumed to be an DNSLink-powered address: /ipns/{url}.\n\
+         It will be resolved using the local IPFS daemon's gateway ({gateway}).\n\
+         If this is not the case, specify the full url starting with http:// or https://.\n\
+         (You can override the gateway URL by setting IPFS_GATEWAY)\n\n"
     ));
     at_gateway(gateway, url)
 }
@@ -103,6 +112,7 @@ fn at_gateway(gateway: &str, name: &str) -> String {
         gateway
     };
     let gateway = gateway.trim_end_matches('/');
+
     if name.starts_with("/ipfs/") || name.starts_with("/ipns/") {
         format!("{gateway}{name}")
     } else {

@@ -67,6 +67,7 @@ impl Follower {
         if self.folder.exists() {
             return Ok(());
         }
+
         print(&format!(
             "\nThis cluster peer has not been initialized.\n\nTry running \"{NAME} {} init \
              <config-url>\" first.\n",
@@ -121,6 +122,7 @@ impl Follower {
             }
             None => self.socket_address()?,
         };
+
         let options = Options {
             hosts: vec![addr],
             ..Options::default()
@@ -152,6 +154,7 @@ pub fn main() -> ExitCode {
     super::set_build_commit();
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     let home = paths::home(".ipfs-cluster-follow");
+
     match app::parse(&home, std::env::args_os().skip(1).collect(), &env) {
         Err(done) => exit::done(&done),
         Ok(request) => exit::finish(start(request, &env)),
@@ -170,18 +173,17 @@ fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), F
             args,
         } => (name, command, flags, args),
     };
-    let folder = paths::clean(
-        &parent.join(
-            Path::new(&name)
-                .strip_prefix("/")
-                .unwrap_or(Path::new(&name)),
-        ),
-    );
+
+    // A name that is an absolute path would replace `parent`.
+    let directory = Path::new(&name);
+    let directory = directory.strip_prefix("/").unwrap_or(directory);
+    let folder = paths::clean(&parent.join(directory));
     let follower = Follower {
         name,
         folder,
         env: Env::process(),
     };
+
     if command == "init" {
         let url = args
             .first()
@@ -189,6 +191,7 @@ fn start(request: Request, env: &dyn Fn(&str) -> Option<String>) -> Result<(), F
             .unwrap_or_default();
         return init::init(&follower, &flags, &url);
     }
+
     let runtime = tokio::runtime::Runtime::new().map_err(failed("starting the runtime"))?;
     let result = runtime.block_on(dispatch(&follower, command, &flags, env));
     // A DNS lookup or a read may still be blocking a thread. The program exits without waiting for

@@ -38,8 +38,9 @@ fn program(app: &App) -> String {
         Flag::bool("version, v", "print the version"),
     ];
     format!(
-        "NAME:\n   {} - {}\n\nUSAGE:\n   {} [global options] <clusterName> [subcommand]...\n\nVERSION:\n   {}\n\n\
-         {}COMMANDS:\n{}\nGLOBAL OPTIONS:\n{}",
+        "NAME:\n   {} - {}\n\nUSAGE:\n   {} [global options] <clusterName> [subcommand]...\n\n\
+         VERSION:\n   {}\n\n{}COMMANDS:\n{}\nGLOBAL OPTIONS:\n\
+         {}",
         app.name,
         app.usage,
         app.name,
@@ -70,6 +71,7 @@ fn leaf(app: &App, command: &Command, with_help: bool) -> String {
         String::new()
     };
     let own = [Flag::bool("help, h", "show help")];
+
     format!(
         "NAME:\n   {name} - {}\n\nUSAGE:\n   {}\n\n{}{help}OPTIONS:\n{}",
         command.usage,

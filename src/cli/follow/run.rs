@@ -25,7 +25,8 @@ const POLLS_PER_MESSAGE: u32 = 10;
 
 /// Log levels of a follower: `info` everywhere, including libraries, except for the REST request
 /// log, which every `list` command would write to. Go: `setLogLevels`.
-const LEVELS: &str = "info,restapilog:error,p2p-gorpc:info,swarm2:info,libp2p-raft:info,raftlib:info,badger:info,badger3:info,pebble:info";
+const LEVELS: &str = "info,restapilog:error,p2p-gorpc:info,swarm2:info,libp2p-raft:info,\
+                      raftlib:info,badger:info,badger3:info,pebble:info";
 
 pub(super) async fn run(
     follower: &Follower,
@@ -37,10 +38,12 @@ pub(super) async fn run(
         init_if_missing(follower, flags, url)?;
     }
     follower.check_initialized()?;
+
     print(&format!(
         "Starting the IPFS Cluster follower peer for \"{}\".\nCTRL-C to stop it.\n",
         follower.name
     ));
+
     let mut signals = Signals::listen().map_err(failed("listening for signals"))?;
     let args = tokio::select! {
         biased;
@@ -51,11 +54,13 @@ pub(super) async fn run(
         start_empty: flags.bool("start-empty"),
         ..args
     };
+
     let lock = lock(&args.config)?;
     let ended = daemon::run_until(args, signals).await;
     if let Err(cause) = lock.release() {
         print_error(&format!("{cause}\nerror releasing execution lock\n"));
     }
+
     match ended {
         Ok(Ended::Stopped) => Ok(()),
         Ok(Ended::BeforeStart) => Err(silent_failure()),
@@ -77,12 +82,14 @@ async fn prepare(
     if !is_embedded {
         wait_for_daemon(follower).await?;
     }
+
     start_log(Program::Service, LEVELS, env)?;
     let (mut config, identity) = follower
         .load_to_run()
         .await
         .map_err(|cause| follower.load_failure(&cause))?;
     apply_follower_settings(follower, &mut config)?;
+
     Ok(RunArgs {
         config,
         identity,
@@ -108,6 +115,7 @@ async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
             "error creating an ipfshttp instance to wait for IPFS",
         )
     })?;
+
     let waiting = async {
         let mut n_polls = 0;
         loop {
@@ -118,28 +126,31 @@ async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
                     one_line(&address)
                 ));
             }
+
             if client.id().await.is_ok() {
                 return;
             }
-            if n_polls == 0
-                && follower
-                    .load_to_run()
-                    .await
-                    .is_ok_and(|(config, _)| config.embedded.present)
-            {
+            if n_polls == 0 && enables_embedded_node(follower).await {
                 return;
             }
+
             n_polls += 1;
             tokio::time::sleep(POLL_EVERY).await;
         }
     };
-    let timed_out = |_| Failure {
-        line: "timed out waiting for IPFS to be available".to_owned(),
-        code: 1,
-    };
+
     tokio::time::timeout(DAEMON_TIMEOUT, waiting)
         .await
-        .map_err(timed_out)
+        .map_err(|_elapsed| Failure {
+            line: "timed out waiting for IPFS to be available".to_owned(),
+            code: 1,
+        })
+}
+
+/// Returns whether the configuration can be loaded now, and enables the embedded IPFS node.
+async fn enables_embedded_node(follower: &Follower) -> bool {
+    let loaded = follower.load_to_run().await;
+    loaded.is_ok_and(|(config, _)| config.embedded.present)
 }
 
 /// Applies the settings that every follower has, regardless of its remote configuration: no writes,
@@ -153,6 +164,7 @@ fn apply_follower_settings(follower: &Follower, config: &mut Config) -> Result<(
         .chosen()
         .map_err(|cause| failure(cause, "creating datastore"))?;
     config.cluster.follower_mode = true;
+
     let mut api = HttpApi::rest();
     api.http_listen_multiaddress = vec![follower.socket_address()?];
     let operation = "error applying environmental variables to restapi configuration";
@@ -163,6 +175,7 @@ fn apply_follower_settings(follower: &Follower, config: &mut Config) -> Result<(
         present: true,
         value: api,
     };
+
     config.pinsvcapi.present = false;
     config.ipfsproxy.present = false;
     config.metrics.value = Metrics {

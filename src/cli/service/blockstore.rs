@@ -41,12 +41,14 @@ async fn rebuild(context: &Context) -> Result<(), Failure> {
         );
         return Err(Failure::new(OPERATION, cause));
     }
+
     allow_open_files();
     let job = move || node::rebuild_index(&config.embedded, &config.blockstore, &folder);
     let rebuilt = tokio::task::spawn_blocking(job)
         .await
         .map_err(failed(OPERATION))?;
     let (n_blocks, n_bytes) = rebuilt.map_err(failed(OPERATION))?;
+
     let blocks = if n_blocks == 1 { "block" } else { "blocks" };
     print(&format!(
         "Rebuilt the index: {n_blocks} {blocks}, {}.\n",

@@ -27,6 +27,7 @@ pub(super) async fn run(run: &Run) -> Result<(), Failure> {
             format!("--peers must be between 1 and {MAX_PEERS}, not {requested}"),
         )
     })?;
+
     let consensus = match run.flags.string("consensus") {
         "crdt" => Consensus::Crdt,
         "raft" => Consensus::Raft,
@@ -37,6 +38,7 @@ pub(super) async fn run(run: &Run) -> Result<(), Failure> {
             ));
         }
     };
+
     let folder = std::env::temp_dir().join(format!("ipfs-cluster-demo-{}", std::process::id()));
     let failed = |cause: crate::daemon::Error| Failure {
         line: cause.to_string(),
@@ -46,9 +48,11 @@ pub(super) async fn run(run: &Run) -> Result<(), Failure> {
         .await
         .map_err(failed)?;
     print(&addresses(&demo));
+
     let names: Vec<String> = demo.peers().iter().map(|peer| peer.name.clone()).collect();
     let is_terminal = std::io::stdout().is_terminal();
     let last: RefCell<Option<Vec<Doing>>> = RefCell::new(None);
+
     demo.run(|stats| {
         let is_first = last.borrow().is_none();
         if last.borrow().as_ref() != Some(&stats) {
@@ -81,10 +85,11 @@ fn addresses(demo: &Demo) -> String {
         "A cluster of {} peers, each with its own IPFS node.\n\n",
         demo.peers().len()
     );
+
     for peer in demo.peers() {
         text.push_str(&format!(
-            "{}  {}\n  REST API         http://{}\n  IPFS proxy       http://{}\n  Pinning service  http://{}\n  \
-             Gateway          http://{}\n",
+            "{}  {}\n  REST API         http://{}\n  IPFS proxy       http://{}\n  Pinning \
+             service  http://{}\n  Gateway          http://{}\n",
             peer.name,
             peer.id,
             authority(&peer.rest),
@@ -93,6 +98,7 @@ fn addresses(demo: &Demo) -> String {
             authority(&peer.gateway)
         ));
     }
+
     if let Some(peer) = demo.peers().first() {
         text.push_str(&format!(
             "\nIn a browser:  http://{}/ui/\nAdd a file:    ipfs-cluster-ctl --host {} add \

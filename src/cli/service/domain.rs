@@ -44,12 +44,8 @@ impl Domain {
         env: &Env,
     ) -> Result<String, String> {
         let name = &self.0;
-        if config
-            .names
-            .hosts
-            .keys()
-            .any(|host| host.eq_ignore_ascii_case(name))
-        {
+        let mut sites = config.names.hosts.keys();
+        if sites.any(|host| host.eq_ignore_ascii_case(name)) {
             return Err(format!(
                 "--domain {name} is a site in ipfs_connector.names.hosts; choose another name"
             ));
@@ -59,6 +55,7 @@ impl Domain {
             &[],
             "gateway_listen_multiaddress",
         )?;
+
         let addrs = self.addresses();
         let is_new = !addrs
             .iter()
@@ -70,6 +67,7 @@ impl Domain {
                 .apply_env(env, true)
                 .map_err(|cause| cause.to_string())?;
         }
+
         add_websocket(&mut config.embedded.swarm_listen_multiaddress);
         add_missing(&mut config.network.append_announce_multiaddress, addrs);
         let websocket = local_socket(
@@ -77,14 +75,15 @@ impl Domain {
             &["ws"],
             "swarm_listen_multiaddress",
         )?;
+
         let changed = if is_new {
             format!("Saved the settings for {name} in {}.\n", path.display())
         } else {
             String::new()
         };
         Ok(format!(
-            "{changed}To serve the public, point {name} at this machine, open ports 80, 443 and 4001, and put this into \
-             /etc/caddy/Caddyfile:\n\n\
+            "{changed}To serve the public, point {name} at this machine, open ports 80, 443 and \
+             4001, and put this into /etc/caddy/Caddyfile:\n\n\
              {name} {{\n\
              \t@websocket header_regexp Upgrade (?i)^websocket$\n\
              \treverse_proxy @websocket {websocket}\n\
@@ -103,6 +102,7 @@ impl Domain {
 
     fn save(&self, config: &mut Config, path: &Path) -> Result<(), String> {
         add_websocket(&mut config.embedded.swarm_listen_multiaddress);
+
         config.network.present = true;
         let network = &mut config.network.value;
         network.cluster_only_gateway = true;
@@ -114,6 +114,7 @@ impl Domain {
         if !network.gateway_allowed_hosts.is_empty() {
             add_missing(&mut network.gateway_allowed_hosts, [self.0.clone()]);
         }
+
         let texts = |addrs: &[Multiaddr]| addrs.iter().map(ToString::to_string).collect::<Value>();
         let values = [
             (
@@ -141,22 +142,24 @@ impl Domain {
             ("network", "denylists", json!(network.denylists)),
             ("network", "address_filters", json!(network.address_filters)),
         ];
-        let changed = values
-            .iter()
-            .try_fold(read_text(path)?, |text, (component, key, value)| {
-                with_connector_value(&text, component, key, &value.to_string())
-            });
-        let changed = changed.ok_or_else(|| {
-            let source = display_source(config.source.as_deref().unwrap_or("another file"));
-            format!(
-                "--domain cannot change the configuration, because it comes from {source}; \
-                 change it there"
-            )
-        })?;
+
+        let mut text = read_text(path)?;
+        for (component, key, value) in &values {
+            let Some(changed) = with_connector_value(&text, component, key, &value.to_string())
+            else {
+                let source = display_source(config.source.as_deref().unwrap_or("another file"));
+                return Err(format!(
+                    "--domain cannot change the configuration, because it comes from {source}; \
+                     change it there"
+                ));
+            };
+            text = changed;
+        }
+
         let lists = config.folder.join(DENYLISTS);
         std::fs::create_dir_all(&lists)
             .map_err(|cause| format!("cannot create {}: {cause}", lists.display()))?;
-        write_private(path, &changed)
+        write_private(path, &text)
     }
 }
 
@@ -194,10 +197,9 @@ fn socket_of(addr: &Multiaddr, suffix: &[&str]) -> Option<SocketAddr> {
     let Protocol::Tcp(port @ 1..) = parts.next()? else {
         return None;
     };
-    parts
-        .map(|part| part.tag())
-        .eq(suffix.iter().copied())
-        .then(|| SocketAddr::new(ip, port))
+
+    let has_suffix = parts.map(|part| part.tag()).eq(suffix.iter().copied());
+    has_suffix.then(|| SocketAddr::new(ip, port))
 }
 
 /// Returns the first suitable listener. Fails if its port is in use, because the node would move to
@@ -206,6 +208,7 @@ fn local_socket(listeners: &[Multiaddr], suffix: &[&str], key: &str) -> Result<S
     let found = listeners
         .iter()
         .find_map(|addr| Some((addr, socket_of(addr, suffix)?)));
+
     let (addr, socket) = found.ok_or_else(|| {
         format!("--domain needs a fixed TCP port in ipfs_connector.embedded.{key}")
     })?;

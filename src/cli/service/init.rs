@@ -35,11 +35,13 @@ pub(super) fn run(context: &Context, run: &Run) -> Result<(), Failure> {
             return Err(Failure::new("choosing datastore", cause));
         }
     };
+
     let input = &mut std::io::stdin().lock();
-    let exists = context.service_json().exists();
-    if !exists && !context.identity_json().exists() && !run.flags.bool("convert") {
+    let is_initialized = context.service_json().exists() || context.identity_json().exists();
+    if !is_initialized && !run.flags.bool("convert") {
         return write(context, run, (consensus, engine), input);
     }
+
     // The directory is already initialized, so a peer may be running in it.
     let lock = context.lock()?;
     let result = replace(context, run, (consensus, engine), input);
@@ -60,6 +62,7 @@ fn replace(
     if !context.service_json().exists() || run.flags.bool("force") {
         return write(context, run, kind, input);
     }
+
     if let Ok(text) = flat_text(context)
         && run.args.is_empty()
         && prompt::confirm(
@@ -69,6 +72,7 @@ fn replace(
     {
         return convert(context, run, kind, &text);
     }
+
     if prompt::confirm(
         "The configuration file will be overwritten. Continue?",
         input,
@@ -83,6 +87,7 @@ fn flat_text(context: &Context) -> Result<String, Failure> {
     let operation = "converting the configuration";
     let path = context.service_json();
     let text = read_text(&path).map_err(failed(operation))?;
+
     if flat::is_flat(&text) {
         Ok(text)
     } else {
@@ -111,6 +116,7 @@ fn convert(
         .apply_env(&context.env, true)
         .map_err(failed("applying environment variables to configuration"))?;
     config.validate().map_err(failed(operation))?;
+
     let old = context.folder.join("service.json.0.0");
     write_private(&old, text).map_err(failed(operation))?;
     print_error(&format!("old configuration kept as {}\n", old.display()));
@@ -120,9 +126,9 @@ fn convert(
             converted.dropped.join(", ")
         ));
     }
-    if let Some(identity) = converted
-        .identity
-        .filter(|_| !context.identity_json().exists())
+
+    if let Some(identity) = converted.identity
+        && !context.identity_json().exists()
     {
         identity
             .save(&context.identity_json())
@@ -132,6 +138,7 @@ fn convert(
             context.identity_json().display()
         ));
     }
+
     save(context, &converted.config, &converted.peers)
 }
 
@@ -142,6 +149,7 @@ pub(super) fn write_defaults(context: &Context, embedded: bool) -> Result<(), Fa
     if embedded {
         embed(&mut config);
     }
+
     let operation = "applying environment variables to configuration";
     config
         .apply_env(&context.env, true)
@@ -174,6 +182,7 @@ fn write(
     if run.flags.bool("randomports") {
         randomize_ports(&mut config).map_err(failed("randomizing ports"))?;
     }
+
     let operation = "applying environment variables to configuration";
     config
         .apply_env(&context.env, true)
@@ -183,6 +192,7 @@ fn write(
         config.cluster.secret =
             parse_secret(&typed).map_err(failed("parsing user-provided secret"))?;
     }
+
     let addrs = parse_peers(run.flags.string("peers"))?;
     if !run.flags.string("peers").is_empty() {
         let peers = peers_of(&addrs);
@@ -190,6 +200,7 @@ fn write(
         config.crdt.trust_all = false;
         config.crdt.trusted_peers = peers;
     }
+
     save(context, &config, &addrs)
 }
 
@@ -203,6 +214,7 @@ pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> R
         "configuration written to {}.\n",
         context.service_json().display()
     ));
+
     if !context.identity_json().exists() {
         let operation = "applying environment variables to the identity";
         let identity = Identity::generate()
@@ -216,17 +228,20 @@ pub(super) fn save(context: &Context, config: &Config, addrs: &[Multiaddr]) -> R
             context.identity_json().display()
         ));
     }
+
     if config.source.is_some() {
         // The path of the peerstore file is unknown until the remote configuration is fetched.
         print_error("new empty peerstore written to .\n");
         return Ok(());
     }
+
     if addrs.iter().any(|addr| multiaddr_peer(addr).is_none()) {
         return Err(Failure::new(
             "getting AddrInfos from peer multiaddresses",
             "invalid p2p multiaddr",
         ));
     }
+
     let path = config.peerstore_path();
     let lines: Vec<String> = addrs.iter().map(Multiaddr::to_string).collect();
     peerstore::write(&path, &lines).map_err(failed("saving peers to peerstore"))?;
@@ -244,6 +259,7 @@ fn parse_peers(text: &str) -> Result<Vec<Multiaddr>, Failure> {
     if text.is_empty() {
         return Ok(Vec::new());
     }
+
     let addrs = text.split(',').map(str::trim);
     addrs
         .map(|addr| {
@@ -292,8 +308,10 @@ fn with_free_ports(
     addr: &Multiaddr,
     reserved: &mut Vec<ReservedPort>,
 ) -> Result<Multiaddr, String> {
+    let failed = |reason: std::io::Error| format!("{addr}: {reason}");
     let mut ip = IpAddr::from([0, 0, 0, 0]);
     let mut changed = Multiaddr::empty();
+
     for part in addr {
         changed.push(match part {
             Protocol::Ip4(own) => {
@@ -305,22 +323,14 @@ fn with_free_ports(
                 part
             }
             Protocol::Tcp(_) => {
-                let socket =
-                    TcpListener::bind((ip, 0)).map_err(|reason| format!("{addr}: {reason}"))?;
-                let port = socket
-                    .local_addr()
-                    .map_err(|reason| format!("{addr}: {reason}"))?
-                    .port();
+                let socket = TcpListener::bind((ip, 0)).map_err(failed)?;
+                let port = socket.local_addr().map_err(failed)?.port();
                 reserved.push(ReservedPort::Tcp { _socket: socket });
                 Protocol::Tcp(port)
             }
             Protocol::Udp(_) => {
-                let socket =
-                    UdpSocket::bind((ip, 0)).map_err(|reason| format!("{addr}: {reason}"))?;
-                let port = socket
-                    .local_addr()
-                    .map_err(|reason| format!("{addr}: {reason}"))?
-                    .port();
+                let socket = UdpSocket::bind((ip, 0)).map_err(failed)?;
+                let port = socket.local_addr().map_err(failed)?.port();
                 reserved.push(ReservedPort::Udp { _socket: socket });
                 Protocol::Udp(port)
             }

@@ -53,10 +53,8 @@ impl Invitation {
     /// Writes the cluster's settings into a new configuration.
     pub(super) fn apply_to(&self, config: &mut Config) {
         config.cluster.secret = self.secret;
-        (
-            config.cluster.replication_factor_min,
-            config.cluster.replication_factor_max,
-        ) = self.replication;
+        config.cluster.replication_factor_min = self.replication.0;
+        config.cluster.replication_factor_max = self.replication.1;
         config.crdt.cluster_name.clone_from(&self.cluster_name);
         config.crdt.trust_all = self.trusted_peers.is_none();
         config.crdt.trusted_peers = self.trusted_peers.clone().unwrap_or_default();
@@ -84,6 +82,7 @@ impl Invitation {
             replication: self.replication,
             swarm_key: self.swarm_key.map(hex::encode),
         };
+
         let json = serde_json::to_vec(&encoded).map_err(|cause| cause.to_string())?;
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json));
         if token.len() > MAX_BYTES {
@@ -102,6 +101,7 @@ impl Invitation {
                  copy all of it"
             )
         };
+
         let token = text
             .split_whitespace()
             .next_back()
@@ -109,6 +109,7 @@ impl Invitation {
         if token.len() > MAX_BYTES {
             return Err(refuse(&format!("is longer than {MAX_BYTES} bytes")));
         }
+
         let body = token.strip_prefix(PREFIX);
         let body = body.ok_or_else(|| refuse(&format!("does not begin with {PREFIX}")))?;
         Self::decode(body).ok_or_else(|| refuse("is incomplete or damaged"))
@@ -117,7 +118,9 @@ impl Invitation {
     /// Decodes the text after the prefix. The causes of errors are dropped, because they may quote
     /// the secret.
     fn decode(body: &str) -> Option<Self> {
-        let encoded: Encoded = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(body).ok()?).ok()?;
+        let json = URL_SAFE_NO_PAD.decode(body).ok()?;
+        let encoded: Encoded = serde_json::from_slice(&json).ok()?;
+
         let key = |text: String| {
             let mut key = [0_u8; 32];
             hex::decode_to_slice(text, &mut key).map(|()| key)
@@ -133,6 +136,7 @@ impl Invitation {
             .iter()
             .map(|text| parse_multiaddr(text).ok())
             .collect();
+
         Some(Self {
             peer: parse_peer_id(&encoded.peer).ok()?,
             addrs: addrs.filter(|addrs| !addrs.is_empty())?,

@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use cluster_compat::config::{self, Consensus};
+use cluster_compat::config::{self, Config, Consensus};
 use cluster_compat::http::listen::is_local;
 use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr};
 use libp2p::multiaddr::Protocol;
@@ -38,47 +38,57 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
         );
         return Err(Failure::new(OPERATION, cause));
     }
+
     let (config, identity) = context.load().await?;
     check_sections(&config)?;
-    let addrs: Result<Vec<Multiaddr>, String> = match run.flags.list("address") {
-        [] => interface_ips().and_then(|ips| detect(&config.cluster, &ips)),
-        given => given
-            .iter()
-            .map(|text| parse_address(text, &config.cluster))
-            .collect(),
-    };
-    let addrs: Result<Vec<Multiaddr>, String> = addrs.and_then(|addrs| {
-        addrs
-            .iter()
-            .map(|addr| without_id(addr, identity.id))
-            .collect()
-    });
+
+    let addrs = own_addrs(run, &config.cluster, identity.id).map_err(failed(OPERATION))?;
     let consensus = config.consensus().unwrap_or(Consensus::Crdt);
-    let trusted_peers = (consensus == Consensus::Crdt && !config.crdt.trust_all).then(|| {
-        // A peer trusts itself without being listed, so the new peer has to be told.
-        let mut peers = config.crdt.trusted_peers.clone();
-        if !peers.contains(&identity.id) && !config.cluster.follower_mode {
-            peers.push(identity.id);
-        }
-        peers
-    });
     let invitation = Invitation {
         peer: identity.id,
-        addrs: addrs.map_err(failed(OPERATION))?,
+        addrs,
         secret: config.cluster.secret,
         consensus,
         cluster_name: config.crdt.cluster_name.clone(),
-        trusted_peers,
+        trusted_peers: trusted_peers(&config, consensus, identity.id),
         replication: (
             config.cluster.replication_factor_min,
             config.cluster.replication_factor_max,
         ),
         swarm_key: swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?,
     };
+
     let token = invitation.to_token().map_err(failed(OPERATION))?;
     print_error(&notes(&invitation, !config.embedded.present));
     print(&format!("{NAME} up --join {token}\n"));
     Ok(())
+}
+
+/// Returns the addresses of `--address`, or else the detected ones, without the ID of this `peer`.
+fn own_addrs(run: &Run, cluster: &config::Cluster, peer: PeerId) -> Result<Vec<Multiaddr>, String> {
+    let addrs = match run.flags.list("address") {
+        [] => detect(cluster, &interface_ips()?)?,
+        given => given
+            .iter()
+            .map(|text| parse_address(text, cluster))
+            .collect::<Result<_, _>>()?,
+    };
+
+    addrs.iter().map(|addr| without_id(addr, peer)).collect()
+}
+
+/// Returns the peers that a new member must trust, or `None` if it trusts all.
+fn trusted_peers(config: &Config, consensus: Consensus, own_id: PeerId) -> Option<Vec<PeerId>> {
+    if consensus != Consensus::Crdt || config.crdt.trust_all {
+        return None;
+    }
+
+    // A peer trusts itself without being listed, so the new peer has to be told.
+    let mut peers = config.crdt.trusted_peers.clone();
+    if !peers.contains(&own_id) && !config.cluster.follower_mode {
+        peers.push(own_id);
+    }
+    Some(peers)
 }
 
 /// Returns what the user should know before passing the invitation on.
@@ -88,6 +98,7 @@ fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
         "The new peer will connect to {}. --address changes that.\n",
         addrs.join(", ")
     );
+
     if invitation.addrs.iter().all(is_local) {
         notes.push_str("Warning: other machines cannot reach a loopback address.\n");
     }
@@ -102,6 +113,7 @@ fn notes(invitation: &Invitation, uses_kubo: bool) -> String {
             "Its own pins are ignored until you add its ID to trusted_peers on every member.\n",
         );
     }
+
     notes.push_str(match invitation.secret {
         Some(_) => {
             "The invitation contains the cluster secret and does not expire. Treat it like a \
@@ -131,6 +143,7 @@ fn detect(cluster: &config::Cluster, ips: &[IpAddr]) -> Result<Vec<Multiaddr>, S
             None => listening.push(addr.clone()),
         }
     }
+
     let mut addrs = net::announced(
         listening.iter(),
         &cluster.announce_multiaddress,
@@ -140,6 +153,7 @@ fn detect(cluster: &config::Cluster, ips: &[IpAddr]) -> Result<Vec<Multiaddr>, S
         addrs.retain(|addr| !is_local(addr));
     }
     addrs.truncate(MAX_ADDRS);
+
     if addrs.is_empty() {
         return Err(
             "the peer announces no address with a fixed TCP port; name one with --address"
@@ -179,11 +193,12 @@ fn parse_address(text: &str, cluster: &config::Cluster) -> Result<Multiaddr, Str
             "--address {text:?} names no machine; give an address that the others can reach"
         ));
     }
+
     // The DNS records behind a `/dnsaddr` contain the port.
-    if !addr
+    let has_port = addr
         .iter()
-        .any(|part| matches!(part, Protocol::Tcp(1..) | Protocol::Dnsaddr(_)))
-    {
+        .any(|part| matches!(part, Protocol::Tcp(1..) | Protocol::Dnsaddr(_)));
+    if !has_port {
         return Err(format!(
             "--address {text:?} has no TCP port; write it like /ip4/192.0.2.1/tcp/9096"
         ));
@@ -196,6 +211,7 @@ fn to_multiaddr(text: &str, cluster: &config::Cluster) -> Result<Multiaddr, Stri
     if text.starts_with('/') {
         return parse_multiaddr(text);
     }
+
     let listen_port = fixed_listeners(cluster).find_map(port);
     let (host, tcp_port) = if let Ok(socket) = text.parse::<SocketAddr>() {
         (Some(Multiaddr::from(socket.ip())), Some(socket.port()))
@@ -206,11 +222,10 @@ fn to_multiaddr(text: &str, cluster: &config::Cluster) -> Result<Multiaddr, Stri
             Some((name, number)) => (name, number.parse::<u16>().ok()),
             None => (text, listen_port),
         };
-        (
-            is_host_name(name).then(|| Multiaddr::from(Protocol::Dns(name.into()))),
-            tcp_port,
-        )
+        let host = is_host_name(name).then(|| Multiaddr::from(Protocol::Dns(name.into())));
+        (host, tcp_port)
     };
+
     match (host, tcp_port) {
         (Some(host), Some(tcp_port @ 1..)) => Ok(host.with(Protocol::Tcp(tcp_port))),
         _ => Err(format!(

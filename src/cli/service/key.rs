@@ -79,6 +79,7 @@ pub(super) async fn run(context: &Context, run: &Run, command: &str) -> Result<(
         );
         return Err(Failure::new("opening the keystore", cause));
     }
+
     let keystore = Keystore::new(&directory);
     let output = match command {
         "export" => export(&keystore, run).map_err(failed("exporting the key"))?,
@@ -116,10 +117,12 @@ fn export(keystore: &Keystore, run: &Run) -> Result<String, String> {
             "the key 'self' is the node's identity; copy ipfs/identity.json instead".into(),
         );
     }
+
     let key = keystore.get(&name).map_err(|cause| cause.to_string())?;
     let key =
         key.ok_or_else(|| format!("no key is named {name:?}; \"key list\" shows the names"))?;
     let bytes = key.encode(format).map_err(|cause| cause.to_string())?;
+
     let extension = if format == KeyFormat::Pem {
         "pem"
     } else {
@@ -130,12 +133,14 @@ fn export(keystore: &Keystore, run: &Run) -> Result<String, String> {
         "" => PathBuf::from(format!("{}.{extension}", name.replace('/', "_"))),
         path => PathBuf::from(path),
     };
+
     as_caller(|| write_private(&path, &bytes)).map_err(|cause| match cause.kind() {
         ErrorKind::AlreadyExists => {
             format!("{} exists; name another file with --output", path.display())
         }
         _ => format!("{}: {cause}", path.display()),
     })?;
+
     Ok(format!(
         "Saved the key of {} to {}\n",
         key.ipns_name(),
@@ -163,12 +168,14 @@ fn import(keystore: &Keystore, run: &Run) -> Result<String, String> {
     };
     let name = name.to_string_lossy();
     let format = key_format(run)?;
+
     let mut bytes = Vec::new();
     let read = as_caller(|| File::open(path))
         .and_then(|file| file.take(MAX_KEY_BYTES as u64).read_to_end(&mut bytes));
     read.map_err(|cause| format!("{}: {cause}", path.display()))?;
     let key = PrivateKey::decode(&bytes, format)
         .map_err(|cause| format!("{}: {cause}", path.display()))?;
+
     keystore
         .insert(&name, &key)
         .map_err(|cause| cause.to_string())?;

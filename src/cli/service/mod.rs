@@ -70,6 +70,7 @@ impl Context {
             );
             Failure::new("obtaining execution lock", cause)
         };
+
         make_folder(&self.folder).map_err(failed("creating the configuration folder"))?;
         let lock = Lock::take(&self.folder).map_err(|why| refused(&self.folder, why))?;
         let database = Lmdb::default().path(&self.folder);
@@ -96,6 +97,7 @@ impl Context {
         let (identity, is_extracted) =
             Identity::load(&self.identity_json(), &self.service_json(), &self.env)
                 .map_err(failed(operation))?;
+
         if is_extracted {
             exit::print_error(&format!(
                 "\nNOTICE: identity information extracted from {} and saved as {}.\n\n",
@@ -126,14 +128,14 @@ pub fn main() -> ExitCode {
     super::set_build_commit();
     let env = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     let app = app(&paths::home(".ipfs-cluster"));
-    match app.parse(std::env::args_os().skip(1).collect::<Vec<OsString>>(), &env) {
-        Parsed::Done(done) => exit::done(&done),
-        Parsed::Run(run) => {
-            match complete::answer(&self::app(Path::new("~/.ipfs-cluster")), &run, false) {
-                Some(answer) => exit::finish(answer.map(|text| exit::print(&text))),
-                None => exit::finish(start(&run, &env)),
-            }
-        }
+    let run = match app.parse(std::env::args_os().skip(1).collect::<Vec<OsString>>(), &env) {
+        Parsed::Done(done) => return exit::done(&done),
+        Parsed::Run(run) => run,
+    };
+
+    match complete::answer(&self::app(Path::new("~/.ipfs-cluster")), &run, false) {
+        Some(answer) => exit::finish(answer.map(|text| exit::print(&text))),
+        None => exit::finish(start(&run, &env)),
     }
 }
 
@@ -143,6 +145,7 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
         "" if run.path == ["demo"] => "error",
         levels => levels,
     };
+
     let context = context(run);
     let has_shell = run.path == ["daemon"] && run.flags.bool("shell");
     let log_env = |name: &str| match (env(name), name, &context) {
@@ -159,10 +162,12 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
     for line in base::observe::log::init(&log).map_err(failed("setting up logging"))? {
         exit::print(&format!("{line}\n"));
     }
+
     if run.path == ["version"] {
         exit::print(&version(&run.flags));
         return Ok(());
     }
+
     let context = context?;
     let runtime = tokio::runtime::Runtime::new().map_err(failed("starting the runtime"))?;
     runtime.block_on(dispatch(&context, run))
@@ -174,6 +179,7 @@ fn context(run: &Run) -> Result<Context, Failure> {
     let folder = paths::absolute(run.globals.string("config"));
     let folder = folder.map_err(failed("finding the configuration folder"))?;
     let (context, is_service) = system::context(folder, run.globals.is_set("config"), &run.path)?;
+
     if !matches!(run.path[..], ["demo" | "version"]) {
         owner::assume(&context.folder, is_service, &run.path)?;
     }
@@ -416,6 +422,7 @@ pub(super) fn app(folder: &Path) -> App {
         ],
         needs_command: true,
     };
+
     app.commands.extend(complete::commands());
     app
 }

@@ -9,23 +9,25 @@ use crate::daemon::run_node_with;
 
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let lock = context.lock()?;
-    let result = async {
-        let config = config(context).await?;
-        let options = NodeOptions::from(&config);
-        let args = NodeArgs {
-            config: config.embedded.value,
-            folder: context.folder.clone(),
-            keypair: None,
-            is_alone: true,
-        };
-        let ended = run_node_with(args, options, announce).await;
-        ended.map_err(|cause| Failure {
-            line: cause.to_string(),
-            code: 1,
-        })
-    };
-    let result = result.await;
+    let result = run_node(context).await;
     release_lock(lock, result)
+}
+
+async fn run_node(context: &Context) -> Result<(), Failure> {
+    let config = config(context).await?;
+    let options = NodeOptions::from(&config);
+    let args = NodeArgs {
+        config: config.embedded.value,
+        folder: context.folder.clone(),
+        keypair: None,
+        is_alone: true,
+    };
+
+    let ended = run_node_with(args, options, announce).await;
+    ended.map_err(|cause| Failure {
+        line: cause.to_string(),
+        code: 1,
+    })
 }
 
 /// Loads `service.json` if it exists. Otherwise returns the defaults with environment variables
@@ -37,6 +39,7 @@ pub(super) async fn config(context: &Context) -> Result<Config, Failure> {
             .await
             .map_err(failed);
     }
+
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &context.folder);
     config.embedded.present = true;
     config.blockstore.present = true;

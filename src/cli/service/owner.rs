@@ -4,6 +4,7 @@
 //! The process changes its user before it starts other threads, which inherit the change. It keeps
 //! root as its saved user ID, and uses that only to open the files that the command line names.
 
+use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -26,19 +27,10 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
     if !geteuid().is_root() {
         return Ok(());
     }
-    // The identity shows who created the peer. Root may run its own peer in a volume that another
-    // user owns.
-    let identity = folder
-        .join("identity.json")
-        .metadata()
-        .ok()
-        .filter(|_| !is_service);
-    let Some(owner) = identity
-        .or_else(|| folder.metadata().ok())
-        .filter(|owner| owner.uid() != 0)
-    else {
+    let Some(owner) = ownership(folder, is_service).filter(|owner| owner.uid() != 0) else {
         return Ok(());
     };
+
     let uid = owner.uid();
     let gid = owner.gid();
     let directory = folder.display();
@@ -48,26 +40,38 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
             format!("{cause}; run the command as user {uid}, who owns {directory}"),
         )
     };
+
     let root_gid = getegid();
     let root_groups = rustix::process::getgroups().unwrap_or_default();
     set_groups(Gid::from_raw(gid), &[])
         .and_then(|()| set_user(Uid::from_raw(uid)))
         .map_err(failed)?;
+
     // `doctor` reports such files itself.
-    let Some(path) = first_inaccessible(folder).filter(|_| command != ["doctor"]) else {
+    let inaccessible = if command == ["doctor"] {
+        None
+    } else {
+        first_inaccessible(folder)
+    };
+    let Some(path) = inaccessible else {
         HAS_SWITCHED.store(true, Ordering::Relaxed);
         return Ok(());
     };
+
     let problem = format!(
         "user {uid} owns the peer, but cannot use {}. Run `chown -R USER: {directory}` with the \
          user that runs the peer",
         path.display()
     );
-    if is_service && command != ["state", "export"]
-        || matches!(command, ["state", "import" | "cleanup"])
-    {
+    let needs_owner = match command {
+        ["state", "import" | "cleanup"] => true,
+        ["state", "export"] => false,
+        _ => is_service,
+    };
+    if needs_owner {
         return Err(Failure::new(OPERATION, problem));
     }
+
     // Root may always have run this peer, which must continue to work.
     print_error(&format!(
         "Warning: continuing as root, because {problem}.\n"
@@ -77,12 +81,23 @@ pub(super) fn assume(folder: &Path, is_service: bool, command: &[&str]) -> Resul
         .map_err(failed)
 }
 
+/// Returns the metadata of the file whose owner counts as the owner of the peer.
+fn ownership(folder: &Path, is_service: bool) -> Option<Metadata> {
+    // The identity shows who created the peer. Root may run its own peer in a volume that another
+    // user owns.
+    if !is_service && let Ok(identity) = folder.join("identity.json").metadata() {
+        return Some(identity);
+    }
+    folder.metadata().ok()
+}
+
 /// Runs `open` with the rights of the user who started the process. It is for files that the
 /// command line names.
 pub(super) fn as_caller<T>(open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     if !HAS_SWITCHED.load(Ordering::Relaxed) {
         return open();
     }
+
     let owner = getuid();
     set_user(Uid::ROOT)?;
     let result = open();
@@ -102,10 +117,14 @@ fn first_inaccessible(folder: &Path) -> Option<PathBuf> {
         ("lmdb", write),
         ("raft", write),
     ];
-    needs.into_iter().find_map(|(name, access)| {
+
+    for (name, access) in needs {
         let path = folder.join(name);
-        (rustix::fs::access(&path, access) == Err(rustix::io::Errno::ACCESS)).then_some(path)
-    })
+        if rustix::fs::access(&path, access) == Err(rustix::io::Errno::ACCESS) {
+            return Some(path);
+        }
+    }
+    None
 }
 
 /// Sets the real and effective user of this thread and of those that it starts.

@@ -16,6 +16,7 @@ pub(super) fn confirm(question: &str, input: &mut impl BufRead) -> bool {
         if let Some(word) = read_line(input).split_whitespace().next() {
             word.clone_into(&mut answer);
         }
+
         match answer.as_str() {
             "y" | "Y" => return true,
             "n" | "N" | "" => return false,

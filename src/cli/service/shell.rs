@@ -27,6 +27,7 @@ pub(super) async fn run(args: RunArgs) -> Result<Ended, Error> {
         step: "listening for signals",
         cause: cause.to_string(),
     })?;
+
     // A signal may stop the peer while the line editor has the terminal in raw mode, so the
     // settings are restored below.
     let before = tcgetattr(std::io::stdin()).ok();
@@ -41,6 +42,7 @@ pub(super) async fn run(args: RunArgs) -> Result<Ended, Error> {
 async fn run_shell(api: Arc<dyn ClusterApi>) {
     let runtime = tokio::runtime::Handle::current();
     let (tx, rx) = tokio::sync::oneshot::channel();
+
     std::thread::spawn(move || {
         let env = |name: &str| std::env::var(name).ok();
         match cluster_compat::client::RestClient::over(api) {
@@ -58,9 +60,11 @@ async fn run_shell(api: Arc<dyn ClusterApi>) {
             }
             Err(error) => exit::print_error(&format!("{error}\n")),
         }
+
         // The send error is ignored. It only means that the peer stopped before the shell did.
         let _ = tx.send(());
     });
+
     let _ = rx.await;
 }
 

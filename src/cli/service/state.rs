@@ -21,50 +21,67 @@ use crate::daemon::takeover::{self, GoDatastore, GoPins};
 
 const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
 
+const EXPORTING: &str = "exporting state";
+
 pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> {
-    let operation = "exporting state";
     let lock = context.lock()?;
-    let result = async {
-        let (config, _) = load(context).await?;
-        check_datastore(&config, operation)?;
-        // The pins are opened before the output file, so that unreadable ones do not truncate an
-        // earlier export.
-        let mut source = Exported::open(&config)?;
-        let file = run.flags.string("file");
-        let is_empty = source.is_empty().map_err(failed(operation))?;
-        let holds_pins =
-            || as_caller(|| Ok(may_hold_pins(Path::new(file)))).map_err(failed(operation));
-        if is_empty && !run.flags.bool("allow-empty") && holds_pins()? {
+    let result = write_export(context, run).await;
+    release_lock(lock, result)
+}
+
+async fn write_export(context: &Context, run: &Run) -> Result<(), Failure> {
+    let (config, _) = load(context).await?;
+    check_datastore(&config, EXPORTING)?;
+
+    // The pins are opened before the output file, so that unreadable ones do not truncate an
+    // earlier export.
+    let mut source = Exported::open(&config)?;
+    let file = run.flags.string("file");
+    protect_earlier_export(&mut source, file, run.flags.bool("allow-empty"))?;
+
+    let create = |path: &Path| open_private(File::options().write(true).truncate(true), path);
+    let out = output(file, create)?;
+    let n_pins = source.write(out).map_err(failed(EXPORTING))?;
+    as_caller(|| sync_output(Path::new(file))).map_err(failed(EXPORTING))?;
+
+    tracing::info!(target: "service", n_pins, "state successfully exported");
+    Ok(())
+}
+
+/// Fails if `file` may hold pins, and would be replaced by an empty or incomplete pinset.
+fn protect_earlier_export(
+    source: &mut Exported,
+    file: &str,
+    allows_empty: bool,
+) -> Result<(), Failure> {
+    let holds_pins = || as_caller(|| Ok(may_hold_pins(Path::new(file)))).map_err(failed(EXPORTING));
+
+    if source.is_empty().map_err(failed(EXPORTING))? {
+        if !allows_empty && holds_pins()? {
             let cause = format!(
                 "the pinset is empty, so {file} was not replaced; choose another file, or use \
                  --allow-empty"
             );
-            return Err(Failure::new(operation, cause));
+            return Err(Failure::new(EXPORTING, cause));
         }
-        if let Exported::Own(peer) = &source
-            && !is_empty
-            && !peer.is_synced().map_err(failed(operation))?
-        {
-            let cause =
-                "this peer has not received the pinset since its state was created or cleaned";
-            if holds_pins()? {
-                return Err(Failure::new(
-                    operation,
-                    format!("{cause}, so {file} was not replaced; choose another file"),
-                ));
-            }
-            tracing::warn!(target: "service", "{cause}, so the export may be incomplete");
-        }
-        let create = |path: &Path| open_private(File::options().write(true).truncate(true), path);
-        let n_pins = source
-            .write(output(file, create)?)
-            .map_err(failed(operation))?;
-        as_caller(|| sync_output(Path::new(file))).map_err(failed(operation))?;
-        tracing::info!(target: "service", n_pins, "state successfully exported");
-        Ok(())
+        return Ok(());
+    }
+
+    let is_synced = match source {
+        Exported::Own(peer) => peer.is_synced().map_err(failed(EXPORTING))?,
+        Exported::Go(_) => true,
     };
-    let result = result.await;
-    release_lock(lock, result)
+    if is_synced {
+        return Ok(());
+    }
+
+    let cause = "this peer has not received the pinset since its state was created or cleaned";
+    if holds_pins()? {
+        let cause = format!("{cause}, so {file} was not replaced; choose another file");
+        return Err(Failure::new(EXPORTING, cause));
+    }
+    tracing::warn!(target: "service", "{cause}, so the export may be incomplete");
+    Ok(())
 }
 
 /// Where an export takes its pins from.
@@ -76,12 +93,12 @@ enum Exported {
 
 impl Exported {
     fn open(config: &Config) -> Result<Self, Failure> {
-        match takeover::pending_pins(config).map_err(failed("opening datastore"))? {
-            Some(pins) => Ok(Self::Go(Box::new(pins.peekable()))),
-            None => take_over(config)
-                .and_then(|()| open(config))
-                .map(|peer| Self::Own(Box::new(peer))),
+        if let Some(pins) = takeover::pending_pins(config).map_err(failed("opening datastore"))? {
+            return Ok(Self::Go(Box::new(pins.peekable())));
         }
+
+        take_over(config)?;
+        Ok(Self::Own(Box::new(open(config)?)))
     }
 
     fn is_empty(&mut self) -> Result<bool, state::Error> {
@@ -117,6 +134,7 @@ pub(super) async fn import(context: &Context, run: &Run) -> Result<(), Failure> 
 async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<(), Failure> {
     let operation = "importing state";
     let (config, peer) = load(context).await?;
+
     let path = run
         .args
         .first()
@@ -129,6 +147,7 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
             Box::new(input)
         }
     };
+
     check_datastore(&config, operation)?;
     let allocations = allocations(run.flags.string("allocations")).map_err(failed(operation))?;
     let overrides = Overrides {
@@ -136,10 +155,12 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
         replication_factor_max: run.flags.int("replication-max"),
         allocations,
     };
+
     let n_pins = offline::import(&config, peer, reader, &overrides).map_err(failed(operation))?;
     if n_pins == 0 {
         tracing::warn!(target: "service", "the input has no pins, so the pinset is empty now");
     }
+
     let message = "state successfully imported.  Make sure all peers have consistent states";
     tracing::info!(target: "service", n_pins, "{message}");
     Ok(())
@@ -156,33 +177,42 @@ fn allocations(list: &str) -> Result<Vec<PeerId>, String> {
         .clone()
         .filter_map(|text| parse_peer_id(text).ok())
         .collect();
+
     for text in entries.filter(|text| parse_peer_id(text).is_err()) {
         if peers.is_empty() {
             return Err(format!(
                 "{text:?} is not a peer ID; --allocations takes no names here"
             ));
         }
-        tracing::warn!(target: "service", "ignoring {text:?} in --allocations, because it is not a peer ID");
+        tracing::warn!(
+            target: "service",
+            "ignoring {text:?} in --allocations, because it is not a peer ID"
+        );
     }
     Ok(peers)
 }
 
 pub(super) async fn cleanup(context: &Context, run: &Run) -> Result<(), Failure> {
-    let operation = "cleaning state";
     let lock = context.lock()?;
     let question = "The peer state will be removed.  Existing pins may be lost. Continue?";
-    let result = async {
-        if !run.flags.bool("force") && !prompt::confirm(question, &mut std::io::stdin().lock()) {
-            return Ok(());
-        }
-        let (config, _) = load(context).await?;
-        check_datastore(&config, operation)?;
-        offline::clean(&config).map_err(failed(operation))?;
-        tracing::info!(target: "service", "data correctly cleaned up");
+    let is_confirmed =
+        run.flags.bool("force") || prompt::confirm(question, &mut std::io::stdin().lock());
+    let result = if is_confirmed {
+        clean(context).await
+    } else {
         Ok(())
     };
-    let result = result.await;
     release_lock(lock, result)
+}
+
+async fn clean(context: &Context) -> Result<(), Failure> {
+    let operation = "cleaning state";
+    let (config, _) = load(context).await?;
+    check_datastore(&config, operation)?;
+
+    offline::clean(&config).map_err(failed(operation))?;
+    tracing::info!(target: "service", "data correctly cleaned up");
+    Ok(())
 }
 
 /// Runs `state crdt info`, `dot`, `mark-dirty` or `mark-clean`.
@@ -192,6 +222,7 @@ pub(super) async fn crdt(context: &Context, run: &Run, command: &str) -> Result<
         let cause = "crdt subcommands can only be run on peers initialized with crdt consensus";
         return Err(Failure::new("", cause));
     }
+
     let lock = context.lock()?;
     let result = run_crdt_command(&config, run, command);
     release_lock(lock, result)
@@ -200,6 +231,7 @@ pub(super) async fn crdt(context: &Context, run: &Run, command: &str) -> Result<
 fn run_crdt_command(config: &Config, run: &Run, command: &str) -> Result<(), Failure> {
     check_datastore(config, "creating datastore")?;
     take_over(config)?;
+
     let operation = "creating crdt node";
     match command {
         "info" => {
@@ -230,6 +262,7 @@ fn run_crdt_command(config: &Config, run: &Run, command: &str) -> Result<(), Fai
             print("Datastore marked 'clean'\n");
         }
     }
+
     Ok(())
 }
 
@@ -255,13 +288,14 @@ fn check_datastore(config: &Config, operation: &str) -> Result<(), Failure> {
 
 /// Takes over a Go peer's datastore as a start would, so that a command sees the same pinset.
 fn take_over(config: &Config) -> Result<(), Failure> {
-    let found = GoDatastore::find(config);
-    let taken = found.and_then(|found| {
-        found.map_or(Ok(()), |found| {
-            found.take_over(offline::knows_peers(config), &drop)
-        })
-    });
-    taken.map_err(failed("opening datastore"))
+    let operation = "opening datastore";
+    let Some(found) = GoDatastore::find(config).map_err(failed(operation))? else {
+        return Ok(());
+    };
+
+    found
+        .take_over(offline::knows_peers(config), &drop)
+        .map_err(failed(operation))
 }
 
 fn open(config: &Config) -> Result<Offline, Failure> {
@@ -275,6 +309,7 @@ fn open_to_write(config: &Config) -> Result<Offline, Failure> {
 fn open_import(path: &Path) -> Result<File, Failure> {
     let file = as_caller(|| File::open(path))
         .map_err(|reason| Failure::new("reading import file", go_error("open", path, &reason)))?;
+
     if file.metadata().is_ok_and(|file| file.is_dir()) {
         return Err(Failure::new(
             "importing state",
@@ -295,6 +330,7 @@ fn output(
             std::io::stdout(),
         )));
     }
+
     let created = as_caller(|| create(Path::new(path)));
     let file = created.map_err(|reason| {
         Failure::new(
@@ -314,6 +350,7 @@ fn sync_output(path: &Path) -> std::io::Result<()> {
     let Some(path) = path.canonicalize().ok().filter(|path| path.is_file()) else {
         return Ok(());
     };
+
     File::options().write(true).open(&path)?.sync_all()?;
     path.parent()
         .map_or(Ok(()), cluster_compat::file::sync_directory)

@@ -34,6 +34,7 @@ impl StorageLimit {
                 .filter(|bytes| *bytes > 0)
                 .map(Self::Bytes),
         };
+
         limit.ok_or_else(|| {
             format!(
                 "--storage {text:?} is not a valid limit; give a size above zero with a unit, \
@@ -48,6 +49,7 @@ impl StorageLimit {
             Self::Bytes(bytes) => return Ok(bytes),
             Self::Percent(percent) => percent,
         };
+
         let directory = config.embedded.path(&config.folder);
         // A directory that does not exist yet will be on the file system of its closest existing
         // ancestor.
@@ -62,8 +64,10 @@ impl StorageLimit {
                 existing.display()
             )
         };
+
         let stat = rustix::fs::statvfs(existing).map_err(|cause| failed(&cause))?;
-        match (stat.f_blocks.saturating_mul(stat.f_frsize) as f64 * percent / 100.0) as u64 {
+        let disk_bytes = stat.f_blocks.saturating_mul(stat.f_frsize);
+        match (disk_bytes as f64 * percent / 100.0) as u64 {
             0 => Err(failed(&"the result is 0 bytes")),
             bytes => Ok(bytes),
         }
@@ -81,6 +85,7 @@ pub(super) fn change(
     if before == bytes {
         return Ok(None);
     }
+
     let text = with_storage_limit(&read_text(path)?, bytes).ok_or_else(|| {
         format!(
             "--storage cannot change the limit, because the configuration comes from {}; change \
@@ -89,6 +94,7 @@ pub(super) fn change(
         )
     })?;
     write_private(path, &text)?;
+
     let before = size::bytes(before);
     let after = size::bytes(bytes);
     Ok(Some(format!(
@@ -107,6 +113,7 @@ pub(super) fn describe(config: &Config) -> String {
             .map(|directory| directory.max_bytes)
             .fold(own, u64::saturating_add),
     );
+
     let limit = match further.len() {
         0 => format!("{total} (--storage changes it)"),
         n => format!(
@@ -115,6 +122,7 @@ pub(super) fn describe(config: &Config) -> String {
             size::bytes(own)
         ),
     };
+
     let garbage = if config.blockstore.auto_gc {
         "Garbage is collected automatically."
     } else {

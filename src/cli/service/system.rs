@@ -45,63 +45,67 @@ impl Unit<'_> {
         is_chosen: bool,
         command: &[&str],
     ) -> Result<(Context, bool), Failure> {
-        let is_managing = command.first().is_some_and(|name| MANAGING.contains(name));
         let text = std::fs::read_to_string(self.environment_file);
         let mut variables = text.as_deref().map(parse_variables).unwrap_or_default();
-        let moved = variables
+        let directory = match variables
             .iter()
-            .rfind(|(name, _)| name == "IPFS_CLUSTER_PATH");
-        let directory = moved.map_or(self.directory.to_owned(), |(_, path)| path.into());
-        let mut is_service = folder == directory;
-        if is_managing && !is_chosen && !folder.join("service.json").exists() {
-            is_service = directory
-                .join("service.json")
-                .try_exists()
-                .map_err(|cause| {
-                    let cause = format!(
-                        "{} has no peer, and the service's {} cannot be read: {cause}; use sudo or \
-                     --config",
-                        folder.display(),
-                        directory.display()
-                    );
-                    Failure::new("finding the configuration folder", cause)
-                })?;
-            if is_service {
-                print_error(&format!(
-                    "Using the service's directory {}.\n",
-                    directory.display()
-                ));
-            }
-        }
+            .rfind(|(name, _)| name == "IPFS_CLUSTER_PATH")
+        {
+            Some((_, path)) => PathBuf::from(path),
+            None => self.directory.to_owned(),
+        };
+
+        let is_managing = command.first().is_some_and(|name| MANAGING.contains(name));
+        let may_fall_back = is_managing && !is_chosen && !folder.join("service.json").exists();
+        let is_service = if may_fall_back {
+            fall_back_to(&directory, &folder)?
+        } else {
+            folder == directory
+        };
         if !is_service || !is_managing {
-            return Ok((
-                Context {
-                    folder,
-                    env: Env::process(),
-                },
-                is_service,
-            ));
+            let env = Env::process();
+            return Ok((Context { folder, env }, is_service));
         }
-        if let Some(cause) = text
-            .err()
-            .filter(|cause| cause.kind() != ErrorKind::NotFound)
+
+        if let Err(cause) = text
+            && cause.kind() != ErrorKind::NotFound
         {
             let file = self.environment_file.display();
             print_error(&format!(
                 "Warning: the settings in {file} are ignored: {cause}. Run this as root.\n"
             ));
         }
+
         // The caller's own variables come last, and so take precedence.
         let lossy = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         variables.extend(std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))));
-        Ok((
-            Context {
-                folder: directory,
-                env: variables.into_iter().collect(),
-            },
-            true,
-        ))
+        let context = Context {
+            folder: directory,
+            env: variables.into_iter().collect(),
+        };
+        Ok((context, true))
     }
+}
+
+/// Returns whether the unit's `directory` has a peer to use in place of `folder`, which has none.
+/// If so, it tells the user.
+fn fall_back_to(directory: &Path, folder: &Path) -> Result<bool, Failure> {
+    let has_peer = directory.join("service.json").try_exists().map_err(|cause| {
+let cause = format!(
+            "{} has no peer, and the service's {} cannot be read: {cause}; use sudo or --config",
+folder.display(),
+directory.display()
+);
+Failure::new("finding the configuration folder", cause)
+})?;
+
+    if has_peer {
+        print_error(&format!(
+            "Using the service's directory {}.\n",
+            directory.display()
+        ));
+    }
+    Ok(has_peer)
 }
 
 /// Parses the assignments of an environment file, with the quotes and escapes of `systemd.exec(5)`.
@@ -109,20 +113,17 @@ fn parse_variables(text: &str) -> Vec<(String, String)> {
     let mut variables = Vec::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
-        let (line, next) = rest.split_once('\n').unwrap_or((rest, ""));
-        rest = match line
-            .split_once('=')
-            .filter(|_| !line.starts_with(['#', ';']))
-        {
-            Some((name, _)) => {
-                let (value, next) =
-                    parse_value(rest[name.len() + 1..].trim_start_matches([' ', '\t']));
-                variables.push((name.trim_end().to_owned(), value));
-                next
-            }
-            None => next,
+        let (line, mut remaining) = rest.split_once('\n').unwrap_or((rest, ""));
+        let is_comment = line.starts_with(['#', ';']);
+
+        if !is_comment && let Some((name, _)) = line.split_once('=') {
+            // The value may continue on the following lines.
+            let after_name = rest[name.len() + 1..].trim_start_matches([' ', '\t']);
+            let (value, after_value) = parse_value(after_name);
+            variables.push((name.trim_end().to_owned(), value));
+            remaining = after_value;
         }
-        .trim_start();
+        rest = remaining.trim_start();
     }
     variables
 }
@@ -138,7 +139,11 @@ fn parse_value(text: &str) -> (String, &str) {
     if quote.is_some() {
         chars.next();
     }
-    while let Some(next) = chars.next().filter(|next| *next != quote.unwrap_or('\n')) {
+
+    let end = quote.unwrap_or('\n');
+    while let Some(next) = chars.next()
+        && next != end
+    {
         match next {
             '\\' if quote != Some('\'') => match chars.next() {
                 None | Some('\n') => {}
@@ -150,14 +155,11 @@ fn parse_value(text: &str) -> (String, &str) {
             _ => value.push(next),
         }
     }
-    (
-        if quote.is_some() {
-            value
-        } else {
-            value.trim_end().to_owned()
-        },
-        chars.as_str(),
-    )
+
+    if quote.is_none() {
+        value.truncate(value.trim_end().len());
+    }
+    (value, chars.as_str())
 }
 
 #[cfg(test)]

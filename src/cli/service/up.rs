@@ -55,40 +55,32 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
     if is_new {
         create(context, request)?;
     }
+
     let (mut config, identity) = context.load_to_run().await?;
     check_sections(&config)?;
     let key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
-    let mut advice = format!(
-        "Change the command, the CLUSTER_* environment variables or {}. For a new peer, choose \
-         another directory with --config.",
-        context.service_json().display()
-    );
-    if request.invitation.is_some() {
-        advice.push_str(
-            "\nIf the secret or the swarm key was changed on purpose, remove or replace the old invitation in --join, \
-             --join-file, IPFS_CLUSTER_JOIN or IPFS_CLUSTER_JOIN_FILE. A peer that has joined needs no invitation.",
-        );
-    }
-    request.check(&config, key, &advice)?;
-    if let Some(limit) = request.storage.filter(|_| !is_new) {
+    request.check(&config, key, &conflict_advice(context, request))?;
+
+    if !is_new && let Some(limit) = request.storage {
         let bytes = limit.to_bytes(&config).map_err(failed(OPERATION))?;
         let notice = storage::change(&mut config, &context.service_json(), bytes)
             .map_err(failed(OPERATION))?;
         print(&notice.unwrap_or_default());
     }
     if let Some(domain) = &request.domain {
-        print(
-            &domain
-                .apply(&mut config, &context.service_json(), &context.env)
-                .map_err(failed(OPERATION))?,
-        );
+        let instructions = domain
+            .apply(&mut config, &context.service_json(), &context.env)
+            .map_err(failed(OPERATION))?;
+        print(&instructions);
     }
+
     print(&summary(
         &config,
         identity.id,
         key.is_some(),
         request.invitation.as_ref(),
     ));
+
     let args = RunArgs {
         config,
         identity,
@@ -107,6 +99,23 @@ async fn start(context: &Context, request: &Request) -> Result<(), Failure> {
     })
 }
 
+/// Returns what to do if the request contradicts the saved configuration.
+fn conflict_advice(context: &Context, request: &Request) -> String {
+    let mut advice = format!(
+        "Change the command, the CLUSTER_* environment variables or {}. For a new peer, choose \
+         another directory with --config.",
+        context.service_json().display()
+    );
+    if request.invitation.is_some() {
+        advice.push_str(
+            "\nIf the secret or the swarm key was changed on purpose, remove or replace the old \
+             invitation in --join, --join-file, IPFS_CLUSTER_JOIN or IPFS_CLUSTER_JOIN_FILE. A \
+             peer that has joined needs no invitation.",
+        );
+    }
+    advice
+}
+
 /// Writes the configuration, the identity, the peerstore file and, for a private IPFS network, the
 /// swarm key.
 fn create(context: &Context, request: &Request) -> Result<(), Failure> {
@@ -121,28 +130,9 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
     );
     let hosts = own_hosts(&config);
     recommend(&mut config, &hosts);
-    match &request.kubo {
-        Some(addr) => {
-            config.ipfshttp.node_multiaddress = addr.clone();
-            config.ipfsproxy.node_multiaddress = addr.clone();
-        }
-        None => {
-            init::embed(&mut config);
-            config.blockstore.present = true;
-            config.blockstore.auto_gc = true;
-            config.network.present = true;
-            config.network.gateway_allowed_origins = vec![NO_ORIGIN.to_owned()];
-        }
-    }
-    if let Some(invitation) = invitation {
-        invitation.apply_to(&mut config);
-    }
-    if let Some(factors) = request.replication {
-        (
-            config.cluster.replication_factor_min,
-            config.cluster.replication_factor_max,
-        ) = factors;
-    }
+
+    request.apply_to(&mut config);
+
     config.validate().map_err(failed(OPERATION))?;
     let operation = "applying environment variables to configuration";
     config
@@ -154,42 +144,23 @@ fn create(context: &Context, request: &Request) -> Result<(), Failure> {
 
     let existing_key =
         swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
-    let mut key = existing_key.or(invitation.and_then(|invitation| invitation.swarm_key));
-    if key.is_none() && request.is_private == Some(true) {
-        let no_secret = || {
-            Failure::new(
-                OPERATION,
-                "--private needs a cluster secret, but it is empty",
-            )
-        };
-        key = Some(swarm_key::derive(
-            &config.cluster.secret.ok_or_else(no_secret)?,
-        ));
+    let key = match existing_key {
+        Some(key) => Some(key),
+        None => request.new_swarm_key(&config)?,
+    };
+    if key.is_some() {
+        make_private(&mut config, hosts);
     }
-    if key.is_some() && config.embedded.bootstrap == Embedded::default().bootstrap {
-        config.embedded.bootstrap.clear();
-    }
-    // A public gateway serves DNSLink websites under any name, and has nothing to hide from a
-    // rebound page.
-    if key.is_some() && config.network.gateway_allowed_hosts.is_empty() {
-        config.network.gateway_allowed_hosts = hosts;
-    }
-    let listeners = &mut config.embedded.swarm_listen_multiaddress;
-    if key.is_some() && *listeners == Embedded::default().swarm_listen_multiaddress {
-        // Private networks have no QUIC.
-        listeners.retain(|addr| addr.iter().all(|part| part != Protocol::QuicV1));
-    }
-    request.check(
-        &config,
-        key,
-        "Change the command or the CLUSTER_* environment variables.",
-    )?;
+
+    let advice = "Change the command or the CLUSTER_* environment variables.";
+    request.check(&config, key, advice)?;
+
     // The key is written first, so that a crash cannot leave a configuration that joins the public
     // network.
-    if let (Some(key), None) = (key, existing_key) {
-        swarm_key::save(&config.folder, &key).map_err(failed("saving the swarm key"))?;
-    }
-    if key.is_some() {
+    if let Some(key) = key {
+        if existing_key.is_none() {
+            swarm_key::save(&config.folder, &key).map_err(failed("saving the swarm key"))?;
+        }
         swarm_key::require(&config.folder).map_err(failed("marking the IPFS node as private"))?;
     }
     init::save(context, &config, &request.bootstrap())
@@ -204,12 +175,34 @@ pub(super) fn create_default(context: &Context) -> Result<(), Failure> {
 fn recommend(config: &mut Config, hosts: &[String]) {
     config.cluster.disable_repinning = false;
     "kubo".clone_into(&mut config.ipfsproxy.mode);
+
     config.restapi.allowed_hosts = hosts.to_vec();
     config.pinsvcapi.allowed_hosts = hosts.to_vec();
     config.ipfsproxy.allowed_hosts = hosts.to_vec();
+
     config.restapi.cors_allowed_origins = vec![NO_ORIGIN.to_owned()];
     config.pinsvcapi.cors_allowed_origins = vec![NO_ORIGIN.to_owned()];
     config.ipfsproxy.cors_allowed_origins = vec![NO_ORIGIN.to_owned()];
+}
+
+/// Adapts the settings that still have their defaults to a private IPFS network.
+fn make_private(config: &mut Config, hosts: Vec<String>) {
+    let defaults = Embedded::default();
+    if config.embedded.bootstrap == defaults.bootstrap {
+        config.embedded.bootstrap.clear();
+    }
+
+    // A public gateway serves DNSLink websites under any name, and has nothing to hide from a
+    // rebound page.
+    if config.network.gateway_allowed_hosts.is_empty() {
+        config.network.gateway_allowed_hosts = hosts;
+    }
+
+    // Private networks have no QUIC.
+    let listeners = &mut config.embedded.swarm_listen_multiaddress;
+    if *listeners == defaults.swarm_listen_multiaddress {
+        listeners.retain(|addr| addr.iter().all(|part| part != Protocol::QuicV1));
+    }
 }
 
 /// Returns the names by which clients may address a new peer. IP addresses are always allowed.
@@ -228,11 +221,13 @@ impl Request {
             // The argument is not quoted, because it may be an invitation.
             return Err("up takes no arguments; put --join before an invitation".to_owned());
         }
+
         let given = |name: &str| flags.is_set(name).then(|| flags.string(name));
         let consensus = given("consensus").map(|name| {
             parse_consensus(name)
                 .ok_or_else(|| format!("--consensus {name:?} is neither crdt nor raft"))
         });
+
         let (kubo_source, kubo) = match given("kubo") {
             Some(addr) => ("--kubo", Some(addr)),
             None => (
@@ -242,25 +237,21 @@ impl Request {
         };
         let kubo = kubo
             .map(|addr| parse_multiaddr(addr).map_err(|cause| format!("{kubo_source}: {cause}")));
-        let replication = match (
-            flags.is_set("replication-min"),
-            flags.is_set("replication-max"),
-        ) {
-            (true, true) => Some((flags.int("replication-min"), flags.int("replication-max"))),
-            (false, false) => None,
-            _ => return Err("give --replication-min and --replication-max together".to_owned()),
-        };
+
+        let replication = replication_flags(flags)?;
+
         let storage = given("storage").map(StorageLimit::parse).transpose()?;
-        if let (Some(_), Some(value)) = (storage, env.get(LIMIT_VARIABLE)) {
+        if storage.is_some()
+            && let Some(value) = env.get(LIMIT_VARIABLE)
+        {
             return Err(format!(
                 "both --storage and {LIMIT_VARIABLE}={value} are given; use one of them"
             ));
         }
+
+        let token = read_token(flags, env)?;
         Ok(Self {
-            invitation: read_token(flags, env)?
-                .as_deref()
-                .map(Invitation::parse)
-                .transpose()?,
+            invitation: token.as_deref().map(Invitation::parse).transpose()?,
             consensus: consensus.transpose()?,
             kubo: kubo.transpose()?,
             kubo_source,
@@ -269,6 +260,50 @@ impl Request {
             storage,
             domain: given("domain").map(Domain::parse).transpose()?,
         })
+    }
+
+    /// Writes the choice of IPFS daemon, the invitation and the replication factors into a new
+    /// configuration.
+    fn apply_to(&self, config: &mut Config) {
+        match &self.kubo {
+            Some(addr) => {
+                config.ipfshttp.node_multiaddress = addr.clone();
+                config.ipfsproxy.node_multiaddress = addr.clone();
+            }
+            None => {
+                init::embed(config);
+                config.blockstore.present = true;
+                config.blockstore.auto_gc = true;
+                config.network.present = true;
+                config.network.gateway_allowed_origins = vec![NO_ORIGIN.to_owned()];
+            }
+        }
+
+        if let Some(invitation) = &self.invitation {
+            invitation.apply_to(config);
+        }
+        if let Some((min, max)) = self.replication {
+            config.cluster.replication_factor_min = min;
+            config.cluster.replication_factor_max = max;
+        }
+    }
+
+    /// Returns the swarm key for a peer that has none yet, or `None` if its node is public.
+    fn new_swarm_key(&self, config: &Config) -> Result<Option<[u8; 32]>, Failure> {
+        if let Some(invitation) = &self.invitation
+            && invitation.swarm_key.is_some()
+        {
+            return Ok(invitation.swarm_key);
+        }
+        if self.is_private != Some(true) {
+            return Ok(None);
+        }
+
+        let Some(secret) = &config.cluster.secret else {
+            let cause = "--private needs a cluster secret, but it is empty";
+            return Err(Failure::new(OPERATION, cause));
+        };
+        Ok(Some(swarm_key::derive(secret)))
     }
 
     fn bootstrap(&self) -> Vec<Multiaddr> {
@@ -285,6 +320,7 @@ impl Request {
         if let Some(invitation) = &self.invitation {
             conflicts.extend(token_conflicts(invitation, config, key));
         }
+
         if conflicts.is_empty() {
             return Ok(());
         }
@@ -297,9 +333,8 @@ impl Request {
 
     fn flag_conflicts(&self, config: &Config, has_key: bool) -> Vec<String> {
         let mut conflicts = Vec::new();
-        if let Some(wanted) = self
-            .consensus
-            .filter(|wanted| config.consensus() != Some(*wanted))
+        if let Some(wanted) = self.consensus
+            && config.consensus() != Some(wanted)
         {
             let wanted = consensus_name(wanted);
             let actual = mode(config);
@@ -307,6 +342,7 @@ impl Request {
                 "--consensus is {wanted}, but the peer is in {actual} mode"
             ));
         }
+
         let source = self.kubo_source;
         let daemon = &config.ipfshttp.node_multiaddress;
         match &self.kubo {
@@ -322,18 +358,20 @@ impl Request {
             }
             _ => {}
         }
-        let privacy = match (self.is_private, has_key) {
-            (Some(true), _) if !config.embedded.present => Some(
+
+        let privacy = match self.is_private {
+            Some(true) if !config.embedded.present => Some(
                 "--private needs the embedded node; a Kubo daemon is private only with its own \
                  swarm.key",
             ),
-            (Some(true), false) => {
+            Some(true) if !has_key => {
                 Some("--private is given, but the IPFS node is public: it has no swarm.key")
             }
-            (Some(false), true) => Some("--private is false, but the IPFS node has a swarm.key"),
+            Some(false) if has_key => Some("--private is false, but the IPFS node has a swarm.key"),
             _ => None,
         };
         conflicts.extend(privacy.map(str::to_owned));
+
         if self.storage.is_some() && !config.embedded.present {
             conflicts.push(
                 "--storage needs the embedded node; the limit of a Kubo daemon is its own \
@@ -346,8 +384,11 @@ impl Request {
                 "--domain needs an embedded node that is on the public IPFS network".to_owned(),
             );
         }
-        if let Some((min, max)) = self.replication.filter(|wanted| *wanted != factors(config)) {
-            let (own_min, own_max) = factors(config);
+
+        let (own_min, own_max) = factors(config);
+        if let Some((min, max)) = self.replication
+            && (min, max) != (own_min, own_max)
+        {
             conflicts.push(format!(
                 "--replication-min and --replication-max are {min} and {max}, but the peer has \
                  {own_min} and {own_max}"
@@ -357,6 +398,16 @@ impl Request {
     }
 }
 
+/// Returns the values of `--replication-min` and `--replication-max`, which only work together.
+fn replication_flags(flags: &Values) -> Result<Option<(i64, i64)>, String> {
+    let has_min = flags.is_set("replication-min");
+    if has_min != flags.is_set("replication-max") {
+        return Err("give --replication-min and --replication-max together".to_owned());
+    }
+
+    Ok(has_min.then(|| (flags.int("replication-min"), flags.int("replication-max"))))
+}
+
 /// Lists the differences that would keep the peer, or its IPFS node, out of the invitation's
 /// cluster.
 fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32]>) -> Vec<String> {
@@ -364,6 +415,7 @@ fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32
     if invitation.secret != config.cluster.secret {
         conflicts.push("the invitation has another cluster secret than the peer".to_owned());
     }
+
     if config.consensus() != Some(invitation.consensus) {
         let wanted = consensus_name(invitation.consensus);
         let actual = mode(config);
@@ -379,6 +431,7 @@ fn token_conflicts(invitation: &Invitation, config: &Config, key: Option<[u8; 32
             "the invitation's cluster_name is {wanted:?}, but the peer's is {actual:?}"
         ));
     }
+
     let privacy = match (invitation.swarm_key, key) {
         (Some(_), _) if !config.embedded.present => Some(
             "the invitation is for a private IPFS network, which needs the embedded node instead \
@@ -412,28 +465,29 @@ fn read_token(flags: &Values, env: &Env) -> Result<Option<String>, String> {
         ),
         given => given,
     };
+
     match sources {
         (Some(_), Some(_)) => {
             Err("both an invitation and an invitation file are given; use one of them".to_owned())
         }
         (token, None) => Ok(token.map(str::to_owned)),
-        (None, Some(path)) => {
-            // The limit leaves space for the rest of the line that `invite` prints.
-            let mut bytes = Vec::new();
-            let limit = 2 * invitation::MAX_BYTES as u64;
-            let file = super::owner::as_caller(|| std::fs::File::open(path));
-            match file.and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
-                Ok(_) => Ok(Some(
-                    String::from_utf8_lossy(&text::to_utf8(bytes)).into_owned(),
-                )),
-                Err(_) if path.contains(invitation::PREFIX) => Err(
-                    "an invitation was given in place of a file name; use --join or \
-                        IPFS_CLUSTER_JOIN"
-                        .into(),
-                ),
-                Err(cause) => Err(format!("cannot read the invitation file {path:?}: {cause}")),
-            }
-        }
+        (None, Some(path)) => read_token_file(path).map(Some),
+    }
+}
+
+fn read_token_file(path: &str) -> Result<String, String> {
+    // The limit leaves space for the rest of the line that `invite` prints.
+    let limit = 2 * invitation::MAX_BYTES as u64;
+    let mut bytes = Vec::new();
+    let file = super::owner::as_caller(|| std::fs::File::open(path));
+
+    match file.and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
+        Ok(_) => Ok(String::from_utf8_lossy(&text::to_utf8(bytes)).into_owned()),
+        Err(_) if path.contains(invitation::PREFIX) => Err(
+            "an invitation was given in place of a file name; use --join or IPFS_CLUSTER_JOIN"
+                .into(),
+        ),
+        Err(cause) => Err(format!("cannot read the invitation file {path:?}: {cause}")),
     }
 }
 
@@ -456,29 +510,22 @@ fn summary(
     invitation: Option<&Invitation>,
 ) -> String {
     let mut lines = vec![format!("Starting peer {peer} in {} mode.", mode(config))];
-    lines.push(match (config.embedded.present, has_key) {
-        (true, true) => {
-            "The IPFS node is private: it does not join the public IPFS network.".to_owned()
-        }
-        (true, false) => {
-            "The IPFS node joins the public IPFS network: anyone can fetch what you add.".to_owned()
-        }
-        (false, _) => format!(
-            "The peer uses the IPFS daemon at {}, whose own settings decide whether it joins the \
-             public IPFS network.",
-            config.ipfshttp.node_multiaddress
-        ),
-    });
-    lines.extend(config.embedded.present.then(|| storage::describe(config)));
+    lines.push(describe_network(config, has_key));
+    if config.embedded.present {
+        lines.push(storage::describe(config));
+    }
+
     lines.push(match factors(config) {
         (-1, _) => "Every peer stores every pin.".to_owned(),
         (min, max) => format!("Each pin is stored on at least {min} and at most {max} peers."),
     });
+
     if config.cluster.disable_repinning {
         lines.push(
             "Repair is off. To turn it on, set cluster.disable_repinning to false.".to_owned(),
         );
     }
+
     let is_restricted = config.consensus() == Some(Consensus::Crdt) && !config.crdt.trust_all;
     if let Some(invitation) = invitation {
         // These settings may change after the join, so a difference must not prevent a restart.
@@ -488,21 +535,38 @@ fn summary(
                     .to_owned(),
             );
         }
-        if invitation.trusted_peers.as_ref() != is_restricted.then_some(&config.crdt.trusted_peers)
-        {
+        let own_trusted = is_restricted.then_some(&config.crdt.trusted_peers);
+        if invitation.trusted_peers.as_ref() != own_trusted {
             lines.push(
                 "Warning: the invitation has other trusted_peers. The peer keeps its own."
                     .to_owned(),
             );
         }
     }
+
     if is_restricted {
         lines.push(
             "Other members accept this peer's pins only if their trusted_peers list it.".to_owned(),
         );
     }
+
     lines.push(format!(
         "To add a machine, run `{NAME} invite`. If something fails, run `{NAME} doctor`.\n"
     ));
     lines.join("\n")
+}
+
+/// States whether the peer's IPFS daemon joins the public network.
+fn describe_network(config: &Config, has_key: bool) -> String {
+    if !config.embedded.present {
+        format!(
+            "The peer uses the IPFS daemon at {}, whose own settings decide whether it joins the \
+             public IPFS network.",
+            config.ipfshttp.node_multiaddress
+        )
+    } else if has_key {
+        "The IPFS node is private: it does not join the public IPFS network.".to_owned()
+    } else {
+        "The IPFS node joins the public IPFS network: anyone can fetch what you add.".to_owned()
+    }
 }

@@ -12,7 +12,7 @@ use cluster_compat::go::size;
 use cluster_compat::types::{Block, Cid};
 use parking_lot::Mutex;
 
-use super::datastore::raw_cid;
+use super::datastore::{Reference, raw_cid};
 use super::repository::Repository;
 use super::{Leftovers, as_caller, in_file, on_threads};
 use crate::cli::exit::print_error;
@@ -57,33 +57,37 @@ impl<'a> Plan<'a> {
     /// Measures the blocks, and fails unless those that the store lacks fit into it.
     pub(super) fn new(kubo: &'a Repository, repo: &'a Repo, deletes: bool) -> Result<Self, String> {
         let mut total_bytes = 0_u64;
-        let mut in_files = 0_u64;
-        let mut elsewhere = 0_u64;
-        let device = as_caller(|| {
+        // What the store needs for the blocks that it lacks, by where Kubo has them.
+        let mut block_file_bytes = 0_u64;
+        let mut filestore_bytes = 0_u64;
+
+        let kubo_device = as_caller(|| {
             for source in sources(kubo)? {
                 let Ok(source) = source? else { continue };
                 total_bytes += source.n_bytes;
-                if repo.peek_size(&source.cid).is_none() {
-                    *(if source.offset.is_none() {
-                        &mut in_files
-                    } else {
-                        &mut elsewhere
-                    }) += source.n_bytes + OVERHEAD_BYTES;
+                if repo.peek_size(&source.cid).is_some() {
+                    continue;
+                }
+
+                let n_bytes = source.n_bytes + OVERHEAD_BYTES;
+                if source.offset.is_none() {
+                    block_file_bytes += n_bytes;
+                } else {
+                    filestore_bytes += n_bytes;
                 }
             }
-            Ok(kubo
-                .blocks_dir
-                .metadata()
-                .map_err(in_file(&kubo.blocks_dir))?
-                .dev())
+            device_of(&kubo.blocks_dir)
         })?;
-        let shares_disk = repo.dir().metadata().map_err(in_file(repo.dir()))?.dev() == device;
+
+        // Deleting block files on the same disk frees space for the next batches.
+        let shares_disk = device_of(repo.dir())? == kubo_device;
         let at_once = if deletes && shares_disk {
-            in_files.min(N_THREADS as u64 * BATCH_BYTES)
+            block_file_bytes.min(N_THREADS as u64 * BATCH_BYTES)
         } else {
-            in_files
+            block_file_bytes
         };
-        let needed = at_once + elsewhere;
+
+        let needed = at_once + filestore_bytes;
         let free = repo.blocks().space();
         if needed > free {
             let advice = if shares_disk && !deletes {
@@ -98,6 +102,7 @@ impl<'a> Plan<'a> {
                 size::bytes(free)
             ));
         }
+
         Ok(Self {
             kubo,
             repo,
@@ -119,6 +124,7 @@ impl<'a> Plan<'a> {
             "Copying {} of blocks.\n",
             size::bytes(total_bytes)
         ));
+
         let copier = Copier {
             repo,
             deletes,
@@ -127,6 +133,7 @@ impl<'a> Plan<'a> {
         let sources = Mutex::new(as_caller(|| sources(kubo))?);
         let has_failed = AtomicBool::new(false);
         let progress = Mutex::new((0, Instant::now()));
+
         let work = || {
             while !has_failed.load(Ordering::Relaxed) {
                 let batch = as_caller(|| copier.next_batch(&mut *sources.lock()))?;
@@ -134,6 +141,7 @@ impl<'a> Plan<'a> {
                     break;
                 }
                 copier.store(&batch)?;
+
                 let (done, printed_at) = &mut *progress.lock();
                 *done += batch.iter().map(|source| source.n_bytes).sum::<u64>();
                 if printed_at.elapsed() >= LINE_INTERVAL {
@@ -147,10 +155,16 @@ impl<'a> Plan<'a> {
             }
             Ok::<_, String>(())
         };
+
         on_threads(N_THREADS, || {
             work().inspect_err(|_| has_failed.store(true, Ordering::Relaxed))
         })
     }
+}
+
+fn device_of(path: &Path) -> Result<u64, String> {
+    let metadata = path.metadata().map_err(in_file(path))?;
+    Ok(metadata.dev())
 }
 
 /// What the copying threads share.
@@ -190,10 +204,13 @@ impl Copier<'_> {
                 if !deletes && self.repo.peek_size(&source.cid).is_some() {
                     continue;
                 }
+
                 match source.read() {
                     Ok(block) => {
                         blocks.push(block);
-                        block_files.extend(deletes.then_some(&source.path));
+                        if deletes {
+                            block_files.push(&source.path);
+                        }
                     }
                     Err(cause) => {
                         self.left.lock().lose(format!(
@@ -206,11 +223,14 @@ impl Copier<'_> {
             }
             Ok(())
         })?;
+
         self.repo.put(&blocks).map_err(|cause| cause.to_string())?;
+
         as_caller(|| {
-            block_files
-                .iter()
-                .try_for_each(|path| fs::remove_file(path).map_err(in_file(path)))
+            for path in &block_files {
+                fs::remove_file(path).map_err(in_file(path))?;
+            }
+            Ok(())
         })
     }
 }
@@ -222,10 +242,12 @@ impl Source {
         let read = File::open(&self.path)
             .and_then(|file| file.read_exact_at(&mut data, self.offset.unwrap_or(0)));
         read.map_err(|cause| cause.to_string())?;
+
         ipld::hash::verify(&self.cid, &data).map_err(|found| match found {
             Some(_) => "its content does not match its hash",
             None => "its hash function is not supported",
         })?;
+
         // Kubo does not record the codec. The store uses it only to look for inlined blocks and to
         // recognise leaves.
         let codec = match data.first() {
@@ -250,31 +272,42 @@ fn sources(kubo: &Repository) -> Result<impl Iterator<Item = Listed> + Send, Str
     shards.retain(|shard| {
         shard.is_dir() && !shard.ends_with(".temp") && !shard.ends_with("lost+found")
     });
+
     let files = shards
         .into_iter()
         .flat_map(|shard| match block_files(&shard) {
             Ok(files) => files.into_iter().map(Ok).collect::<Vec<Listed>>(),
             Err(cause) => vec![Err(in_file(&shard)(cause))],
         });
+
     let root = kubo.dir.parent().unwrap_or(&kubo.dir);
-    let references = kubo.data.references.iter().map(move |reference| -> Listed {
-        let cid = reference.cid;
-        let path = &reference.path;
-        let n_bytes = reference.n_bytes;
-        Ok(
-            if path.starts_with("http://") || path.starts_with("https://") {
-                Err(format!("block {cid}, which Kubo reads from {path}"))
-            } else {
-                bounded(Source {
-                    cid,
-                    path: root.join(path),
-                    n_bytes,
-                    offset: Some(reference.offset),
-                })
-            },
-        )
-    });
+    let references = kubo
+        .data
+        .references
+        .iter()
+        .map(move |reference| Ok(filestore_source(root, reference)));
+
     Ok(files.chain(references))
+}
+
+/// Locates a block of the filestore, whose paths start at `root`.
+fn filestore_source(root: &Path, reference: &Reference) -> Result<Source, String> {
+    let Reference {
+        cid,
+        path,
+        offset,
+        n_bytes,
+    } = reference;
+    if path.starts_with("http://") || path.starts_with("https://") {
+        return Err(format!("block {cid}, which Kubo reads from {path}"));
+    }
+
+    bounded(Source {
+        cid: *cid,
+        path: root.join(path),
+        n_bytes: *n_bytes,
+        offset: Some(*offset),
+    })
 }
 
 /// Lists one directory of flatfs, in which a block is a file `KEY.data`.
@@ -287,6 +320,7 @@ fn block_files(shard: &Path) -> io::Result<Vec<Result<Source, String>>> {
         let Some(key) = name.as_encoded_bytes().strip_suffix(b".data") else {
             continue;
         };
+
         files.push(match (raw_cid(key), path.metadata()) {
             (Some(cid), Ok(found)) => bounded(Source {
                 cid,

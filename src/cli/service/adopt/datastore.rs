@@ -50,42 +50,20 @@ impl Datastore {
 
     /// Returns `None` if the row is needed, but damaged.
     fn add(&mut self, key: &[u8], value: &[u8], names: &[PeerId]) -> Option<()> {
-        let own = |name: &[u8]| {
-            PeerId::from_bytes(name)
-                .ok()
-                .filter(|name| names.contains(name))
-        };
         if key.starts_with(b"/pins/pin/") {
             self.add_pin(&ipld::decode_cbor(value, true).ok()?)?;
         } else if key == b"/local/filesroot" {
             self.mfs_root = Some(Cid::try_from(value).ok()?);
         } else if let Some(hash) = key.strip_prefix(b"/filestore/") {
-            let number = |n| {
-                if let Some(Field::Varint(number)) = field(value, n) {
-                    number
-                } else {
-                    0
-                }
-            };
-            let Field::Bytes(path) = field(value, 1)? else {
-                return None;
-            };
-            let path = String::from_utf8(path.to_vec()).ok()?;
-            self.references.push(Reference {
-                cid: raw_cid(hash)?,
-                path,
-                offset: number(2),
-                n_bytes: number(3),
-            });
+            self.references.push(decode_reference(hash, value)?);
         } else if let Some(name) = key.strip_prefix(b"/ipns/") {
-            self.records
-                .extend(own(&BASE32_NOPAD.decode(name).ok()?).map(|name| (name, value.to_vec())));
-        } else if let Some(Ok(key)) = key.strip_prefix(b"/").map(|key| BASE32_NOPAD.decode(key))
-            && let Some(name) = key.strip_prefix(b"/ipns/").and_then(own)
-            && let Some(Field::Bytes(record)) = field(value, 2)
-        {
-            // This is the DHT's copy, which is newer if another program has published the name.
-            self.records.push((name, record.to_vec()));
+            let name = BASE32_NOPAD.decode(name).ok()?;
+            if let Some(name) = own_name(&name, names) {
+                self.records.push((name, value.to_vec()));
+            }
+        } else if let Some(record) = dht_record(key, value, names) {
+            // The DHT's copy is newer if another program has published the name.
+            self.records.push(record);
         }
         Some(())
     }
@@ -100,6 +78,7 @@ impl Datastore {
             Value::Int(1) => PinKind::Direct,
             _ => return None,
         };
+
         let pin = self
             .pins
             .entry(Cid::try_from(&cid[..]).ok()?)
@@ -107,14 +86,53 @@ impl Datastore {
                 kind,
                 name: String::new(),
             });
+
         if kind == PinKind::Recursive {
             pin.kind = kind;
         }
-        if let Some(Value::Text(name)) = row.step("name").filter(|_| pin.name.is_empty()) {
+        if pin.name.is_empty()
+            && let Some(Value::Text(name)) = row.step("name")
+        {
             pin.name = String::from_utf8_lossy(name).into_owned();
         }
         Some(())
     }
+}
+
+/// Decodes a row of the filestore. `hash` is the end of its key.
+fn decode_reference(hash: &[u8], value: &[u8]) -> Option<Reference> {
+    let Field::Bytes(path) = field(value, 1)? else {
+        return None;
+    };
+    let number = |n| match field(value, n) {
+        Some(Field::Varint(number)) => number,
+        _ => 0,
+    };
+
+    Some(Reference {
+        cid: raw_cid(hash)?,
+        path: String::from_utf8(path.to_vec()).ok()?,
+        offset: number(2),
+        n_bytes: number(3),
+    })
+}
+
+/// Returns the name and its record, if the row is the DHT's copy of the record of one of `names`.
+fn dht_record(key: &[u8], value: &[u8], names: &[PeerId]) -> Option<(PeerId, Vec<u8>)> {
+    let key = BASE32_NOPAD.decode(key.strip_prefix(b"/")?).ok()?;
+    let name = own_name(key.strip_prefix(b"/ipns/")?, names)?;
+
+    match field(value, 2)? {
+        Field::Bytes(record) => Some((name, record.to_vec())),
+        _ => None,
+    }
+}
+
+/// Decodes an IPNS name, if it is one of `names`.
+fn own_name(name: &[u8], names: &[PeerId]) -> Option<PeerId> {
+    PeerId::from_bytes(name)
+        .ok()
+        .filter(|name| names.contains(name))
 }
 
 /// Returns a field of a protobuf message.
@@ -127,7 +145,8 @@ fn field(message: &[u8], wanted: u32) -> Option<Field<'_>> {
 
 /// Converts the key of a block, which is its multihash in base 32.
 pub(super) fn raw_cid(key: &[u8]) -> Option<Cid> {
-    let bytes = [&[1, ipld::RAW as u8][..], &BASE32_NOPAD.decode(key).ok()?].concat();
+    let hash = BASE32_NOPAD.decode(key).ok()?;
+    let bytes = [&[1, ipld::RAW as u8][..], &hash].concat();
     Cid::try_from(&bytes[..])
         .ok()
         .filter(|cid| cid.encoded_len() == bytes.len())

@@ -17,26 +17,28 @@ fn identity_path(config: &Config) -> PathBuf {
 
 /// Returns the node's identity, if it has one that is not Kubo's.
 fn other_identity(kubo: &Repository, path: &Path) -> Result<Option<Identity>, String> {
-    let own = path
-        .exists()
-        .then(|| Identity::parse(&read_text(path)?).map_err(in_file(path)))
-        .transpose()?;
-    Ok(own.filter(|own| own.id != kubo.identity.id))
+    if !path.exists() {
+        return Ok(None);
+    }
+
+    let own = Identity::parse(&read_text(path)?).map_err(in_file(path))?;
+    Ok((own.id != kubo.identity.id).then_some(own))
 }
 
 /// Fails if the node cannot become Kubo's successor.
 pub(super) fn check(kubo: &Repository, config: &Config) -> Result<(), String> {
     let node_dir = config.embedded.path(&config.folder);
-    if node_dir
+    let is_same_directory = node_dir
         .canonicalize()
-        .is_ok_and(|own| kubo.dir.canonicalize().is_ok_and(|other| own == other))
-    {
+        .is_ok_and(|own| kubo.dir.canonicalize().is_ok_and(|other| own == other));
+    if is_same_directory {
         return Err(format!(
             "{} is also the directory of the embedded node; move it, or change \
              ipfs_connector.embedded.folder",
             kubo.dir.display()
         ));
     }
+
     let own_key =
         swarm_key::find(&config.embedded, &config.folder).map_err(|cause| cause.to_string())?;
     if own_key
@@ -48,6 +50,7 @@ pub(super) fn check(kubo: &Repository, config: &Config) -> Result<(), String> {
                 .into(),
         );
     }
+
     match other_identity(kubo, &identity_path(config))? {
         Some(own) if !config.blockstore.directories.is_empty() => Err(format!(
             "blockstore.directories belong to the IPFS node {}, so its peer ID cannot change; \
@@ -69,6 +72,7 @@ pub(super) fn install(
         swarm_key::save(&config.folder, key)?;
         swarm_key::require(&config.folder)?;
     }
+
     let path = identity_path(config);
     if let Some(own) = other_identity(kubo, &path)? {
         let kept = path.with_file_name(format!("identity-{}.json", own.id));
@@ -94,6 +98,7 @@ pub(super) fn install(
             )),
         }
     }
+
     for (name, record) in &kubo.data.records {
         if let Err(cause) = ::node::adopt_record(repo, name, record) {
             left.lose(format!(

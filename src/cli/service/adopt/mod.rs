@@ -53,7 +53,8 @@ const MAX_LISTED: usize = 1000;
 pub(super) fn command() -> Command {
     Command {
         name: "adopt",
-        usage: "Moves a stopped Kubo's identity, keys, pins and content into the embedded IPFS node",
+        usage: "Moves a stopped Kubo's identity, keys, pins and content into the embedded IPFS \
+                node",
         args_usage: "[kubo-directory]",
         description: help::ADOPT,
         flags: vec![Flag::bool(
@@ -85,10 +86,10 @@ impl Leftovers {
     fn print(&self) {
         print("Not taken over:\n");
         // The lines quote names from the repository.
-        self.remarks
-            .iter()
-            .chain(&self.losses)
-            .for_each(|line| print(&format!("  - {}\n", line.replace(char::is_control, " "))));
+        for line in self.remarks.iter().chain(&self.losses) {
+            print(&format!("  - {}\n", line.replace(char::is_control, " ")));
+        }
+
         if self.n_losses > self.losses.len() {
             print(&format!(
                 "  - and {} more\n",
@@ -118,12 +119,14 @@ fn on_threads(
         let threads: Vec<_> = (0..n_threads)
             .map(|_| std::thread::Builder::new().spawn_scoped(scope, &work))
             .collect();
-        threads.into_iter().try_for_each(|thread| {
+
+        for thread in threads {
             let thread = thread.map_err(|cause| format!("starting a thread: {cause}"))?;
             thread
                 .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        }
+        Ok(())
     })
 }
 
@@ -141,6 +144,7 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     let dir = std::path::absolute(&dir)
         .map_err(in_file(&dir))
         .map_err(failed(OPERATION))?;
+
     let lock = context.lock()?;
     let result = adopt(context, &dir, run.flags.bool("delete-blocks")).await;
     release_lock(lock, result)
@@ -151,6 +155,7 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     let fail = |cause: String| Failure::new(OPERATION, cause);
     allow_open_files();
     let config = settings::load(context).await?;
+
     let mut left = Leftovers::default();
     let kubo = as_caller(|| Repository::open(dir, &context.folder, &mut left)).map_err(fail)?;
     let node_dir = config.embedded.path(&context.folder);
@@ -163,6 +168,7 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
     let marker = node_dir.join(UNFINISHED_ADOPTION);
     let earlier = std::fs::read_to_string(&marker).ok();
     let is_new = !context.service_json().exists() || earlier.as_deref() == Some(NEW_PEER);
+
     let repo = open_store(&kubo, &config).map_err(fail)?;
     let plan = blocks::Plan::new(&kubo, &repo, deletes).map_err(fail)?;
     write_private(&marker, if is_new { NEW_PEER } else { "" }).map_err(fail)?;
@@ -172,12 +178,16 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
             "{cause}. Nothing is lost; repeat the command to continue"
         ))
     };
+
     let n_keys = identity::install(&kubo, &config, &repo, &mut left).map_err(unfinished)?;
     plan.copy(&mut left).map_err(unfinished)?;
+
     print_error("Checking the pins.\n");
     roots::install(&kubo, &repo, &mut left).map_err(unfinished)?;
+
     let stat = repo.stat();
     repo.stop().map_err(|cause| unfinished(cause.to_string()))?;
+
     // A kill can come between the two files.
     if is_new && !(context.service_json().exists() && context.identity_json().exists()) {
         up::create_default(context)?;
@@ -197,6 +207,7 @@ async fn adopt(context: &Context, dir: &Path, deletes: bool) -> Result<(), Failu
         kubo.data.pins.len(),
     ));
     left.print();
+
     match left.n_losses {
         0 => Ok(()),
         n => Err(fail(format!(
@@ -216,10 +227,12 @@ fn open_store(kubo: &Repository, config: &Config) -> Result<Repo, String> {
         &config.folder,
         kubo.identity.id,
     );
+
     args.blockstore.auto_gc = false;
     if args.blockstore.directories.is_empty() {
         args.max_bytes = u64::MAX / 4;
     }
+
     let repo = Repo::open(&args).map_err(|cause| cause.to_string())?;
     let is_indexed = repo
         .blocks()

@@ -42,6 +42,7 @@ impl RepoLock {
         if rustix::fs::access(dir, Access::WRITE_OK).is_err() {
             return Ok(Self(None));
         }
+
         let lock =
             Lock::take_file(dir, LOCK).map_err(|cause| format!("{cause}; stop Kubo first"))?;
         // A kill leaves the file behind, and Kubo's user must be able to open it. Only root needs
@@ -64,40 +65,25 @@ impl Repository {
     /// Locks the repository, and reads everything but its blocks. `scratch` is a directory for
     /// temporary files.
     pub(super) fn open(dir: &Path, scratch: &Path, left: &mut Leftovers) -> Result<Self, String> {
-        let read =
-            |name: &str| fs::read_to_string(dir.join(name)).map_err(in_file(&dir.join(name)));
-        let read_json = |name: &str| {
-            serde_json::from_str::<Value>(&read(name)?).map_err(in_file(&dir.join(name)))
-        };
-        let version = read("version")
-            .map_err(|cause| format!("{cause}; give the directory of Kubo's repository"))?;
-        if !version
-            .trim()
-            .parse::<u32>()
-            .is_ok_and(|version| VERSIONS.contains(&version))
-        {
-            return Err(format!(
-                "the repository has version {:?}, but only {VERSIONS:?} can be read; migrate an \
-                 older one with Kubo, or use `pin import`",
-                version.trim()
-            ));
-        }
-        let (blocks, datastore) = layout(&read_json("datastore_spec")?)?;
-        let config = read_json("config")?;
-        let identity = json!({"id": config["Identity"]["PeerID"], "private_key": config["Identity"]["PrivKey"]});
-        let identity =
-            Identity::parse(&identity.to_string()).map_err(in_file(&dir.join("config")))?;
+        check_version(dir)?;
+        let (blocks, datastore) = layout(&read_json(&dir.join("datastore_spec"))?)?;
+
+        let config_path = dir.join("config");
+        let config = read_json(&config_path)?;
+        let identity = json!({
+            "id": config["Identity"]["PeerID"],
+            "private_key": config["Identity"]["PrivKey"],
+        });
+        let identity = Identity::parse(&identity.to_string()).map_err(in_file(&config_path))?;
+
         let keys = Keystore::new(dir)
             .list()
             .map_err(|cause| cause.to_string())?;
-        let swarm_key = swarm_key::find(
-            &Embedded {
-                folder: dir.to_owned(),
-                ..Embedded::default()
-            },
-            dir,
-        );
-        let swarm_key = swarm_key.map_err(|cause| cause.to_string())?;
+        let as_node = Embedded {
+            folder: dir.to_owned(),
+            ..Embedded::default()
+        };
+        let swarm_key = swarm_key::find(&as_node, dir).map_err(|cause| cause.to_string())?;
 
         let _lock = RepoLock::take(dir)?;
         let mut _store = gostore::Store::open(&dir.join(datastore), scratch).map_err(|error| {
@@ -108,16 +94,17 @@ impl Repository {
                 _ => error.to_string(),
             }
         })?;
+
         let names: Vec<_> = keys
             .iter()
             .map(|(_, key)| key.peer())
             .chain([identity.id])
             .collect();
         let data = Datastore::read(&mut _store, &names, left)?;
-        let (dir, blocks_dir) = (dir.to_owned(), dir.join(blocks));
+
         Ok(Self {
-            dir,
-            blocks_dir,
+            dir: dir.to_owned(),
+            blocks_dir: dir.join(blocks),
             config,
             identity,
             keys,
@@ -127,6 +114,32 @@ impl Repository {
             _lock,
         })
     }
+}
+
+/// Fails unless `dir` is a repository of one of the supported versions.
+fn check_version(dir: &Path) -> Result<(), String> {
+    let text = read(&dir.join("version"))
+        .map_err(|cause| format!("{cause}; give the directory of Kubo's repository"))?;
+    let version = text.trim();
+    if version
+        .parse::<u32>()
+        .is_ok_and(|version| VERSIONS.contains(&version))
+    {
+        return Ok(());
+    }
+
+    Err(format!(
+        "the repository has version {version:?}, but only {VERSIONS:?} can be read; migrate an \
+         older one with Kubo, or use `pin import`"
+    ))
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    fs::read_to_string(path).map_err(in_file(path))
+}
+
+fn read_json(path: &Path) -> Result<Value, String> {
+    serde_json::from_str(&read(path)?).map_err(in_file(path))
 }
 
 /// Returns the paths of the blocks and of the other data, if `datastore_spec` describes flatfs with
@@ -141,20 +154,23 @@ fn layout(spec: &Value) -> Result<(String, String), String> {
             .find(|mount| mount["mountpoint"] == point && mount["type"] == kind)?;
         mount["path"].as_str().map(str::to_owned)
     };
-    path("/blocks", "flatfs")
-        .zip(path("/", "levelds"))
-        .filter(|_| mounts.len() == 2)
-        .ok_or_else(|| {
-            let kinds: Vec<&str> = mounts
-                .iter()
-                .map(|mount| mount["type"].as_str().unwrap_or("unknown"))
-                .collect();
-            format!(
-                "the repository's datastore is {}, but only flatfs with levelds can be adopted; \
-             start Kubo, and use `ipfs-cluster-ctl pin import`",
-                kinds.join(" with ")
-            )
-        })
+
+    if mounts.len() == 2
+        && let Some(blocks) = path("/blocks", "flatfs")
+        && let Some(datastore) = path("/", "levelds")
+    {
+        return Ok((blocks, datastore));
+    }
+
+    let kinds: Vec<&str> = mounts
+        .iter()
+        .map(|mount| mount["type"].as_str().unwrap_or("unknown"))
+        .collect();
+    Err(format!(
+        "the repository's datastore is {}, but only flatfs with levelds can be adopted; start \
+         Kubo, and use `ipfs-cluster-ctl pin import`",
+        kinds.join(" with ")
+    ))
 }
 
 #[cfg(test)]

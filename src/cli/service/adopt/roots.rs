@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use ::blockstore::local_walk::{Found, LocalWalk};
 use ::blockstore::{Error, Pin, PinKind, Repo};
-use cluster_compat::config::write_private;
-use cluster_compat::types::{self, Cid, PinMode, PinOptions};
+use cluster_compat::config::{Config, write_private};
+use cluster_compat::types::{self, Cid, PeerId, PinMode, PinOptions};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -35,18 +35,18 @@ pub(super) fn install(kubo: &Repository, repo: &Repo, left: &mut Leftovers) -> R
             .try_for_each(|(cid, pin)| add_pin(repo, *cid, pin))
             .map_err(|cause| cause.to_string())
     })?;
+
     let mfs = kubo.data.mfs_root.filter(|root| !is_empty_directory(root));
     if let Some(root) = mfs {
         set_mfs(repo, root, left).map_err(|cause| cause.to_string())?;
     }
-    for (root, block) in incomplete(kubo, mfs, repo).map_err(|cause| cause.to_string())? {
-        let what = kubo
-            .data
-            .pins
-            .get(&root)
-            .map_or("the MFS".to_owned(), |pin| {
-                format!("the pin {:?}", pin.name)
-            });
+
+    let lacking = incomplete(kubo, mfs, repo).map_err(|cause| cause.to_string())?;
+    for (root, block) in lacking {
+        let what = match kubo.data.pins.get(&root) {
+            Some(pin) => format!("the pin {:?}", pin.name),
+            None => "the MFS".to_owned(),
+        };
         left.lose(format!(
             "a part of {what} ({root}), which lacks at least the block {block}"
         ));
@@ -78,6 +78,7 @@ fn set_mfs(repo: &Repo, root: Cid, left: &mut Leftovers) -> Result<(), Error> {
     {
         return repo.set_mfs_root(root);
     }
+
     left.remarks.push(format!(
         "the place of Kubo's MFS, because the node has files of its own; it is pinned, and `ipfs \
          files cp /ipfs/{root} /kubo` shows it"
@@ -105,6 +106,7 @@ fn incomplete(
             lacking.insert(*root, *block);
         }
     };
+
     let mut walk = LocalWalk::new(repo, true, visit);
     let pins = kubo.data.pins.iter().map(|(cid, pin)| (*cid, pin.kind));
     let (recursive, direct): (Vec<_>, Vec<_>) =
@@ -114,6 +116,7 @@ fn incomplete(
     }
     walk.finish()?;
     drop(walk);
+
     for (cid, _) in direct {
         if repo.size(&cid)?.is_none() {
             lacking.insert(cid, cid);
@@ -135,55 +138,57 @@ pub(super) async fn offer_to_cluster(
         .pins
         .iter()
         .filter(|(cid, _)| !is_empty_directory(cid));
-    let mode = |pin: &Pin| {
-        if pin.kind == PinKind::Direct {
-            PinMode::Direct
-        } else {
-            PinMode::Recursive
-        }
-    };
     if pins.clone().next().is_none() {
         return Ok(String::new());
     }
+
     if !is_new || offline::has_database(&config) {
-        let line = |(cid, pin): (&Cid, &Pin)| {
-            format!(
-                "{}\n",
-                json!({"cid": cid.to_string(), "type": mode(pin).as_str(), "name": pin.name})
-            )
-        };
+        let list: String = pins.map(|(cid, pin)| list_line(cid, pin)).collect();
         let path = context.folder.join(PIN_LIST);
-        write_private(&path, &pins.map(line).collect::<String>()).map_err(failed(OPERATION))?;
+        write_private(&path, &list).map_err(failed(OPERATION))?;
         return Ok(format!(
-            "The node keeps Kubo's pins. To add those that the cluster lacks to its pinset, run `ipfs-cluster-ctl pin \
-             import {}`.\n",
+            "The node keeps Kubo's pins. To add those that the cluster lacks to its pinset, run \
+             `ipfs-cluster-ctl pin import {}`.\n",
             path.display()
         ));
     }
-    let factors = (
-        config.cluster.replication_factor_min,
-        config.cluster.replication_factor_max,
-    );
-    let pins = pins.map(|(cid, pin)| {
-        let mut options = PinOptions {
-            name: pin.name.clone(),
-            mode: mode(pin),
-            ..PinOptions::default()
-        };
-        options.set_factors(factors);
-        let allocations = Some(if factors.0 > 0 {
-            vec![identity.id]
-        } else {
-            Vec::new()
-        });
-        Ok(types::Pin {
-            allocations,
-            ..types::Pin::with_options(*cid, options)
-        })
-    });
+
+    let pins = pins.map(|(cid, pin)| Ok(cluster_pin(*cid, pin, &config, identity.id)));
     let mut export = Vec::new();
     ::state::export_pins(pins, &mut export).map_err(failed(OPERATION))?;
     offline::import(&config, identity.id, &export[..], &Default::default())
         .map_err(failed(OPERATION))?;
     Ok("Kubo's pins are the pinset of the new cluster.\n".to_owned())
+}
+
+/// Formats a pin as a line of the input of `pin import`.
+fn list_line(cid: &Cid, pin: &Pin) -> String {
+    let row = json!({"cid": cid.to_string(), "type": mode(pin).as_str(), "name": pin.name});
+    format!("{row}\n")
+}
+
+/// Converts a pin of Kubo to a pin of the cluster whose only member is `peer`.
+fn cluster_pin(cid: Cid, pin: &Pin, config: &Config, peer: PeerId) -> types::Pin {
+    let min = config.cluster.replication_factor_min;
+    let max = config.cluster.replication_factor_max;
+    let mut options = PinOptions {
+        name: pin.name.clone(),
+        mode: mode(pin),
+        ..PinOptions::default()
+    };
+    options.set_factors((min, max));
+
+    let allocations = if min > 0 { vec![peer] } else { Vec::new() };
+    types::Pin {
+        allocations: Some(allocations),
+        ..types::Pin::with_options(cid, options)
+    }
+}
+
+fn mode(pin: &Pin) -> PinMode {
+    if pin.kind == PinKind::Direct {
+        PinMode::Direct
+    } else {
+        PinMode::Recursive
+    }
 }

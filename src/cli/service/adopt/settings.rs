@@ -54,6 +54,7 @@ pub(super) async fn load(context: &Context) -> Result<Config, Failure> {
         );
         return Err(Failure::new(OPERATION, cause));
     }
+
     if !config.embedded.present {
         config.embedded.present = true;
         config
@@ -73,6 +74,7 @@ pub(super) async fn copy_denylists(kubo: &Repository, folder: &Path) -> Result<b
         ("user", user.join("ipfs")),
         ("repository", kubo.dir.clone()),
     ];
+
     let mut lists = Vec::new();
     for (n, (origin, dir)) in dirs.iter().enumerate() {
         as_caller(|| {
@@ -86,14 +88,17 @@ pub(super) async fn copy_denylists(kubo: &Repository, folder: &Path) -> Result<b
     if lists.is_empty() {
         return Ok(false);
     }
-    make_folder(&folder.join(DENYLISTS))?;
-    lists
-        .iter()
-        .try_for_each(|(name, text)| write_private(&folder.join(DENYLISTS).join(name), text))?;
-    let checked = ::node::check_denylists(folder, &[DENYLISTS.to_owned()]).await;
-    checked
-        .map(|()| true)
-        .map_err(|cause| format!("{cause}; correct Kubo's list"))
+
+    let copies = folder.join(DENYLISTS);
+    make_folder(&copies)?;
+    for (name, text) in &lists {
+        write_private(&copies.join(name), text)?;
+    }
+
+    ::node::check_denylists(folder, &[DENYLISTS.to_owned()])
+        .await
+        .map_err(|cause| format!("{cause}; correct Kubo's list"))?;
+    Ok(true)
 }
 
 /// Collects the name of the copy and the text of each list below `dir`. Like Kubo, it follows no
@@ -107,6 +112,7 @@ fn read_denylists(
         Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(()),
         files => files.map_err(in_file(dir))?,
     };
+
     for file in files {
         let file = file.map_err(in_file(dir))?;
         let name = format!("{prefix}{}", file.file_name().to_string_lossy());
@@ -136,11 +142,13 @@ pub(super) async fn switch(
     let is_private = swarm_key::find(&config.embedded, &config.folder)
         .map_err(failed(OPERATION))?
         .is_some();
+
     let mut changes = network_changes(&kubo.config, &config.embedded, is_private, left);
     if !super::super::node::config(context).await?.embedded.present {
         write_private(&context.folder.join(BACKUP), &text).map_err(fail)?;
         changes.push(("network", "gateway_allowed_origins", json!([NO_ORIGIN])));
     }
+
     let wanted = kubo.config["Datastore"]["StorageMax"]
         .as_str()
         .and_then(size::parse_bytes)
@@ -155,19 +163,14 @@ pub(super) async fn switch(
             ));
         }
     }
-    if has_denylists
-        && !config
-            .network
-            .denylists
-            .iter()
-            .any(|path| path == DENYLISTS)
-    {
-        changes.push((
-            "network",
-            "denylists",
-            json!([config.network.denylists.clone(), vec![DENYLISTS.to_owned()]].concat()),
-        ));
+
+    let denylists = &config.network.denylists;
+    if has_denylists && !denylists.iter().any(|path| path == DENYLISTS) {
+        let mut denylists = denylists.clone();
+        denylists.push(DENYLISTS.to_owned());
+        changes.push(("network", "denylists", json!(denylists)));
     }
+
     for (section, key, value) in changes {
         let changed = with_connector_value(&text, section, key, &value.to_string());
         text = changed
@@ -175,18 +178,29 @@ pub(super) async fn switch(
     }
     write_private(&path, &text).map_err(fail)?;
 
-    let is_set = |value: &Value| !value.is_null() && *value != json!([]) && *value != json!({});
-    let named = NOT_CARRIED
-        .iter()
-        .filter(|key| kubo.config.pointer(key).is_some_and(is_set));
-    let named: String = named
-        .map(|key| format!(", {}", key[1..].replace('/', ".")))
-        .collect();
-    left.remarks.push(format!(
-        "Kubo's other settings{}",
-        named.replacen(',', ", among them", 1)
-    ));
+    left.remarks.push(other_settings_remark(&kubo.config));
     Ok(())
+}
+
+/// Returns the remark about the settings that are not taken over. It names those that are set.
+fn other_settings_remark(kubo: &Value) -> String {
+    let is_set = |value: &Value| !value.is_null() && *value != json!([]) && *value != json!({});
+    let names: Vec<String> = NOT_CARRIED
+        .into_iter()
+        .filter(|pointer| kubo.pointer(pointer).is_some_and(is_set))
+        .map(setting_name)
+        .collect();
+
+    if names.is_empty() {
+        "Kubo's other settings".to_owned()
+    } else {
+        format!("Kubo's other settings, among them {}", names.join(", "))
+    }
+}
+
+/// Converts a JSON pointer such as `/Addresses/API` to the name `Addresses.API`.
+fn setting_name(pointer: &str) -> String {
+    pointer[1..].replace('/', ".")
 }
 
 /// Returns the settings with which the node listens where Kubo did, and joins the same network.
@@ -196,40 +210,12 @@ fn network_changes(
     is_private: bool,
     left: &mut Leftovers,
 ) -> Vec<(&'static str, &'static str, Value)> {
-    let list = |key: &str| -> Vec<&str> {
-        kubo.pointer(key)
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-            .collect()
-    };
-    let mut usable = |key: &str, is_usable: &dyn Fn(&str) -> bool| {
-        let addrs = list(key).into_iter().filter(|addr| *addr != "auto");
-        let (kept, dropped): (Vec<&str>, Vec<&str>) =
-            addrs.partition(|addr| parse_multiaddr(addr).is_ok() && is_usable(addr));
-        if !dropped.is_empty() {
-            left.remarks.push(format!(
-                "of {}: {}",
-                key[1..].replace('/', "."),
-                dropped.join(" ")
-            ));
-        }
-        kept.into_iter().map(str::to_owned).collect::<Vec<_>>()
-    };
-    // Private networks have no QUIC.
-    let is_transport = |addr: &str| match addr.split('/').skip(3).collect::<Vec<_>>()[..] {
-        ["tcp", _] => true,
-        ["udp", _, "quic-v1"] => !is_private,
-        _ => false,
-    };
     let defaults = Embedded::default();
-    let mut changes = vec![(
-        "embedded",
-        "mdns",
-        json!(own.mdns && kubo["Discovery"]["MDNS"]["Enabled"] != false),
-    )];
-    let listeners = usable("/Addresses/Swarm", &is_transport);
+    let mdns = own.mdns && kubo["Discovery"]["MDNS"]["Enabled"] != false;
+    let mut changes = vec![("embedded", "mdns", json!(mdns))];
+
+    let is_supported = |addr: &str| has_supported_transport(addr, is_private);
+    let listeners = usable_addrs(kubo, "/Addresses/Swarm", &is_supported, left);
     // `up` leaves only a part of the default addresses to a private node.
     let listens_by_default = own
         .swarm_listen_multiaddress
@@ -238,18 +224,60 @@ fn network_changes(
     if listens_by_default && !listeners.is_empty() {
         changes.push(("embedded", "swarm_listen_multiaddress", json!(listeners)));
     }
-    let announced = usable("/Addresses/Announce", &is_transport);
+
+    let announced = usable_addrs(kubo, "/Addresses/Announce", &is_supported, left);
     if own.announce_multiaddress.is_empty() && !announced.is_empty() {
         changes.push(("embedded", "announce_multiaddress", json!(announced)));
     }
-    let mut bootstrap = usable("/Bootstrap", &|addr: &str| {
-        addr.contains("/p2p/") || addr.contains("/ipfs/")
-    });
-    if !is_private && list("/Bootstrap").contains(&"auto") {
+
+    let names_peer = |addr: &str| addr.contains("/p2p/") || addr.contains("/ipfs/");
+    let mut bootstrap = usable_addrs(kubo, "/Bootstrap", &names_peer, left);
+    if !is_private && strings(kubo, "/Bootstrap").contains(&"auto") {
         bootstrap.extend(defaults.bootstrap.iter().map(ToString::to_string));
     }
-    if own.bootstrap == defaults.bootstrap || is_private && own.bootstrap.is_empty() {
+    let bootstraps_by_default =
+        own.bootstrap == defaults.bootstrap || (is_private && own.bootstrap.is_empty());
+    if bootstraps_by_default {
         changes.push(("embedded", "bootstrap", json!(bootstrap)));
     }
+
     changes
+}
+
+/// Returns the usable addresses of one of Kubo's lists, and adds a remark about the others.
+fn usable_addrs(
+    kubo: &Value,
+    pointer: &str,
+    is_usable: &dyn Fn(&str) -> bool,
+    left: &mut Leftovers,
+) -> Vec<String> {
+    let (kept, dropped): (Vec<&str>, Vec<&str>) = strings(kubo, pointer)
+        .into_iter()
+        .filter(|addr| *addr != "auto")
+        .partition(|addr| parse_multiaddr(addr).is_ok() && is_usable(addr));
+
+    if !dropped.is_empty() {
+        let remark = format!("of {}: {}", setting_name(pointer), dropped.join(" "));
+        left.remarks.push(remark);
+    }
+    kept.into_iter().map(str::to_owned).collect()
+}
+
+/// Returns the strings of the list at `pointer`.
+fn strings<'a>(kubo: &'a Value, pointer: &str) -> Vec<&'a str> {
+    let list = kubo.pointer(pointer).and_then(Value::as_array);
+    list.into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect()
+}
+
+fn has_supported_transport(addr: &str, is_private: bool) -> bool {
+    let transport: Vec<_> = addr.split('/').skip(3).collect();
+    match transport[..] {
+        ["tcp", _] => true,
+        // Private networks have no QUIC.
+        ["udp", _, "quic-v1"] => !is_private,
+        _ => false,
+    }
 }

@@ -30,12 +30,16 @@ impl Exposure {
     }
 
     fn warning(&self, problem: &str, value: &str) -> Option<Finding> {
+        if self.keys.is_empty() {
+            return None;
+        }
+
         let text = format!("{problem} {}", self.servers.join(", "));
         let fix = format!(
             "Set these keys to {value}, and restart the peer:\n  {}",
             self.keys.join("\n  ")
         );
-        (!self.keys.is_empty()).then(|| Finding::warning(SUBJECT, text, fix))
+        Some(Finding::warning(SUBJECT, text, fix))
     }
 }
 
@@ -44,6 +48,7 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
     let mut origins = Exposure::default();
     let mut hosts = Exposure::default();
     let mut headers = Vec::new();
+
     for (server, api) in [
         ("the REST API", &config.restapi),
         ("the pinning service", &config.pinsvcapi),
@@ -60,7 +65,9 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
             headers.extend(check_headers(server, api));
         }
     }
-    let (proxy, server) = (&config.ipfsproxy, "the IPFS proxy");
+
+    let proxy = &config.ipfsproxy;
+    let server = "the IPFS proxy";
     let is_open = proxy.basic_auth_credentials.is_empty()
         && proxy.authorizations == Default::default()
         && !proxy.require_token
@@ -76,6 +83,7 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
         );
         hosts.add(proxy.allowed_hosts.is_empty(), server, key("allowed_hosts"));
     }
+
     // A missing or damaged key is reported by the check of the network.
     let is_private = !matches!(
         node::swarm_key::find(&config.embedded, &config.folder),
@@ -96,6 +104,7 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
             key("gateway_allowed_hosts"),
         );
     }
+
     let warnings = [
         origins.warning(
             "any web page can read from",
@@ -106,6 +115,7 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
             "[\"localhost\"] and this machine's names",
         ),
     ];
+
     let mut findings: Vec<Finding> = warnings.into_iter().flatten().chain(headers).collect();
     if findings.is_empty() {
         findings.push(Finding::ok(
@@ -122,6 +132,7 @@ fn check_headers(server: &str, api: &HttpApi) -> Option<Finding> {
         name.eq_ignore_ascii_case("access-control-allow-origin")
             && values.iter().any(|value| value == "*")
     })?;
+
     let fix = format!(
         "Remove {name} from api.{}.headers, and restart the peer.",
         api.key

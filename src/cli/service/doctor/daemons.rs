@@ -21,12 +21,14 @@ pub(super) async fn check(config: &Config, own_id: PeerId, client: &RestClient) 
     let Ok(ipfs) = kubo::Client::new(&local::daemon_settings(config)) else {
         return Vec::new();
     };
+
     let listed: Vec<_> = client.peers().take_until(sleep(TIMEOUT)).collect().await;
     let (own, others): (Vec<Id>, Vec<Id>) = listed
         .into_iter()
         .flatten()
         .filter(|member| member.error.is_empty() && member.ipfs.error.is_empty())
         .partition(|member| member.id == Some(own_id));
+
     if own.is_empty() {
         let text = "the connections between the IPFS nodes are not checked, because the local one \
             is not listed";
@@ -36,6 +38,7 @@ pub(super) async fn check(config: &Config, own_id: PeerId, client: &RestClient) 
             "Correct the other problems, and run doctor again.",
         )];
     }
+
     let checks = others.iter().filter_map(|member| {
         let addrs = member.ipfs.addresses.as_deref().unwrap_or_default();
         Some(connection(&ipfs, member.id?, member.ipfs.id?, addrs))
@@ -53,20 +56,22 @@ async fn connection(
     daemon: PeerId,
     addrs: &[Multiaddr],
 ) -> Finding {
-    if is_connected(ipfs, daemon).await
+    let is_reached = is_connected(ipfs, daemon).await
         || dial(ipfs, addrs).await
-        || is_connected(ipfs, daemon).await
-    {
+        || is_connected(ipfs, daemon).await;
+    if is_reached {
         return Finding::ok(
             "network",
             format!("the IPFS node is connected to that of {peer}"),
         );
     }
+
     Finding::failure(
         "network",
         format!(
-            "the IPFS node cannot connect to that of {peer}\nEither the IPFS port is blocked, or one node is \
-             private and the other is public or has another key."
+            "the IPFS node cannot connect to that of {peer}\n\
+             Either the IPFS port is blocked, or one node is private and the other is public or \
+             has another key."
         ),
         "Open the IPFS port (4001 by default) between the machines, and run doctor on both. In a \
          private cluster, give every member the same swarm.key and restart it: a public node \
@@ -85,10 +90,6 @@ async fn dial(ipfs: &kubo::Client, addrs: &[Multiaddr]) -> bool {
         .take(MAX_ADDRS)
         .map(|addr| ipfs.swarm_connect(addr))
         .collect();
-    timeout(
-        TIMEOUT,
-        dials.any(|outcome| std::future::ready(outcome.is_ok())),
-    )
-    .await
-    .unwrap_or(false)
+    let any_succeeds = dials.any(|outcome| std::future::ready(outcome.is_ok()));
+    timeout(TIMEOUT, any_succeeds).await.unwrap_or(false)
 }

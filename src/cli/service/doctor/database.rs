@@ -27,6 +27,7 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
         } else {
             &path
         };
+
         return Some(Finding::failure(
             SUBJECT,
             format!("user {uid} cannot open {}", path.display()),
@@ -36,9 +37,11 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
             ),
         ));
     }
+
     if is_running || !offline::has_database(config) {
         return None;
     }
+
     // Opening replays the write-ahead log, so the peer must not start meanwhile.
     let _lock = match Lock::take(&config.folder) {
         Ok(lock) => lock,
@@ -50,6 +53,7 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
             ));
         }
     };
+
     Some(match offline::check_start(config) {
         Ok(()) => Finding::ok(
             SUBJECT,
@@ -64,12 +68,10 @@ pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
 fn first_inaccessible(config: &Config) -> Option<PathBuf> {
     let database = database_path(config);
     let mut queue = VecDeque::from([database.clone(), config.peerstore_path()]);
-    queue.extend(
-        config
-            .embedded
-            .present
-            .then(|| config.embedded.path(&config.folder)),
-    );
+    if config.embedded.present {
+        queue.push_back(config.embedded.path(&config.folder));
+    }
+
     let mut n_left = MAX_FILES;
     while let Some(path) = queue.pop_front() {
         let is_written = path.is_dir() || path.starts_with(&database);
@@ -81,6 +83,7 @@ fn first_inaccessible(config: &Config) -> Option<PathBuf> {
         if rustix::fs::access(&path, access) == Err(Errno::ACCESS) {
             return Some(path);
         }
+
         let entries = path.read_dir().into_iter().flatten().flatten();
         for entry in entries
             .filter(|entry| entry.file_name() != "lost+found")

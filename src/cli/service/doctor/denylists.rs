@@ -13,21 +13,24 @@ pub(super) async fn check(config: &Config, env: &Env) -> Vec<Finding> {
     let folder = &config.folder;
     let paths = &config.network.denylists;
     if !config.embedded.present && local::node_socket(config).is_none() {
+        if paths.is_empty() {
+            return Vec::new();
+        }
+
         let text = "ipfs_connector.network.denylists cannot apply, because the peer has no \
             embedded IPFS node";
         let fix = "Put the lists into the directory denylists of Kubo's repository, restart Kubo, \
             and remove the key. A peer that you start with `daemon --embedded` does apply them.";
-        return (!paths.is_empty())
-            .then(|| Finding::failure(SUBJECT, text, fix))
-            .into_iter()
-            .collect();
+        return vec![Finding::failure(SUBJECT, text, fix)];
     }
+
     let mut findings = Vec::new();
     if let Err(cause) = node::check_denylists(folder, paths).await {
         let fix = "Correct the list. The peer skips an invalid line, and does not start if it \
             cannot read a list.";
         findings.push(Finding::failure(SUBJECT, cause.to_string(), fix));
     }
+
     for directory in kubo_directories(env) {
         if let Some(list) = node::unread_denylists(folder, paths, &directory).first() {
             let text = format!(
@@ -54,6 +57,7 @@ fn kubo_directories(env: &Env) -> Vec<PathBuf> {
     let or_home = |name: &str, default: &str| {
         variable(name).or_else(|| Some(variable("HOME")?.join(default)))
     };
+
     let own = or_home("XDG_CONFIG_HOME", ".config").map(|path| path.join("ipfs"));
     let parents = [
         or_home("IPFS_PATH", ".ipfs"),

@@ -18,6 +18,7 @@ pub(super) async fn check(config: &Config) -> Vec<Finding> {
     if local::node_socket(config).is_none() {
         return Vec::new();
     }
+
     match status(config).await {
         Ok((_, status)) => findings(&status),
         Err(cause) => {
@@ -35,9 +36,12 @@ pub(super) async fn check(config: &Config) -> Vec<Finding> {
 pub(super) async fn status(config: &Config) -> Result<(kubo::Client, ConnectivityStatus), String> {
     let client =
         kubo::Client::new(&local::daemon_settings(config)).map_err(|cause| cause.to_string())?;
-    let status = timeout(TIMEOUT, client.call(ConnectivityStatus::COMMAND)).await;
-    let status = status.map_err(|_| format!("timeout after {} s", TIMEOUT.as_secs()))?;
-    Ok((client, status.map_err(|cause| cause.to_string())?))
+
+    let status = timeout(TIMEOUT, client.call(ConnectivityStatus::COMMAND))
+        .await
+        .map_err(|_| format!("timeout after {} s", TIMEOUT.as_secs()))?
+        .map_err(|cause| cause.to_string())?;
+    Ok((client, status))
 }
 
 /// Returns the finding about the node's state.
@@ -71,8 +75,11 @@ pub(super) fn state(status: &ConnectivityStatus) -> Finding {
 }
 
 fn findings(status: &ConnectivityStatus) -> Vec<Finding> {
-    let router = (!status.router_note.is_empty()).then(|| warning("", &status.router_note));
-    std::iter::once(state(status)).chain(router).collect()
+    let mut findings = vec![state(status)];
+    if !status.router_note.is_empty() {
+        findings.push(warning("", &status.router_note));
+    }
+    findings
 }
 
 /// Makes a warning from the node's sentences, of which the first is the problem and the others are

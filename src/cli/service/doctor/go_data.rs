@@ -14,27 +14,33 @@ const SUBJECT: &str = "Go data";
 pub(super) fn check(config: &Config, is_running: bool) -> Option<Finding> {
     let checked = match config.consensus() {
         Some(Consensus::Raft) => raft_log(config, is_running),
-        _ => GoDatastore::find(config)
-            .and_then(|found| found.map(|found| datastore(config, &found)).transpose()),
+        _ => any_datastore(config),
     };
-    checked.unwrap_or_else(|cause| {
-        Some(match cause {
-            Error::Read(cause) if matches!(cause.fault, Fault::Locked) => Finding::warning(
-                SUBJECT,
-                format!("{cause}, so its pins were not checked"),
-                "To check them before you swap the program, stop the peer and run doctor again.",
-            ),
-            Error::Read(cause) => Finding::failure(
-                SUBJECT,
-                cause.to_string(),
-                format!("{}.", takeover::advice(&cause)),
-            ),
-            other => Finding::failure(SUBJECT, other.to_string(), ""),
-        })
-    })
+    checked.unwrap_or_else(|cause| Some(unreadable(cause)))
 }
 
-fn datastore(config: &Config, found: &GoDatastore<'_>) -> Result<Finding, Error> {
+/// Returns the finding about files that could not be read.
+fn unreadable(cause: Error) -> Finding {
+    match cause {
+        Error::Read(cause) if matches!(cause.fault, Fault::Locked) => Finding::warning(
+            SUBJECT,
+            format!("{cause}, so its pins were not checked"),
+            "To check them before you swap the program, stop the peer and run doctor again.",
+        ),
+        Error::Read(cause) => Finding::failure(
+            SUBJECT,
+            cause.to_string(),
+            format!("{}.", takeover::advice(&cause)),
+        ),
+        other => Finding::failure(SUBJECT, other.to_string(), ""),
+    }
+}
+
+fn any_datastore(config: &Config) -> Result<Option<Finding>, Error> {
+    let Some(found) = GoDatastore::find(config)? else {
+        return Ok(None);
+    };
+
     let path = found.path();
     let has_database = offline::has_database(config);
     let text = match found.recorded_outcome() {
@@ -54,7 +60,8 @@ fn datastore(config: &Config, found: &GoDatastore<'_>) -> Result<Finding, Error>
             format!("{path} has {n_pins} pins, which the peer {action} when it starts")
         }
     };
-    Ok(Finding::ok(SUBJECT, text))
+
+    Ok(Some(Finding::ok(SUBJECT, text)))
 }
 
 fn raft_log(config: &Config, is_running: bool) -> Result<Option<Finding>, Error> {
@@ -62,6 +69,7 @@ fn raft_log(config: &Config, is_running: bool) -> Result<Option<Finding>, Error>
     if !store::backups::is_go_state(&path) {
         return Ok(None);
     }
+
     let (position, pins) = gostore::raft::read(&path, &takeover::scratch(config))?;
     let text = format!(
         "{} has {} pins, and its log ends at term {} and index {}. The cluster restarts once {} \
@@ -73,6 +81,7 @@ fn raft_log(config: &Config, is_running: bool) -> Result<Option<Finding>, Error>
         position.members.len() / 2 + 1,
         position.members.len()
     );
+
     Ok(Some(if is_running {
         Finding::warning(
             SUBJECT,

@@ -41,6 +41,7 @@ pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
     let mut findings = vec![Finding::ok("configuration", format!("{file} is valid"))];
     let mut warn =
         |text: &str, fix: &str| findings.push(Finding::warning("configuration", text, fix));
+
     if cluster.secret.is_none() {
         warn(
             "the cluster has no secret, so anyone who can reach it can join",
@@ -52,12 +53,14 @@ pub(super) fn configuration(config: &Config, path: &Path) -> Vec<Finding> {
             &format!("chmod 600 {file}"),
         );
     }
+
     if cluster.disable_repinning && cluster.replication_factor_min > 0 {
         warn(
             "repair is off, so the replicas of a lost peer are not replaced",
             "Set cluster.disable_repinning to false on every peer.",
         );
     }
+
     let is_exposed = rest.present && !rest.http_listen_multiaddress.iter().all(is_local);
     if is_exposed && rest.basic_auth_credentials.is_none() && !rest.require_token {
         warn(
@@ -74,33 +77,12 @@ pub(super) async fn ports(config: &Config, peer: PeerId, is_running: bool) -> Ve
     let mut findings = Vec::new();
     if is_running {
         for addr in fixed_listeners(&config.cluster) {
-            findings.push(
-                match probe(peer, &dialable(addr), config.cluster.secret).await {
-                    Ok(()) => {
-                        Finding::ok("ports", format!("the peer accepts connections on {addr}"))
-                    }
-                    Err(obstacle) => Finding::failure(
-                        "ports",
-                        format!("{addr}: {obstacle}"),
-                        "Restart the peer if its configuration has changed. Give doctor the same \
-                     CLUSTER_* environment variables as the peer.",
-                    ),
-                },
-            );
+            findings.push(listener(config, peer, addr).await);
         }
     } else {
-        findings.push(match check_ports(config) {
-            Ok(()) => Finding::ok("ports", "the peer's ports are free"),
-            Err(conflict) => {
-                // The error names the port in its first line, and then suggests free ones.
-                let conflict = conflict.to_string();
-                let (text, fix) = conflict
-                    .split_once('\n')
-                    .unwrap_or((&conflict, "Choose a free port."));
-                Finding::failure("ports", text, fix)
-            }
-        });
+        findings.push(free_ports(config));
     }
+
     if fixed_listeners(&config.cluster).all(is_local) {
         findings.push(Finding::warning(
             "ports",
@@ -111,26 +93,46 @@ pub(super) async fn ports(config: &Config, peer: PeerId, is_running: bool) -> Ve
     findings
 }
 
+/// Checks that the running peer accepts connections on `addr`.
+async fn listener(config: &Config, peer: PeerId, addr: &Multiaddr) -> Finding {
+    match probe(peer, &dialable(addr), config.cluster.secret).await {
+        Ok(()) => Finding::ok("ports", format!("the peer accepts connections on {addr}")),
+        Err(obstacle) => Finding::failure(
+            "ports",
+            format!("{addr}: {obstacle}"),
+            "Restart the peer if its configuration has changed. Give doctor the same CLUSTER_* \
+             environment variables as the peer.",
+        ),
+    }
+}
+
+fn free_ports(config: &Config) -> Finding {
+    let Err(conflict) = check_ports(config) else {
+        return Finding::ok("ports", "the peer's ports are free");
+    };
+
+    // The error names the port in its first line, and then suggests free ones.
+    let conflict = conflict.to_string();
+    let (text, fix) = conflict
+        .split_once('\n')
+        .unwrap_or((&conflict, "Choose a free port."));
+    Finding::failure("ports", text, fix)
+}
+
 /// Checks the directories of the database and of the embedded node.
 pub(super) fn disks(config: &Config) -> Vec<Finding> {
-    let node = config
-        .embedded
-        .present
-        .then(|| config.embedded.path(&config.folder));
-    // A directory with a limit of zero is being emptied, so it needs no free space.
-    let further = config
-        .blockstore
-        .directories
-        .iter()
-        .filter(|entry| node.is_some() && entry.max_bytes > 0);
-    let further: Vec<_> = further
-        .map(|entry| config.folder.join(&entry.path))
-        .collect();
-    std::iter::once(database_path(config))
-        .chain(node)
-        .chain(further)
-        .map(|path| disk(&path))
-        .collect()
+    let mut directories = vec![database_path(config)];
+    if config.embedded.present {
+        directories.push(config.embedded.path(&config.folder));
+        for entry in &config.blockstore.directories {
+            // A directory with a limit of zero is being emptied, so it needs no free space.
+            if entry.max_bytes > 0 {
+                directories.push(config.folder.join(&entry.path));
+            }
+        }
+    }
+
+    directories.iter().map(|path| disk(path)).collect()
 }
 
 fn disk(directory: &Path) -> Finding {
@@ -140,6 +142,7 @@ fn disk(directory: &Path) -> Finding {
         .ancestors()
         .find(|path| path.exists())
         .unwrap_or(Path::new("."));
+
     let stat =
         rustix::fs::access(existing, Access::WRITE_OK).and_then(|()| rustix::fs::statvfs(existing));
     match stat {
@@ -170,6 +173,7 @@ pub(super) fn node_socket(config: &Config) -> Option<Multiaddr> {
         Protocol::Unix(path) => Some(Path::new("/").join(&*path)),
         _ => None,
     })?;
+
     // `daemon --embedded` runs the node without a section in the configuration. An earlier run may
     // have left a socket.
     let is_stale = || {
@@ -196,6 +200,7 @@ pub(super) fn privacy(config: &Config, is_running: bool) -> Finding {
             "the IPFS daemon is public unless its own repository has a swarm.key",
         );
     }
+
     let text = match node::swarm_key::find(&config.embedded, &config.folder) {
         Ok(Some(_)) => "the IPFS node is private, because it has a swarm.key",
         Ok(None) => {
@@ -209,6 +214,7 @@ pub(super) fn privacy(config: &Config, is_running: bool) -> Finding {
             );
         }
     };
+
     let note = if is_running {
         " (a change of that file takes effect at the next start)"
     } else {
@@ -226,27 +232,9 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
         )];
     }
     if is_running && node_socket(config).is_some() {
-        let setting = if config.blockstore.directories.is_empty() {
-            "embedded.storage_max_bytes"
-        } else {
-            "embedded.storage_max_bytes or a max_bytes in blockstore.directories"
-        };
-        return match repository(&daemon_settings(config)).await {
-            Ok(stat) => storage(
-                "the embedded IPFS node",
-                &embedded_fix(config, setting, &stat),
-                &stat,
-            ),
-            Err(cause) => {
-                let text = format!("the embedded IPFS node does not respond: {cause}");
-                vec![Finding::failure(
-                    "daemon",
-                    text,
-                    "Read the peer's log, and restart the peer.",
-                )]
-            }
-        };
+        return embedded_node(config).await;
     }
+
     let name = format!("the IPFS daemon at {}", config.ipfshttp.node_multiaddress);
     match repository(&config.ipfshttp).await {
         Ok(stat) => storage(&name, &raise("Kubo's Datastore.StorageMax"), &stat),
@@ -257,6 +245,26 @@ pub(super) async fn daemon(config: &Config, is_running: bool) -> Vec<Finding> {
              peer that you start with `daemon --embedded` needs no Kubo.",
         )],
     }
+}
+
+/// Checks that a running peer's embedded node responds and is below its storage limit.
+async fn embedded_node(config: &Config) -> Vec<Finding> {
+    let stat = match repository(&daemon_settings(config)).await {
+        Ok(stat) => stat,
+        Err(cause) => {
+            let text = format!("the embedded IPFS node does not respond: {cause}");
+            let fix = "Read the peer's log, and restart the peer.";
+            return vec![Finding::failure("daemon", text, fix)];
+        }
+    };
+
+    let setting = if config.blockstore.directories.is_empty() {
+        "embedded.storage_max_bytes"
+    } else {
+        "embedded.storage_max_bytes or a max_bytes in blockstore.directories"
+    };
+    let fix = embedded_fix(config, setting, &stat);
+    storage("the embedded IPFS node", &fix, &stat)
 }
 
 async fn repository(settings: &IpfsHttp) -> Result<IpfsRepoStat, String> {
@@ -284,6 +292,7 @@ fn embedded_fix(config: &Config, setting: &str, stat: &IpfsRepoStat) -> String {
     if stat.storage_max >= configured / 10 * 9 {
         return raise(setting);
     }
+
     format!(
         "The configured limit of {} is not reached. Free space on the disk or enlarge it, and \
          look for a write fault with `ipfs-cluster-ctl health summary`.",
@@ -300,6 +309,7 @@ fn storage(daemon: &str, fix: &str, stat: &IpfsRepoStat) -> Vec<Finding> {
         size::bytes(used),
         size::bytes(limit)
     );
+
     let usage = if used >= limit {
         Finding::failure("disk", text, fix)
     } else if used >= limit / 10 * 9 {
@@ -316,6 +326,7 @@ pub(super) fn clock(path: &Path) -> Finding {
     let now = SystemTime::now();
     let fix = "Set the clock, for example with `timedatectl set-ntp true`.";
     let modified = std::fs::metadata(path).and_then(|file| file.modified());
+
     if now < SystemTime::UNIX_EPOCH + EARLIEST_TIME {
         Finding::failure("clock", "the clock shows a year before 2025", fix)
     } else if modified.is_ok_and(|modified| modified > now + MAX_FILE_SKEW) {

@@ -51,106 +51,112 @@ struct Evidence {
 /// Checks every peer that the peerstore file, the configuration or the running peer knows.
 pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, report: &mut Report) {
     let mut addrs = config.cluster.peer_addresses.clone();
-    let path = config.peerstore_path();
-    match peerstore::read(&path) {
-        Ok(saved) => addrs.extend(saved),
-        Err(cause) => {
-            let text = format!("cannot read {}: {cause}", path.display());
-            report.add([Finding::failure(
-                "members",
-                text,
-                "Make the file readable for the peer's user.",
-            )]);
-        }
-    }
-    let mut client = None;
-    let mut view = None;
-    if is_running {
-        match ask_peer(config, report).await {
-            Ok(answer) => (client, view) = (Some(answer.0), Some(answer.1)),
-            Err(cause) => {
-                let text = format!(
-                    "the list of members, their clocks and their IPFS nodes are not checked, \
-                     because the REST API is unusable: {cause}"
-                );
-                let fix = "If the API requires a token, set CLUSTER_TOKEN or CLUSTER_TOKEN_FILE. \
-                    Otherwise read the peer's log, which reports problems with members, and \
-                    request /health/ready.";
-                report.add([Finding::warning("members", text, fix)]);
-            }
-        }
-    }
+    addrs.extend(saved_addrs(config, report));
+
+    let asked = if is_running {
+        ask_peer_or_warn(config, report).await
+    } else {
+        None
+    };
+    let (client, view) = asked.unzip();
+
     let mut members: BTreeMap<PeerId, BTreeSet<Multiaddr>> = BTreeMap::new();
-    if let Some(View {
-        id,
-        members: listed,
-        pings,
-    }) = &view
-    {
-        members.extend(listed.iter().map(|peer| (*peer, BTreeSet::new())));
-        addrs.extend(id.cluster_peers_addresses.iter().flatten().cloned());
-        report.add([clocks(pings, config.cluster.monitor_ping_interval.0)]);
+    if let Some(view) = &view {
+        members.extend(view.members.iter().map(|peer| (*peer, BTreeSet::new())));
+        addrs.extend(view.id.cluster_peers_addresses.iter().flatten().cloned());
+        report.add([clocks(&view.pings, config.cluster.monitor_ping_interval.0)]);
     }
+    add_addrs(&mut members, addrs).await;
+    members.remove(&own_id);
+    report.add(cluster_size(config, members.len()));
+
+    let named = offline::named_peers(config);
+    let has_run = offline::has_database(config);
+    let view = view.as_ref();
+    let checks = members.iter().map(|(peer, addrs)| {
+        let is_listed = view.is_some_and(|view| view.members.contains(peer));
+        let evidence = Evidence {
+            is_heard: view.map(|view| view.pings.iter().any(|ping| ping.peer == Some(*peer))),
+            // A stopped peer has no list of members, so every peer that it will dial counts as one.
+            is_member: !is_running || is_listed,
+            // The peerstore file of a peer that has run can list peers of other clusters, which
+            // mDNS has found.
+            is_only_saved: has_run && !is_listed && !named.contains(peer),
+        };
+        member(config, own_id, *peer, addrs, evidence)
+    });
+
+    let mut findings = futures::stream::iter(checks).buffered(MAX_CONCURRENT_MEMBERS);
+    while let Some(finding) = findings.next().await {
+        report.add([finding]);
+    }
+
+    if let Some(client) = &client {
+        report.add(daemons::check(config, own_id, client).await);
+    }
+}
+
+/// Returns the addresses in the peerstore file, or reports that it cannot be read.
+fn saved_addrs(config: &Config, report: &mut Report) -> Vec<Multiaddr> {
+    let path = config.peerstore_path();
+    peerstore::read(&path).unwrap_or_else(|cause| {
+        let text = format!("cannot read {}: {cause}", path.display());
+        let fix = "Make the file readable for the peer's user.";
+        report.add([Finding::failure("members", text, fix)]);
+        Vec::new()
+    })
+}
+
+/// Adds each address to the peer that it names. An address without a peer ID is resolved first.
+async fn add_addrs(members: &mut BTreeMap<PeerId, BTreeSet<Multiaddr>>, addrs: Vec<Multiaddr>) {
     for addr in addrs {
         // An address names its peer last. An earlier ID is that of a relay.
-        let mut bare = addr.clone();
-        let resolved = match bare.pop() {
-            Some(Protocol::P2p(_)) => vec![addr],
-            _ => net::resolve(&addr).await,
+        let names_peer = matches!(addr.iter().last(), Some(Protocol::P2p(_)));
+        let resolved = if names_peer {
+            vec![addr]
+        } else {
+            net::resolve(&addr).await
         };
+
         for mut addr in resolved {
             if let Some(Protocol::P2p(peer)) = addr.pop() {
                 members.entry(peer).or_default().insert(addr);
             }
         }
     }
-    members.remove(&own_id);
+}
 
-    let n_peers = members.len() + 1;
+/// Returns a finding if the cluster is too small for its replication factor, or has one member.
+fn cluster_size(config: &Config, n_others: usize) -> Option<Finding> {
+    let n_peers = n_others + 1;
     let min = config.cluster.replication_factor_min;
+
     if usize::try_from(min).is_ok_and(|min| min > n_peers) {
         let text = format!("a pin needs {min} peers, but the number of known peers is {n_peers}");
-        report.add([Finding::warning(
-            "members",
-            text,
-            "Add peers, or lower replication_factor_min.",
-        )]);
-    } else if members.is_empty() {
-        report.add([Finding::ok("members", "the peer knows no other members")]);
+        let fix = "Add peers, or lower replication_factor_min.";
+        Some(Finding::warning("members", text, fix))
+    } else if n_others == 0 {
+        Some(Finding::ok("members", "the peer knows no other members"))
+    } else {
+        None
     }
-    let named = offline::named_peers(config);
-    let has_run = offline::has_database(config);
-    let checks = members.iter().map(|(peer, addrs)| {
-        let is_heard = view
-            .as_ref()
-            .map(|view| view.pings.iter().any(|ping| ping.peer == Some(*peer)));
-        let is_listed = view
-            .as_ref()
-            .is_some_and(|view| view.members.contains(peer));
-        // A stopped peer has no list of members, so every peer that it will dial counts as one.
-        let is_member = !is_running || is_listed;
-        // The peerstore file of a peer that has run can list peers of other clusters, which mDNS
-        // has found.
-        let is_only_saved = has_run && !is_listed && !named.contains(peer);
-        member(
-            config,
-            own_id,
-            *peer,
-            addrs,
-            Evidence {
-                is_heard,
-                is_member,
-                is_only_saved,
-            },
-        )
-    });
-    let mut findings = futures::stream::iter(checks).buffered(MAX_CONCURRENT_MEMBERS);
-    while let Some(finding) = findings.next().await {
-        report.add([finding]);
-    }
-    if let Some(client) = &client {
-        report.add(daemons::check(config, own_id, client).await);
-    }
+}
+
+async fn ask_peer_or_warn(config: &Config, report: &mut Report) -> Option<(RestClient, View)> {
+    let cause = match ask_peer(config, report).await {
+        Ok(response) => return Some(response),
+        Err(cause) => cause,
+    };
+
+    let text = format!(
+        "the list of members, their clocks and their IPFS nodes are not checked, because the REST \
+         API is unusable: {cause}"
+    );
+    let fix = "If the API requires a token, set CLUSTER_TOKEN or CLUSTER_TOKEN_FILE. Otherwise \
+               read the peer's log, which reports problems with members, and request \
+               /health/ready.";
+    report.add([Finding::warning("members", text, fix)]);
+    None
 }
 
 /// Asks the running peer through its REST API, with credentials from the configuration. Reports its
@@ -160,6 +166,7 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
     if !rest.present || rest.tls_paths(&config.folder).is_some() {
         return Err("it is off or needs TLS".to_owned());
     }
+
     let credentials = rest.basic_auth_credentials.iter().flatten().next();
     let (username, password) = credentials
         .map(|(user, password)| (user.clone(), password.clone()))
@@ -172,11 +179,13 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
         timeout: Some(API_TIMEOUT),
         ..Options::default()
     };
+
     let mut client = RestClient::new(options).await?;
     let token = cluster_repl::cli::ctl::token_from_env()?;
     if !token.is_empty() {
         client = client.with_token(&token)?;
     }
+
     match client.check_ready().await {
         Ok(()) => report.add([Finding::ok("peer", "it is ready for requests")]),
         Err(cause)
@@ -197,6 +206,7 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
         )]),
         Err(cause) => return Err(cause.message),
     }
+
     let (id, pings) = tokio::join!(client.id(), client.metrics("ping"));
     let pings = pings.map_err(|cause| cause.message)?.unwrap_or_default();
     let id = id.map_err(|cause| cause.message)?;
@@ -209,6 +219,7 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
             .map_err(|cause| cause.message)?;
         members.extend(missing.iter().map(|peer| peer.id));
     }
+
     Ok((client, View { id, members, pings }))
 }
 
@@ -220,14 +231,11 @@ async fn probe_other(
     peer: PeerId,
     addr: &Multiaddr,
 ) -> Option<Result<(), Obstacle>> {
-    if config
-        .cluster
-        .listen_multiaddress
-        .iter()
-        .any(|listener| dialable(listener) == *addr)
-    {
+    let listeners = &config.cluster.listen_multiaddress;
+    if listeners.iter().any(|listener| dialable(listener) == *addr) {
         return None;
     }
+
     let outcome = probe(peer, addr, config.cluster.secret).await;
     let is_own = matches!(outcome, Err(Obstacle::WrongPeer))
         && probe(own_id, addr, config.cluster.secret).await.is_ok();
@@ -240,11 +248,7 @@ async fn member(
     own_id: PeerId,
     peer: PeerId,
     addrs: &BTreeSet<Multiaddr>,
-    Evidence {
-        is_heard,
-        is_member,
-        is_only_saved,
-    }: Evidence,
+    evidence: Evidence,
 ) -> Finding {
     let probes = addrs.iter().take(MAX_ADDRS);
     let mut probes: FuturesUnordered<_> = probes
@@ -253,20 +257,11 @@ async fn member(
     let mut lines = BTreeSet::new();
     let mut fixes = BTreeSet::new();
     let mut has_other_secret = false;
+
     while let Some((addr, outcome)) = probes.next().await {
         let Some(outcome) = outcome else { continue };
         match outcome {
-            Ok(()) if is_heard == Some(false) => {
-                let text = format!(
-                    "{peer} is reachable at {addr}, but this peer has no current ping from it"
-                );
-                let fix = format!(
-                    "If one of the peers has just started, try again in a minute. Otherwise the \
-                     member's clock may be behind. {CLOCK_FIX}"
-                );
-                return Finding::warning("member", text, fix);
-            }
-            Ok(()) => return Finding::ok("member", format!("{peer} is reachable at {addr}")),
+            Ok(()) => return reachable(peer, addr, &evidence),
             Err(obstacle) => {
                 has_other_secret |= matches!(obstacle, Obstacle::WrongSecret);
                 lines.insert(format!("{addr}: {obstacle}"));
@@ -274,37 +269,59 @@ async fn member(
             }
         }
     }
+
     if lines.is_empty() {
         lines.insert("no address of it is known".to_owned());
         fixes.insert("Start that peer, or add its address to cluster.peer_addresses.");
     }
+
     let details = Vec::from_iter(lines).join("\n");
     let fix = Vec::from_iter(fixes).join(" ");
-    if is_only_saved && has_other_secret {
-        let text = format!(
-            "{peer} is known only from saved addresses, and may belong to another \
-             cluster\n{details}"
-        );
-        let fix = format!(
-            "If it belongs to another cluster, change no secret: stop this peer, and delete its \
-             lines from {}. If it should be a member, correct the secret of the peer that has \
-             the wrong one.",
-            config.peerstore_path().display()
-        );
-        Finding::warning("member", text, fix)
-    } else if !is_member {
+    if evidence.is_only_saved && has_other_secret {
+        return of_other_cluster(config, peer, &details);
+    }
+    unreachable(peer, &evidence, &details, fix)
+}
+
+fn reachable(peer: PeerId, addr: &Multiaddr, evidence: &Evidence) -> Finding {
+    if evidence.is_heard != Some(false) {
+        return Finding::ok("member", format!("{peer} is reachable at {addr}"));
+    }
+
+    let text = format!("{peer} is reachable at {addr}, but this peer has no current ping from it");
+    let fix = format!(
+        "If one of the peers has just started, try again in a minute. Otherwise the member's \
+         clock may be behind. {CLOCK_FIX}"
+    );
+    Finding::warning("member", text, fix)
+}
+
+/// Returns the finding about a peer that only the peerstore file names, and that has another
+/// secret.
+fn of_other_cluster(config: &Config, peer: PeerId, details: &str) -> Finding {
+    let text = format!(
+        "{peer} is known only from saved addresses, and may belong to another cluster\n{details}"
+    );
+    let fix = format!(
+        "If it belongs to another cluster, change no secret: stop this peer, and delete its lines \
+         from {}. If it should be a member, correct the secret of the peer that has the wrong one.",
+        config.peerstore_path().display()
+    );
+    Finding::warning("member", text, fix)
+}
+
+/// Returns the finding about a peer that no address reaches. `details` lists the obstacles.
+fn unreachable(peer: PeerId, evidence: &Evidence, details: &str, fix: String) -> Finding {
+    if !evidence.is_member {
         let text =
             format!("{peer} is unreachable, and is known only from saved addresses\n{details}");
-        Finding::warning(
-            "member",
-            text,
-            format!("If that peer was removed, nothing is needed. {fix}"),
-        )
-    } else if is_heard == Some(true) {
+        let fix = format!("If that peer was removed, nothing is needed. {fix}");
+        Finding::warning("member", text, fix)
+    } else if evidence.is_heard == Some(true) {
         // A member behind a NAT works through the connections that it opens itself.
         let text = format!(
-            "{peer} is unreachable, but its last ping has not expired: it has just gone offline, or it accepts no \
-             connections\n{details}"
+            "{peer} is unreachable, but its last ping has not expired: it has just gone offline, \
+             or it accepts no connections\n{details}"
         );
         Finding::warning("member", text, fix)
     } else {
@@ -316,27 +333,33 @@ async fn member(
 /// sent, by the sender's clock. `interval` is this peer's ping interval in nanoseconds, which the
 /// others are assumed to share.
 fn clocks(pings: &[Metric], interval: i64) -> Finding {
-    // A ping without a value was not sent by the member. This peer made it up when the member
-    // joined.
-    let skewed = pings
-        .iter()
-        .filter(|ping| !ping.value.is_empty())
-        .filter_map(|ping| {
-            let sent_at = ping.expire.saturating_sub(interval.saturating_mul(2));
-            let skew = sent_at.saturating_sub(ping.received_at) / 1_000_000_000;
-            let peer = ping.peer?;
-            let seconds = skew.unsigned_abs();
+    let mut skewed = Vec::new();
+    for ping in pings {
+        let Some(peer) = ping.peer else { continue };
+        // A ping without a value was not sent by the member. This peer made it up when the member
+        // joined.
+        if ping.value.is_empty() {
+            continue;
+        }
+
+        let sent_at = ping.expire.saturating_sub(interval.saturating_mul(2));
+        let skew = sent_at.saturating_sub(ping.received_at) / 1_000_000_000;
+        let seconds = skew.unsigned_abs();
+        if seconds > MAX_SKEW_SECONDS {
             let direction = if skew > 0 { "ahead" } else { "behind" };
-            (seconds > MAX_SKEW_SECONDS)
-                .then(|| format!("the clock of {peer} seems to be {seconds} s {direction}"))
-        });
-    let skewed: Vec<String> = skewed.collect();
+            skewed.push(format!(
+                "the clock of {peer} seems to be {seconds} s {direction}"
+            ));
+        }
+    }
+
     if skewed.is_empty() {
         return Finding::ok(
             "clock",
             format!("no member's pings are off by more than {MAX_SKEW_SECONDS} s"),
         );
     }
+
     let fix =
         format!("{CLOCK_FIX} Another monitor_ping_interval on that member has the same effect.");
     Finding::warning("clock", skewed.join("\n"), fix)

@@ -18,6 +18,7 @@ mod probe;
 mod public;
 
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::path::Path;
 
 use cluster_compat::text::multiline;
 use cluster_compat::types::{Cid, Multiaddr, parse_cid};
@@ -28,6 +29,8 @@ use super::{Context, NAME};
 use crate::cli::exit::{Failure, print};
 use crate::cli::table::Run;
 use crate::daemon::lock::Lock;
+
+const OPERATION: &str = "checking the peer";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Level {
@@ -86,6 +89,7 @@ impl Finding {
         if !self.fix.is_empty() {
             text = format!("{text}\nFix: {}", self.fix);
         }
+
         // The text may quote other peers and daemons, so control characters are escaped.
         format!(
             "{label:<5} {}\n",
@@ -111,28 +115,28 @@ impl Report {
 
 pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     if !run.args.is_empty() {
-        return Err(Failure::new(
-            "checking the peer",
-            "doctor takes no arguments",
-        ));
+        return Err(Failure::new(OPERATION, "doctor takes no arguments"));
     }
-    let cid = run
-        .flags
-        .is_set("cid")
-        .then(|| run.flags.string("cid"))
-        .map(|text| {
-            parse_cid(text).map_err(|cause| {
-                Failure::new("checking the peer", format!("--cid {text:?}: {cause}"))
-            })
-        });
+    let cid = cid_flag(run)?;
+
     let mut report = Report::default();
-    examine(context, cid.transpose()?, &mut report).await;
+    examine(context, cid, &mut report).await;
+
     match report.n_failures {
         0 => Ok(()),
-        n => Err(Failure::new(
-            "checking the peer",
-            format!("{n} of the checks failed"),
-        )),
+        n => Err(Failure::new(OPERATION, format!("{n} of the checks failed"))),
+    }
+}
+
+fn cid_flag(run: &Run) -> Result<Option<Cid>, Failure> {
+    if !run.flags.is_set("cid") {
+        return Ok(None);
+    }
+
+    let text = run.flags.string("cid");
+    match parse_cid(text) {
+        Ok(cid) => Ok(Some(cid)),
+        Err(cause) => Err(Failure::new(OPERATION, format!("--cid {text:?}: {cause}"))),
     }
 }
 
@@ -145,27 +149,20 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
     let (config, identity) = match loaded {
         Ok(loaded) => loaded,
         Err(failure) => {
-            let fix = if path.exists() {
-                format!(
-                    "Correct {}, identity.json or the CLUSTER_* environment variables.",
-                    path.display()
-                )
-            } else {
-                format!(
-                    "Run `{NAME} up`. If the peer exists, run doctor as its user and with its \
-                     --config."
-                )
-            };
+            let fix = configuration_fix(&path);
             report.add([Finding::failure("configuration", failure.line, fix)]);
             return;
         }
     };
+
     if let Some(cid) = cid {
         return public::check(&config, cid, report).await;
     }
+
     report.add(local::configuration(&config, &path));
     report.add(denylists::check(&config, &context.env).await);
     report.add(browsers::check(&config));
+
     let is_running = match Lock::is_held(&context.folder) {
         Ok(is_running) => is_running,
         Err(cause) => {
@@ -179,6 +176,7 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
     };
     let state = if is_running { "running" } else { "stopped" };
     report.add([Finding::ok("peer", format!("{} is {state}", identity.id))]);
+
     report.add(local::ports(&config, identity.id, is_running).await);
     report.add(local::disks(&config));
     report.add(database::check(&config, is_running));
@@ -189,7 +187,22 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
         report.add(dht::check(&config).await);
     }
     report.add([local::clock(&path)]);
+
     members::check(&config, identity.id, is_running, report).await;
+}
+
+/// Returns the advice for a configuration at `path` that cannot be loaded.
+fn configuration_fix(path: &Path) -> String {
+    if path.exists() {
+        format!(
+            "Correct {}, identity.json or the CLUSTER_* environment variables.",
+            path.display()
+        )
+    } else {
+        format!(
+            "Run `{NAME} up`. If the peer exists, run doctor as its user and with its --config."
+        )
+    }
 }
 
 /// Returns the address at which this machine reaches one of its own listeners.

@@ -73,6 +73,7 @@ pub(super) async fn probe(
     if let Some((host, port)) = &endpoint {
         connect(host, *port).await?;
     }
+
     let tasks = Tasks::new();
     let args = HostArgs {
         keypair: Keypair::generate_ed25519(),
@@ -85,6 +86,7 @@ pub(super) async fn probe(
         .map_err(|cause| Obstacle::Other(cause.to_string()))?;
     let opened = host.open(peer, std::slice::from_ref(addr), PING).await;
     tasks.stop();
+
     match opened {
         Err(cause) if cause.dial_failure() == Some(DialFailure::WrongPeer) => {
             Err(Obstacle::WrongPeer)
@@ -113,6 +115,7 @@ fn tcp_endpoint(addr: &Multiaddr) -> Option<(String, u16)> {
     let Protocol::Tcp(port) = parts.next()? else {
         return None;
     };
+
     parts
         .all(|part| !matches!(part, Protocol::P2pCircuit))
         .then_some((host, port))
@@ -122,6 +125,7 @@ async fn connect(host: &str, port: u16) -> Result<(), Obstacle> {
     let Ok(Ok(sockets)) = timeout(TIMEOUT, lookup_host((host, port))).await else {
         return Err(Obstacle::UnknownName);
     };
+
     let sockets: Vec<SocketAddr> = sockets.collect();
     match timeout(TIMEOUT, TcpStream::connect(sockets.as_slice())).await {
         Ok(Ok(_)) => Ok(()),

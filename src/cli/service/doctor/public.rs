@@ -39,38 +39,50 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
         Finding::ok("block", format!("the IPFS node {peer} stores {cid}")),
         dht::state(&status),
     ]);
-    let no_dht = |cause: String| {
-        Finding::failure(
-            "dht",
-            format!("cannot use the public DHT: {cause}"),
-            CHECK_THE_NETWORK,
-        )
-    };
+
     let announced = [
         &config.embedded.announce_multiaddress[..],
         &config.network.append_announce_multiaddress[..],
     ]
     .concat();
-    let (
-        visitor,
-        Sighting {
-            n_naming,
-            mut addrs,
-            ..
-        },
-    ) = match search(config, cid, peer, &status, report).await {
+    let (visitor, sighting) = match search(config, cid, peer, &status, report).await {
         Ok(found) => found,
         Err(cause) if announced.is_empty() => return Err(no_dht(cause)),
         // The configured addresses can be tried without the DHT.
         Err(cause) => {
             report.add([no_dht(cause)]);
             let filtered = config.network.filtered_ranges().map_err(no_dht)?;
-            (
-                Visitor::alone(filtered).await.map_err(no_dht)?,
-                Sighting::default(),
-            )
+            let visitor = Visitor::alone(filtered).await.map_err(no_dht)?;
+            (visitor, Sighting::default())
         }
     };
+
+    let addrs = with_announced(sighting.addrs, announced);
+    let successes = fetch_at_each(&visitor, cid, peer, &addrs, report).await;
+
+    let allows_pages = browsers::allows_strangers(&config.network.gateway_allowed_origins);
+    let mut verdicts = [
+        for_nodes(&successes),
+        for_browsers(&addrs, &successes, allows_pages),
+    ];
+    if sighting.n_naming == 0 {
+        verdicts = verdicts.map(not_found_yet);
+    }
+    report.add(verdicts);
+
+    if let Some(success) = successes.first() {
+        report.add(fetched(cid, success.n_bytes));
+    }
+    Ok(())
+}
+
+fn no_dht(cause: String) -> Finding {
+    let text = format!("cannot use the public DHT: {cause}");
+    Finding::failure("dht", text, CHECK_THE_NETWORK)
+}
+
+/// Appends the `announced` addresses that are missing from `addrs`, without their peer IDs.
+fn with_announced(mut addrs: Vec<Multiaddr>, announced: Vec<Multiaddr>) -> Vec<Multiaddr> {
     for mut addr in announced {
         if matches!(addr.iter().last(), Some(Protocol::P2p(_))) {
             addr.pop();
@@ -79,35 +91,33 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
             addrs.push(addr);
         }
     }
-    let successes = fetch_at_each(&visitor, cid, peer, &addrs, report).await;
-    let allows_pages = browsers::allows_strangers(&config.network.gateway_allowed_origins);
-    let verdicts = [
-        for_nodes(&successes),
-        for_browsers(&addrs, &successes, allows_pages),
-    ];
-    report.add(verdicts.map(|verdict| match verdict.level {
-        Level::Ok if n_naming == 0 => Finding::warning(
-            verdict.subject,
-            format!("{}, but cannot find it yet", verdict.text),
-            "",
-        ),
-        _ => verdict,
-    }));
-    if let Some(Success { n_bytes, .. }) = successes.first() {
-        report.add([
-            Finding::ok(
-                "fetch",
-                format!("the node sent the block ({n_bytes} bytes), and it matches the CID"),
-            ),
-            Finding::warning(
-                "limits",
-                "only this one block was fetched, and from the node's own machine, which may \
-                 bypass a firewall or a NAT",
-                format!("To be sure, run `ipfs dag stat {cid}` on a machine in another network."),
-            ),
-        ]);
+    addrs
+}
+
+/// Turns a good verdict into a warning, for a block that no DHT server has a record of.
+fn not_found_yet(verdict: Finding) -> Finding {
+    if verdict.level != Level::Ok {
+        return verdict;
     }
-    Ok(())
+
+    let text = format!("{}, but cannot find it yet", verdict.text);
+    Finding::warning(verdict.subject, text, "")
+}
+
+/// Returns the finding that the block has arrived, and a warning about what that does not prove.
+fn fetched(cid: Cid, n_bytes: usize) -> [Finding; 2] {
+    [
+        Finding::ok(
+            "fetch",
+            format!("the node sent the block ({n_bytes} bytes), and it matches the CID"),
+        ),
+        Finding::warning(
+            "limits",
+            "only this one block was fetched, and from the node's own machine, which may bypass a \
+             firewall or a NAT",
+            format!("To be sure, run `ipfs dag stat {cid}` on a machine in another network."),
+        ),
+    ]
 }
 
 /// Asks the DHT and the routers for the block. Returns the node that has asked, and what the DHT
@@ -123,23 +133,14 @@ async fn search(
     let filtered = config.network.filtered_ranges()?;
     let visitor = Visitor::join(&entries, peer, filtered).await?;
     let mut record = visitor.find_record(&cid, peer).await?;
-    report.add([Finding::ok(
-        "dht",
-        "a node with a new identity has joined the public DHT",
-    )]);
-    let text = format!(
-        "{} of the {} closest DHT servers name the node as a provider",
-        record.n_naming, record.n_asked
-    );
-    report.add([if record.n_naming > 0 {
-        Finding::ok("record", text)
-    } else {
-        let fix = format!(
-            "New content can take some minutes. Check ipfs_connector.embedded.provide_strategy, \
-             or announce it now with `ipfs routing provide {cid}`."
-        );
-        Finding::failure("record", format!("the CID is not announced: {text}"), fix)
-    }]);
+    report.add([
+        Finding::ok(
+            "dht",
+            "a node with a new identity has joined the public DHT",
+        ),
+        provider_record(&record, cid),
+    ]);
+
     let embedded = Embedded {
         bootstrap: status.bootstrap.clone(),
         ..config.embedded.value.clone()
@@ -160,10 +161,28 @@ async fn search(
             ),
         }]);
     }
+
     if record.addrs.is_empty() {
         record.addrs = visitor.find_peer(peer).await?.addrs;
     }
     Ok((visitor, record))
+}
+
+/// Returns the finding about the provider records of `cid` in the DHT.
+fn provider_record(record: &Sighting, cid: Cid) -> Finding {
+    let text = format!(
+        "{} of the {} closest DHT servers name the node as a provider",
+        record.n_naming, record.n_asked
+    );
+    if record.n_naming > 0 {
+        return Finding::ok("record", text);
+    }
+
+    let fix = format!(
+        "New content can take some minutes. Check ipfs_connector.embedded.provide_strategy, or \
+         announce it now with `ipfs routing provide {cid}`."
+    );
+    Finding::failure("record", format!("the CID is not announced: {text}"), fix)
 }
 
 /// Returns the peer ID and the status of the node, if it runs, is public and stores the block.
@@ -176,8 +195,12 @@ async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, Connectivit
             "Start the peer, and run doctor as its user.",
         )
     };
-    local::node_socket(config).ok_or_else(|| down("the peer has none".to_owned()))?;
+
+    if local::node_socket(config).is_none() {
+        return Err(down("the peer has none".to_owned()));
+    }
     let (client, status) = dht::status(config).await.map_err(down)?;
+
     if status.state == DhtState::Private {
         let text = format!(
             "the IPFS node stays out of the public DHT. {}",
@@ -187,11 +210,12 @@ async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, Connectivit
             "To publish all of its content, remove swarm.key and use the default bootstrap list.";
         return Err(Finding::failure("network", text, fix));
     }
-    if !client
+
+    let has_block = client
         .has_block(cid)
         .await
-        .map_err(|cause| down(cause.to_string()))?
-    {
+        .map_err(|cause| down(cause.to_string()))?;
+    if !has_block {
         let fix = format!(
             "Pin it, or run this check on a peer that `ipfs-cluster-ctl status {cid}` shows as \
              pinned."
@@ -202,15 +226,14 @@ async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, Connectivit
             fix,
         ));
     }
+
     let id: serde_json::Value = client
         .call("id")
         .await
         .map_err(|cause| down(cause.to_string()))?;
     let peer = id["ID"].as_str().and_then(|text| text.parse().ok());
-    Ok((
-        peer.ok_or_else(|| down("it reports no peer ID".to_owned()))?,
-        status,
-    ))
+    let peer = peer.ok_or_else(|| down("it reports no peer ID".to_owned()))?;
+    Ok((peer, status))
 }
 
 /// Fetches the block through each address separately, and returns the addresses that work.
@@ -222,6 +245,7 @@ async fn fetch_at_each<'a>(
     report: &mut Report,
 ) -> Vec<Success<'a>> {
     let outcomes = join_all(addrs.iter().map(|addr| visitor.fetch_at(cid, peer, addr))).await;
+
     let mut successes = Vec::new();
     for (addr, outcome) in addrs.iter().zip(outcomes) {
         report.add([match outcome {
@@ -239,6 +263,7 @@ async fn fetch_at_each<'a>(
             ),
         }]);
     }
+
     if addrs.is_empty() {
         report.add([Finding::failure(
             "address",
@@ -255,6 +280,7 @@ async fn fetch_at_each<'a>(
             "If a connection was made, check that no denylist names the CID.",
         )]);
     }
+
     successes
 }
 
@@ -278,10 +304,11 @@ fn suits_browsers(addr: &Multiaddr) -> bool {
 
 fn for_nodes(successes: &[Success<'_>]) -> Finding {
     let warn = |text| Finding::warning("nodes", text, OPEN_THE_PORT);
-    if successes
+    let has_direct = successes
         .iter()
-        .any(|success| !is_relayed(success.addr) && !is_http(success.addr))
-    {
+        .any(|success| !is_relayed(success.addr) && !is_http(success.addr));
+
+    if has_direct {
         Finding::ok("nodes", "IPFS nodes can fetch the block")
     } else if successes.iter().any(|success| is_http(success.addr)) {
         warn("only IPFS nodes that use HTTP retrieval can fetch the block directly")
@@ -299,6 +326,7 @@ fn for_browsers(addrs: &[Multiaddr], successes: &[Success<'_>], allows_pages: bo
         .map(|success| success.addr)
         .filter(|addr| suits_browsers(addr))
         .collect();
+
     if working.iter().any(|addr| allows_pages || !is_http(addr)) {
         Finding::ok("browsers", "browsers can fetch the block")
     } else if !working.is_empty() {
