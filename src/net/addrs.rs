@@ -40,6 +40,7 @@ pub(super) fn listen_kind(addr: &Multiaddr) -> Result<Listen, Error> {
             _ => return Err(Error::UnsupportedListenAddress { addr: addr.clone() }),
         }
     }
+
     if is_tcp {
         Ok(Listen::Tcp)
     } else {
@@ -77,6 +78,7 @@ pub fn announced<'a>(
     } else {
         announce.to_vec()
     };
+
     addrs.retain(|addr| {
         !no_announce
             .iter()
@@ -96,23 +98,24 @@ pub(super) fn from_observation(
     listening: &BTreeSet<Multiaddr>,
 ) -> Vec<Multiaddr> {
     let observed = split_peer(observed).map_or_else(|| observed.clone(), |(_, addr)| addr);
+
     let is_foreign =
         |seen: &IpAddr| !seen.is_loopback() && listening.iter().all(|own| ip(own) != Some(*seen));
     let Some(seen) = ip(&observed).filter(is_foreign) else {
         return Vec::new();
     };
+
+    if !is_dialled {
+        return vec![observed];
+    }
+
     let same_family = |own: &&Multiaddr| ip(own).is_some_and(|own| own.is_ipv4() == seen.is_ipv4());
-    let exposed = listening
+    listening
         .iter()
         .filter(same_family)
-        .filter(|own| !is_loopback(own));
-    if is_dialled {
-        exposed
-            .filter_map(|own| own.replace(0, |_| Some(seen.into())))
-            .collect()
-    } else {
-        vec![observed]
-    }
+        .filter(|own| !is_loopback(own))
+        .filter_map(|own| own.replace(0, |_| Some(seen.into())))
+        .collect()
 }
 
 /// Splits an address that ends in `/p2p/<id>` into the peer id and the transport address.
@@ -194,6 +197,7 @@ pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
     let Some(claimed_ip) = ip(claimed) else {
         return is_dns(claimed);
     };
+
     match reach_of_connection(seen) {
         Reach::Host => true,
         Reach::Site => reach(claimed_ip) != Reach::Host,
@@ -204,15 +208,12 @@ pub(super) fn is_plausible(claimed: &Multiaddr, seen: &Multiaddr) -> bool {
 /// Classifies the remote address of a connection. A DNS name may stand for a private address, so it
 /// counts as one.
 pub(super) fn reach_of_connection(seen: &Multiaddr) -> Reach {
-    // An inbound relayed connection has neither an IP address nor a name.
-    ip(seen).map_or(
-        if is_dns(seen) && !is_relayed(seen) {
-            Reach::Site
-        } else {
-            Reach::World
-        },
-        reach,
-    )
+    match ip(seen) {
+        Some(ip) => reach(ip),
+        None if is_dns(seen) && !is_relayed(seen) => Reach::Site,
+        // An inbound relayed connection has neither an IP address nor a name.
+        None => Reach::World,
+    }
 }
 
 /// The scope in which an IP address is reachable.
@@ -232,12 +233,14 @@ pub(super) fn reach(ip: IpAddr) -> Reach {
     fn is_site6(ip: Ipv6Addr) -> bool {
         ip.segments()[0] & 0xfe00 == 0xfc00 || ip.segments()[0] & 0xffc0 == 0xfe80
     }
+
     /// Whether the address is private, link-local, or in the carrier-grade NAT range 100.64.0.0/10.
     fn is_site4(ip: Ipv4Addr) -> bool {
         ip.is_private()
             || ip.is_link_local()
             || (ip.octets()[0] == 100 && ip.octets()[1] & 0xc0 == 64)
     }
+
     match ip {
         ip if ip.is_loopback() => Reach::Host,
         IpAddr::V4(ip) if is_site4(ip) => Reach::Site,
@@ -278,6 +281,7 @@ pub(super) fn is_masked(addr: &Multiaddr, rule: &Multiaddr) -> bool {
         (Some(Protocol::Ip6(ip)), Some(Protocol::Ipcidr(bits)), None) => (IpAddr::V6(ip), bits),
         _ => return false,
     };
+
     match (ip(addr), network) {
         (Some(IpAddr::V4(ip)), IpAddr::V4(network)) => {
             let shift = 32 - u32::from(bits.min(32));

@@ -66,9 +66,11 @@ impl Admission {
         } else {
             &self.untrusted
         };
-        let amount = u32::try_from(amount)
-            .ok()
-            .filter(|_| amount <= pool.per_peer)?;
+        if amount > pool.per_peer {
+            return None;
+        }
+        let amount = u32::try_from(amount).ok()?;
+
         // Acquire the peer's own quota before the shared pool, so that one peer cannot fill the
         // pool's wait queue.
         let of_peer = pool.share_of(peer).acquire_many_owned(amount).await.ok()?;
@@ -105,23 +107,23 @@ impl Pool {
     /// Acquires one unit of capacity without waiting. Returns `None` if none is free.
     pub(super) fn try_admit(&self, peer: PeerId) -> Option<Permit> {
         let of_peer = self.share_of(peer).try_acquire_owned().ok()?;
+        let of_pool = Arc::clone(&self.total).try_acquire_owned().ok()?;
         Some(Permit {
             _of_peer: of_peer,
-            _of_pool: Arc::clone(&self.total).try_acquire_owned().ok()?,
+            _of_pool: of_pool,
         })
     }
 
     fn share_of(&self, peer: PeerId) -> Arc<Semaphore> {
         let mut shares = self.shares.lock();
-        shares
-            .get(&peer)
-            .and_then(Weak::upgrade)
-            .unwrap_or_else(|| {
-                shares.retain(|_, share| share.strong_count() > 0);
-                let share = Arc::new(Semaphore::new(self.per_peer));
-                shares.insert(peer, Arc::downgrade(&share));
-                share
-            })
+        if let Some(share) = shares.get(&peer).and_then(Weak::upgrade) {
+            return share;
+        }
+
+        shares.retain(|_, share| share.strong_count() > 0);
+        let share = Arc::new(Semaphore::new(self.per_peer));
+        shares.insert(peer, Arc::downgrade(&share));
+        share
     }
 }
 

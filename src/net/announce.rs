@@ -54,6 +54,7 @@ impl Network {
 
     async fn provide_in(&self, scope: Scope, key: &[u8]) -> Result<(), Error> {
         let servers = self.closest_servers(scope, key).await?;
+
         let mut sends = Vec::new();
         for server in &servers {
             sends.push(timeout(
@@ -61,6 +62,7 @@ impl Network {
                 self.add_provider(scope, server, std::iter::once(key)),
             ));
         }
+
         let is_confirmed = join_all(sends)
             .await
             .iter()
@@ -75,15 +77,12 @@ impl Network {
     /// Looks up the twenty servers of a DHT that are closest to a key and respond.
     pub async fn closest_servers(&self, scope: Scope, key: &[u8]) -> Result<Vec<Contact>, Error> {
         let (respond_to, answer) = oneshot::channel();
-        self.ask(
-            Cmd::FindServers {
-                scope,
-                key: Key::from(key.to_vec()),
-                respond_to,
-            },
-            answer,
-        )
-        .await?
+        let cmd = Cmd::FindServers {
+            scope,
+            key: Key::from(key.to_vec()),
+            respond_to,
+        };
+        self.ask(cmd, answer).await?
     }
 
     /// Tells a DHT server that this peer provides the blocks with these multihashes, and waits for
@@ -102,12 +101,14 @@ impl Network {
             .open_connected(server.peer, &protocols)
             .await
             .map_err(io::Error::other)?;
+
         let local_peer = self.local_peer.to_bytes();
         let mut provider = field(PEER_ID_TAG, &local_peer);
         for addr in record_addrs(scope, self.listen_addrs()) {
             provider.extend(field(PEER_ADDR_TAG, &addr.to_vec()));
         }
         let provider = field(PROVIDER_TAG, &provider);
+
         let mut messages = Vec::new();
         for multihash in multihashes {
             append_message(&mut messages, ADD_PROVIDER, multihash, &provider);
@@ -115,10 +116,12 @@ impl Network {
                 write(&mut stream, &mut messages).await?;
             }
         }
+
         append_message(&mut messages, FIND_NODE, &local_peer, &[]);
         write(&mut stream, &mut messages).await?;
         let mut first_byte = [0];
         timeout(STALL_TIMEOUT, stream.read_exact(&mut first_byte)).await??;
+
         // The records are confirmed, whether or not the stream closes in order.
         let _ = timeout(STALL_TIMEOUT, stream.close()).await;
         Ok(())
@@ -131,6 +134,7 @@ fn record_addrs(scope: Scope, mut own: Vec<Multiaddr>) -> Vec<Multiaddr> {
     if scope == Scope::Wan && own.iter().any(addrs::is_public) {
         own.retain(addrs::is_public);
     }
+
     // Host names come from the operator and are all that browsers can use, so they must survive the
     // truncation.
     own.sort_by_key(|addr| !addrs::is_dns(addr) || addrs::is_relayed(addr));
@@ -160,10 +164,8 @@ fn field(tag: u8, value: &[u8]) -> Vec<u8> {
 }
 
 fn append_with_length(out: &mut Vec<u8>, value: &[u8]) {
-    out.extend_from_slice(unsigned_varint::encode::usize(
-        value.len(),
-        &mut unsigned_varint::encode::usize_buffer(),
-    ));
+    let mut buffer = unsigned_varint::encode::usize_buffer();
+    out.extend_from_slice(unsigned_varint::encode::usize(value.len(), &mut buffer));
     out.extend_from_slice(value);
 }
 

@@ -20,6 +20,7 @@ pub async fn answer_each<F: Future<Output = ()> + Send + 'static>(
 ) {
     let stop = tasks.token();
     let admission = Arc::new(admission);
+
     while let Some(Some((peer, stream))) = stop.run_until_cancelled(streams.recv()).await {
         let answer = answer(peer, stream);
         let admission = Arc::clone(&admission);

@@ -84,23 +84,23 @@ impl Traffic {
     /// Returns totals since startup and rates since the previous sample. Samples are at least
     /// [`MIN_SAMPLE`] apart.
     pub(super) fn read(&self, now: Instant) -> Bandwidths {
-        let totals = self.totals();
+        let mut bandwidths = self.totals();
         let mut last = self.last.lock();
         let elapsed = now.saturating_duration_since(last.at);
         let is_new_sample = elapsed >= MIN_SAMPLE;
-        let mut bandwidths = totals;
+
+        let rate = |new: i64, old: i64| (new - old) as f64 / elapsed.as_secs_f64();
         for (protocol, bandwidth) in &mut bandwidths {
             let old = last.bandwidths.get(protocol).copied().unwrap_or_default();
-            let rate = |new: i64, old: i64| (new - old) as f64 / elapsed.as_secs_f64();
-            (bandwidth.rate_in, bandwidth.rate_out) = if is_new_sample {
-                (
-                    rate(bandwidth.total_in, old.total_in),
-                    rate(bandwidth.total_out, old.total_out),
-                )
+            if is_new_sample {
+                bandwidth.rate_in = rate(bandwidth.total_in, old.total_in);
+                bandwidth.rate_out = rate(bandwidth.total_out, old.total_out);
             } else {
-                (old.rate_in, old.rate_out)
-            };
+                bandwidth.rate_in = old.rate_in;
+                bandwidth.rate_out = old.rate_out;
+            }
         }
+
         if is_new_sample {
             *last = Sample {
                 at: now,
@@ -111,11 +111,12 @@ impl Traffic {
     }
 
     fn of(&self, protocol: &str) -> Arc<Counters> {
-        let known = self.by_protocol.read().get(protocol).cloned();
-        known.unwrap_or_else(|| {
-            let mut by_protocol = self.by_protocol.write();
-            Arc::clone(by_protocol.entry(protocol.to_owned()).or_default())
-        })
+        if let Some(known) = self.by_protocol.read().get(protocol) {
+            return Arc::clone(known);
+        }
+
+        let mut by_protocol = self.by_protocol.write();
+        Arc::clone(by_protocol.entry(protocol.to_owned()).or_default())
     }
 }
 
@@ -158,6 +159,7 @@ impl Negotiation {
         let remaining = MAX_NEGOTIATION_BYTES - self.seen.len();
         self.seen
             .extend_from_slice(&bytes[..bytes.len().min(remaining)]);
+
         let mut rest = &self.seen[..];
         while let Ok((len, behind)) = unsigned_varint::decode::usize(rest) {
             let Some(line) = behind.get(..len) else { break };
@@ -170,6 +172,7 @@ impl Negotiation {
                 _ => return Outcome::Unclear,
             }
         }
+
         if self.seen.len() >= MAX_NEGOTIATION_BYTES {
             Outcome::Unclear
         } else {
@@ -267,6 +270,7 @@ impl<S> CountedStream<S> {
         } else {
             (0, bytes.len())
         };
+
         match &mut self.state {
             State::Agreed { counters, .. } => counters.add(new_in, new_out),
             State::Negotiating {
@@ -277,6 +281,7 @@ impl<S> CountedStream<S> {
             } => {
                 *n_in += new_in;
                 *n_out += new_out;
+
                 // Parse only the listener's side of the negotiation: writes on inbound streams,
                 // reads on outbound streams.
                 if *is_inbound == is_in {
@@ -287,6 +292,7 @@ impl<S> CountedStream<S> {
                     Outcome::Agreed(protocol) => protocol,
                     Outcome::Unclear => String::new(),
                 };
+
                 let counters = self.traffic.of(&protocol);
                 counters.add(*n_in, *n_out);
                 let is_inbound = *is_inbound;

@@ -57,6 +57,7 @@ impl Behaviour {
     ) -> Result<Self, Error> {
         let keypair = &plan.keypair;
         let local_peer = keypair.public().to_peer_id();
+
         // libp2p signs the peer record in a format of its own, for which js-libp2p rejects the
         // whole message. So the embedded node sends none.
         let version = plan.protocol_version.to_owned();
@@ -70,6 +71,7 @@ impl Behaviour {
             .with_hide_listen_addrs(true)
             .with_push_listen_addr_updates(true)
             .with_cache_size(IDENTIFY_CACHE_PEERS);
+
         let autonat = autonat::v1::Config {
             // The embedded node only serves this protocol. The `autonat` module tests its own
             // addresses.
@@ -79,24 +81,28 @@ impl Behaviour {
             throttle_clients_peer_max: MAX_DIAL_BACKS_PER_PEER,
             ..autonat::v1::Config::default()
         };
+
         let relay = plan.relays.then(|| {
             let mut relay = relay::Behaviour::new(local_peer, relay::Config::default());
             // By default, the relay service would start as soon as any address is announced.
             relay.set_status(Some(relay::Status::Disable));
             relay
         });
+
         // UPnP port mapping is useless for a peer that listens only on loopback.
         let opens_ports = plan
             .settings
             .listen
             .iter()
             .any(|addr| !addrs::is_loopback(addr));
+
         let gossip = |settings: &GossipSettings| gossip::behaviour(keypair, settings);
         let dht = |scope| {
             let records = Records::new(local_peer, plan.content.clone());
             dht::behaviour(local_peer, scope, records, plan.query_timeout)
         };
         let limits = limits::hard_limits(plan.settings.marks, plan.resources);
+
         Ok(Self {
             limits: connection_limits::Behaviour::new(limits),
             identify: Identify::new(identify),

@@ -53,11 +53,11 @@ impl Round {
 
     /// Returns the next peer to dial, or `None` if no dial should start now.
     pub(super) fn next(&mut self) -> Option<PeerId> {
-        if self.dialling.len() >= MAX_DIALS
-            || self.reached.len() + self.dialling.len() >= self.wanted
-        {
+        let n_expected = self.reached.len() + self.dialling.len();
+        if self.dialling.len() >= MAX_DIALS || n_expected >= self.wanted {
             return None;
         }
+
         let peer = self.candidates.pop_front()?;
         self.dialling.insert(peer);
         Some(peer)

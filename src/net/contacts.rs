@@ -75,6 +75,7 @@ impl Contacts {
             .values()
             .find(|other| other.peer == peer)
             .and_then(|other| other.identity.clone());
+
         by_id.insert(
             id,
             Connection {
@@ -115,6 +116,7 @@ impl Contacts {
             .map(StreamProtocol::to_string)
             .collect();
         protocols.sort_unstable();
+
         let identity = Arc::new(Identity {
             public_key: info.public_key.encode_protobuf(),
             agent: info.agent_version.clone(),
@@ -125,6 +127,7 @@ impl Contacts {
                 .filter_map(|addr| addrs::claimed_by(&peer, addr))
                 .collect(),
         });
+
         let mut by_id = self.by_id.write();
         for known in by_id.values_mut().filter(|known| known.peer == peer) {
             known.identity = Some(Arc::clone(&identity));
@@ -205,6 +208,7 @@ impl Network {
                 );
             }
         }
+
         self.dial(contact.peer).await
     }
 
@@ -212,14 +216,11 @@ impl Network {
     /// connections.
     pub async fn disconnect(&self, peer: PeerId, addr: Option<Multiaddr>) -> Result<usize, Error> {
         let (respond_to, answer) = oneshot::channel();
-        self.ask(
-            Cmd::Disconnect {
-                peer,
-                addr,
-                respond_to,
-            },
-            answer,
-        )
-        .await
+        let cmd = Cmd::Disconnect {
+            peer,
+            addr,
+            respond_to,
+        };
+        self.ask(cmd, answer).await
     }
 }

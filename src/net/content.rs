@@ -64,13 +64,11 @@ pub(super) struct Records {
 impl Records {
     /// Creates an empty store. Without `local_content`, the store rejects all records.
     pub(super) fn new(local_peer: PeerId, local_content: Option<Content>) -> Self {
-        let values = HashMap::new();
-        let by_key = HashMap::new();
         Self {
             local_peer,
             local_content,
-            values,
-            by_key,
+            values: HashMap::new(),
+            by_key: HashMap::new(),
             ages: BTreeMap::new(),
             n_added: 0,
         }
@@ -84,6 +82,24 @@ impl Records {
             return false;
         };
         blocks.size(&Cid::new_v1(RAW, hash)).is_some()
+    }
+
+    /// Evicts the oldest provider records, so that one more fits under `key` and into the store.
+    fn evict_providers(&mut self, key: &Key) {
+        if let Some(known) = self.by_key.get(key)
+            && known.len() >= MAX_PROVIDERS
+            && let Some((_, oldest)) = known.first()
+        {
+            let provider = oldest.provider;
+            self.remove_provider(key, &provider);
+        }
+
+        if self.ages.len() >= MAX_RECORDS
+            && let Some((_, oldest)) = self.ages.first_key_value()
+        {
+            let (key, provider) = oldest.clone();
+            self.remove_provider(&key, &provider);
+        }
     }
 }
 
@@ -103,22 +119,21 @@ impl RecordStore for Records {
         let Some(Content { judge, .. }) = &self.local_content else {
             return Err(store::Error::MaxRecords);
         };
-        let stored = self.values.get(&record.key);
-        if stored.is_some_and(|stored| stored.value == record.value) {
-            // Republishing the same value only renews its expiry.
-        } else if !judge(
-            record.key.as_ref(),
-            &record.value,
-            stored.map(|stored| &stored.value[..]),
-        ) {
+
+        let stored = self.values.get(&record.key).map(|stored| &stored.value[..]);
+        // Republishing the same value only renews its expiry.
+        let is_renewal = stored == Some(&record.value[..]);
+        if !is_renewal && !judge(record.key.as_ref(), &record.value, stored) {
             return Err(store::Error::ValueTooLarge);
         }
+
         if stored.is_none() && self.values.len() >= MAX_VALUES {
             let oldest = self.values.values().min_by_key(|record| record.expires);
             if let Some(key) = oldest.map(|record| record.key.clone()) {
                 self.values.remove(&key);
             }
         }
+
         record.expires = Some(Instant::now() + VALUE_AGE);
         self.values.insert(record.key.clone(), record);
         Ok(())
@@ -140,23 +155,10 @@ impl RecordStore for Records {
         if self.local_content.is_none() {
             return Err(store::Error::MaxProvidedKeys);
         }
+
         self.remove_provider(&record.key, &record.provider);
-        let of_key = self.by_key.get(&record.key);
-        if let Some((_, oldest)) = of_key
-            .filter(|known| known.len() >= MAX_PROVIDERS)
-            .and_then(|known| known.first())
-        {
-            let key = oldest.key.clone();
-            let provider = oldest.provider;
-            self.remove_provider(&key, &provider);
-        }
-        if self.ages.len() >= MAX_RECORDS
-            && let Some((_, (key, provider))) = self.ages.first_key_value()
-        {
-            let key = key.clone();
-            let provider = *provider;
-            self.remove_provider(&key, &provider);
-        }
+        self.evict_providers(&record.key);
+
         self.ages
             .insert(self.n_added, (record.key.clone(), record.provider));
         self.by_key
@@ -188,6 +190,7 @@ impl RecordStore for Records {
         let Some(known) = self.by_key.get_mut(key) else {
             return;
         };
+
         if let Some(at) = known
             .iter()
             .position(|(_, record)| record.provider == *provider)
@@ -222,28 +225,23 @@ impl Network {
     /// Puts a value into both DHTs. Succeeds if at least one peer accepted the value.
     pub async fn put_value(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), Error> {
         let (respond_to, answer) = oneshot::channel();
-        self.ask(
-            Cmd::PutValue {
-                key: Key::from(key),
-                value,
-                respond_to,
-            },
-            answer,
-        )
-        .await?
+        let cmd = Cmd::PutValue {
+            key: Key::from(key),
+            value,
+            respond_to,
+        };
+        self.ask(cmd, answer).await?
     }
 
     /// Searches both DHTs for the values of a key, and yields them unvalidated as they arrive. The
     /// channel closes when the search ends. Dropping the receiver cancels the search.
     pub async fn get_values(&self, key: Vec<u8>) -> Result<mpsc::Receiver<Vec<u8>>, Error> {
         let (found, values) = mpsc::channel(MAX_FOUND);
-        self.commands
-            .send(Cmd::GetValues {
-                key: Key::from(key),
-                found,
-            })
-            .await
-            .map_err(|_| Error::Stopped)?;
+        let cmd = Cmd::GetValues {
+            key: Key::from(key),
+            found,
+        };
+        self.commands.send(cmd).await.map_err(|_| Error::Stopped)?;
         Ok(values)
     }
 }

@@ -86,6 +86,7 @@ pub(super) fn behaviour(
         .set_replication_interval(None)
         .set_publication_interval(None)
         .set_provider_publication_interval(None);
+
     let mut dht = kad::Behaviour::with_config(local_peer, records, config);
     dht.set_mode(Some(match scope {
         Scope::Wan => Mode::Client,
@@ -112,6 +113,7 @@ pub(super) fn routable(
     if !may_enter {
         return Vec::new();
     }
+
     claimed
         .iter()
         .filter(|addr| !addrs::is_relayed(addr))
@@ -143,6 +145,7 @@ pub(super) fn is_diverse<'a>(
             *count += usize::from(known == *wanted);
         }
     }
+
     counts.iter().all(|count| *count < MAX_PEERS_PER_PREFIX)
 }
 

@@ -102,10 +102,12 @@ where
             self.filtering = None;
             self.created_at = Instant::now();
         }
+
         let filter = &self.sockets.filter;
         if !filter.applies_to(&addr) {
             return self.resolving.dial(addr, options);
         }
+
         let filtering = self
             .filtering
             .get_or_insert_with(|| with_resolver(self.sockets.with(filter.clone())));
@@ -171,12 +173,14 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
                 .check(ip)
                 .map_err(|cause| TransportError::Other(io::Error::other(cause)))?;
         }
+
         let mut state = self.state.lock();
         let bare = addrs::split_peer(&addr).map_or_else(|| addr.clone(), |(_, bare)| bare);
         // Containers on different machines often have the same private address.
         if state.listening.contains(&bare) {
             return Err(TransportError::MultiaddrNotSupported(addr));
         }
+
         // libp2p dials from its listening port. If the target is that port at another address of
         // this machine, the socket would connect to itself.
         let is_own_port = tcp_port(&addr).is_some_and(|port| {
@@ -188,6 +192,7 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
         if is_own_port && addrs::ip(&addr).is_some_and(|ip| UdpSocket::bind((ip, 0)).is_ok()) {
             options.port_use = PortUse::New;
         }
+
         state.inner.dial(addr, options)
     }
 
@@ -199,10 +204,10 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
         let event = ready!(Pin::new(&mut state.inner).poll(cx));
         match &event {
             TransportEvent::NewAddress { listen_addr, .. } => {
-                _ = state.listening.insert(listen_addr.clone())
+                state.listening.insert(listen_addr.clone());
             }
             TransportEvent::AddressExpired { listen_addr, .. } => {
-                _ = state.listening.remove(listen_addr)
+                state.listening.remove(listen_addr);
             }
             _ => {}
         }
@@ -211,11 +216,8 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
 }
 
 fn tcp_port(addr: &Multiaddr) -> Option<u16> {
-    addr.iter().find_map(|part| {
-        if let Protocol::Tcp(port) = part {
-            Some(port)
-        } else {
-            None
-        }
+    addr.iter().find_map(|part| match part {
+        Protocol::Tcp(port) => Some(port),
+        _ => None,
     })
 }

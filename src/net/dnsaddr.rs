@@ -54,35 +54,20 @@ pub(super) async fn import(mut names: Vec<Multiaddr>, network: Network, stop: Ca
                 () = stop.cancelled() => return,
                 resolved = expand(&name) => resolved,
             };
+
             let peers: Vec<_> = resolved.iter().filter_map(addrs::split_peer).collect();
             if peers.is_empty() {
                 error!(target: "pstoremgr", "could not resolve {name}: no address of a peer");
                 unresolved.push(name);
                 continue;
             }
+
             info!(target: "pstoremgr", "{name} stands for {} addresses", peers.len());
-            for (peer, addr) in peers {
-                // The name was configured, so its peers are saved before their first handshake.
-                network.shared.peerstore().import(
-                    peer,
-                    addr.clone(),
-                    Some(RECENT_TTL),
-                    Some(0),
-                    Instant::now(),
-                );
-                if network
-                    .commands
-                    .send(Cmd::Found {
-                        peer,
-                        addrs: vec![addr],
-                    })
-                    .await
-                    .is_err()
-                {
-                    return;
-                }
+            if report(peers, &network).await.is_err() {
+                return;
             }
         }
+
         if unresolved.is_empty() {
             return;
         }
@@ -94,6 +79,31 @@ pub(super) async fn import(mut names: Vec<Multiaddr>, network: Network, stop: Ca
     }
 }
 
+/// Stores the addresses that a configured name stands for, and reports them to the swarm.
+async fn report(peers: Vec<(PeerId, Multiaddr)>, network: &Network) -> Result<(), Error> {
+    for (peer, addr) in peers {
+        // The name was configured, so its peers are saved before their first handshake.
+        network.shared.peerstore().import(
+            peer,
+            addr.clone(),
+            Some(RECENT_TTL),
+            Some(0),
+            Instant::now(),
+        );
+
+        let found = Cmd::Found {
+            peer,
+            addrs: vec![addr],
+        };
+        network
+            .commands
+            .send(found)
+            .await
+            .map_err(|_| Error::Stopped)?;
+    }
+    Ok(())
+}
+
 impl Network {
     /// Like [`Network::add_addr`], but first resolves a `/dnsaddr` address that has no peer id. In
     /// that case, adds all resolved addresses and returns the peer of the last one.
@@ -101,6 +111,7 @@ impl Network {
         if !addrs::is_dnsaddr(addr) || addrs::split_peer(addr).is_some() {
             return self.add_addr(addr);
         }
+
         let mut last = None;
         for resolved in expand(addr).await {
             last = self.add_addr(&resolved).ok().or(last);
@@ -118,17 +129,21 @@ pub async fn resolve(name: &Multiaddr) -> Vec<Multiaddr> {
 }
 
 async fn resolve_host(addr: Multiaddr) -> Vec<Multiaddr> {
+    if addrs::is_websocket(&addr) {
+        return vec![addr];
+    }
     let (host, wants_v4, wants_v6) = match addr.iter().next() {
-        _ if addrs::is_websocket(&addr) => return vec![addr],
         Some(Protocol::Dns(host)) => (host.into_owned(), true, true),
         Some(Protocol::Dns4(host)) => (host.into_owned(), true, false),
         Some(Protocol::Dns6(host)) => (host.into_owned(), false, true),
         _ => return vec![addr],
     };
+
     let Ok(Ok(found)) = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, 0))).await
     else {
         return Vec::new();
     };
+
     let wanted = found.filter(|socket| if socket.is_ipv4() { wants_v4 } else { wants_v6 });
     wanted
         .filter_map(|socket| addr.replace(0, |_| Some(socket.ip().into())))
@@ -141,11 +156,13 @@ async fn expand(name: &Multiaddr) -> Vec<Multiaddr> {
     if !addrs::is_dnsaddr(name) {
         return vec![name.clone()];
     }
+
     let (config, options) = resolver_config();
     let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
     let Ok(resolver) = builder.with_options(options).build() else {
         return Vec::new();
     };
+
     let look_up = async |host: String| {
         let Ok(response) = resolver.txt_lookup(format!("_dnsaddr.{host}")).await else {
             return Vec::new();
@@ -173,6 +190,7 @@ where
     let mut lookups = FuturesUnordered::new();
     let mut n_lookups = 0;
     let mut entries = vec![name.clone()];
+
     loop {
         for entry in entries {
             match entry.iter().next() {
@@ -190,6 +208,7 @@ where
                 Some(_) => {}
             }
         }
+
         match tokio::time::timeout_at(deadline, lookups.next()).await {
             Ok(Some(listed)) => entries = listed,
             Ok(None) | Err(_) => return found,
@@ -199,18 +218,25 @@ where
 
 /// Returns the addresses in TXT records that end in `suffix`, which is usually a peer ID or empty.
 fn matching(texts: &[String], suffix: &Multiaddr) -> Vec<Multiaddr> {
-    let listed = texts
+    texts
         .iter()
-        .filter_map(|text| text.strip_prefix("dnsaddr=")?.parse::<Multiaddr>().ok());
-    let complete =
-        listed.filter_map(
-            |addr| match (addrs::split_peer(&addr), addrs::split_peer(suffix)) {
-                _ if addr.ends_with(suffix) => Some(addr),
-                (None, Some((peer, rest))) if rest.is_empty() => addr.with_p2p(peer).ok(),
-                _ => None,
-            },
-        );
-    complete.collect()
+        .filter_map(|text| text.strip_prefix("dnsaddr=")?.parse::<Multiaddr>().ok())
+        .filter_map(|addr| with_suffix(addr, suffix))
+        .collect()
+}
+
+/// Returns `addr` if it ends in `suffix`. If the suffix is only a peer ID and `addr` has none, the
+/// ID is appended.
+fn with_suffix(addr: Multiaddr, suffix: &Multiaddr) -> Option<Multiaddr> {
+    if addr.ends_with(suffix) {
+        return Some(addr);
+    }
+
+    let (peer, rest) = addrs::split_peer(suffix)?;
+    if !rest.is_empty() || addrs::split_peer(&addr).is_some() {
+        return None;
+    }
+    addr.with_p2p(peer).ok()
 }
 
 /// A transport that dials a `/dnsaddr` address at all the addresses that it stands for, and takes
@@ -251,18 +277,21 @@ impl<T: Send + 'static> Transport for Expander<T> {
         if !addrs::is_dnsaddr(&addr) || addrs::is_relayed(&addr) {
             return self.0.lock().dial(addr, options);
         }
+
         let inner = Arc::clone(&self.0);
         Ok(Box::pin(async move {
             let mut waiting = VecDeque::from(expand(&addr).await);
             let mut dials = FuturesUnordered::new();
             let mut failure =
                 io::Error::other("the name has no dnsaddr record with a usable address");
+
             loop {
                 while dials.len() < MAX_CONCURRENT_DIALS
                     && let Some(addr) = waiting.pop_front()
                 {
                     dials.extend(inner.lock().dial(addr, options).ok());
                 }
+
                 match dials.next().await {
                     Some(Ok(connected)) => return Ok(connected),
                     Some(Err(cause)) => failure = cause,

@@ -72,18 +72,25 @@ impl AddressFilter {
     pub(super) fn applies_to(&self, addr: &Multiaddr) -> bool {
         let is_suspect = !self.is_empty()
             && (addrs::is_dns(addr) || addrs::ips(addr).any(|ip| self.check(ip).is_err()));
+        if !is_suspect {
+            return false;
+        }
+
+        // An exemption names one host, so it cannot cover an address with several.
+        let n_names = addr
+            .protocol_stack()
+            .filter(|name| name.starts_with("dns"))
+            .count();
+        let n_hosts = addrs::ips(addr).count() + n_names;
+        n_hosts > 1 || !self.is_exempt(addr)
+    }
+
+    /// Whether an exempt address has the same host and port as `addr`.
+    fn is_exempt(&self, addr: &Multiaddr) -> bool {
         let is_same_socket = |exempt: &Multiaddr| exempt.iter().take(2).eq(addr.iter().take(2));
-        let is_exempt = || {
-            self.exemptions
-                .get()
-                .is_some_and(|list| list().iter().any(is_same_socket))
-        };
-        let n_hosts = addrs::ips(addr).count()
-            + addr
-                .protocol_stack()
-                .filter(|name| name.starts_with("dns"))
-                .count();
-        is_suspect && (n_hosts > 1 || !is_exempt())
+        self.exemptions
+            .get()
+            .is_some_and(|list| list().iter().any(is_same_socket))
     }
 }
 

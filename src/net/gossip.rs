@@ -49,6 +49,7 @@ const MIN_MESH: usize = 3;
 pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<Gossip, Error> {
     let invalid = |reason: String| Error::GossipSettings { reason };
     let degree = settings.degree_factor.clamp(1, 1000);
+
     let mut builder = ConfigBuilder::default();
     builder
         .support_floodsub()
@@ -85,6 +86,7 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .max_transmit_size(MAX_RECEIVE_BYTES)
         .duplicate_cache_time(SEEN_TTL)
         .connection_handler_queue_len(MAX_QUEUED_PER_PEER);
+
     // Every peer sends several metrics per ping interval, and receives and verifies one copy per
     // mesh neighbour. So this topic seeks a mesh that is a sixth as dense. It still accepts as many
     // neighbours as a Go peer does, and a message that the mesh misses is announced at the next
@@ -96,9 +98,11 @@ pub(super) fn behaviour(keypair: &Keypair, settings: &GossipSettings) -> Result<
         .mesh_n_low_for_topic((degree * 3 / 4).max(MIN_MESH), metrics())
         .mesh_n_high_for_topic(degree * 12, metrics())
         .mesh_outbound_min_for_topic(1, metrics());
+
     if settings.exchanges_peers {
         builder.do_px();
     }
+
     let config = builder.build().map_err(|e| invalid(e.to_string()))?;
     gossipsub::Behaviour::new(MessageAuthenticity::Signed(keypair.clone()), config)
         .map(Gossip::new)

@@ -122,6 +122,7 @@ impl Host {
         } = args;
         let mut swarm = swarm(&keypair, secret, Arc::clone(&streams))?;
         let listening = listen_on(&mut swarm, &listen).await?;
+
         let (dials, inbox) = mpsc::channel(MAX_DIALS);
         let worker = Worker {
             swarm,
@@ -129,6 +130,7 @@ impl Host {
             waiting: HashMap::new(),
         };
         tasks.spawn("libp2p host of an api", worker.run(tasks.token()));
+
         Ok(Self {
             local_peer: keypair.public().to_peer_id(),
             streams,
@@ -169,6 +171,7 @@ impl Host {
             let dialled = answer.await.map_err(|_| Error::Stopped)?;
             dialled.map_err(|reason| Error::Dial { peer, reason })?;
         }
+
         let failed = |reason: String| Error::Open {
             peer,
             reason: format!("{protocol}: {reason}"),
@@ -177,6 +180,7 @@ impl Host {
             .streams
             .link(&peer)
             .ok_or_else(|| failed("the connection was closed".into()))?;
+
         match self.streams.request(link, &[protocol]).await {
             Some(Ok((stream, _))) => Ok(stream),
             Some(Err(NegotiationError::Unsupported)) => Err(Error::Unsupported {
@@ -202,18 +206,17 @@ fn swarm(
     let local_peer = keypair.public().to_peer_id();
     let (relayed, relay_client) = relay::client::new(local_peer);
     let traffic = Arc::new(Traffic::new(Instant::now()));
-    let dial_timeout = DIAL_TIMEOUT;
-    let has_quic = false;
     let transport = transport::build(transport::Args {
         keypair,
         secret,
         is_ipfs_node: false,
-        dial_timeout,
-        has_quic,
+        dial_timeout: DIAL_TIMEOUT,
+        has_quic: false,
         traffic,
         relayed,
         options: &OpenOptions::default(),
     })?;
+
     let limits = ConnectionLimits::default()
         .with_max_pending_incoming(Some(MAX_PENDING))
         .with_max_established_per_peer(Some(MAX_PER_PEER))
@@ -227,6 +230,7 @@ fn swarm(
         relay_client,
         streams: streams::Behaviour::new(streams),
     };
+
     // With libp2p's own executor, a panic in a connection task closes only that connection.
     let config = swarm::Config::with_tokio_executor().with_idle_connection_timeout(IDLE_TIMEOUT);
     Ok(Swarm::new(transport, behaviour, local_peer, config))
@@ -256,6 +260,7 @@ async fn listen_on(
             }
         }
     }
+
     if waiting.is_empty() && !configured.is_empty() {
         let addrs = configured
             .iter()
@@ -264,12 +269,24 @@ async fn listen_on(
             .join(", ");
         return Err(Error::NoListenAddress { addrs });
     }
+
+    first_addrs(swarm, waiting).await
+}
+
+/// Collects the addresses that the listeners report, until each of the `waiting` ones has reported
+/// one or the timeout has passed.
+async fn first_addrs(
+    swarm: &mut Swarm<Behaviour>,
+    mut waiting: HashMap<ListenerId, Multiaddr>,
+) -> Result<Vec<Multiaddr>, Error> {
     let mut listening = Vec::new();
     let deadline = tokio::time::Instant::now() + LISTEN_TIMEOUT;
+
     while !waiting.is_empty() {
         let Ok(event) = tokio::time::timeout_at(deadline, swarm.select_next_some()).await else {
             break;
         };
+
         match event {
             SwarmEvent::NewListenAddr {
                 listener_id,
@@ -316,22 +333,16 @@ impl Worker {
         }
     }
 
-    fn on_dial(
-        &mut self,
-        Dial {
-            peer,
-            addrs,
-            respond_to,
-        }: Dial,
-    ) {
-        let opts = DialOpts::peer_id(peer).addresses(addrs).build();
+    fn on_dial(&mut self, dial: Dial) {
+        let opts = DialOpts::peer_id(dial.peer).addresses(dial.addrs).build();
         let connection = opts.connection_id();
+
         match self.swarm.dial(opts) {
             Ok(()) => {
-                self.waiting.insert(connection, respond_to);
+                self.waiting.insert(connection, dial.respond_to);
             }
             Err(e) => {
-                let _ = respond_to.send(Err(reason(&e)));
+                let _ = dial.respond_to.send(Err(reason(&e)));
             }
         }
     }

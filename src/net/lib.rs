@@ -278,14 +278,11 @@ impl Network {
         args: OpenArgs,
         announce: Vec<Multiaddr>,
     ) -> Result<Self, Error> {
-        Self::start_open_with(
-            args,
-            OpenOptions {
-                announce,
-                ..OpenOptions::default()
-            },
-        )
-        .await
+        let options = OpenOptions {
+            announce,
+            ..OpenOptions::default()
+        };
+        Self::start_open_with(args, options).await
     }
 
     /// Like [`Network::start_open`], with further settings.
@@ -310,28 +307,17 @@ impl Network {
             commands,
             shared,
         };
-        let mut without_peer_id = Vec::new();
-        for InitialAddr {
-            addr,
-            ttl,
-            priority,
-            origin,
-        } in &plan.known
-        {
-            match network.store_addr(addr, *ttl, Some(*priority)) {
-                Ok(_) => {}
-                Err(Error::NoPeerId { addr }) if addrs::is_dns(&addr) => without_peer_id.push(addr),
-                // Users edit these address lists, so one invalid entry must not stop the peer.
-                Err(e) => error!(target: "pstoremgr", "error importing {origin}: {e}"),
-            }
-        }
+
+        let names = network.store_initial_addrs(&plan.known);
+        let (dnsaddrs, without_peer_id): (Vec<_>, Vec<_>) =
+            names.into_iter().partition(addrs::is_dnsaddr);
+
         let discovery = plan.discovery;
         let stop = plan.tasks.token();
         let tasks = plan.tasks.clone();
-        let (dnsaddrs, without_peer_id): (Vec<_>, Vec<_>) =
-            without_peer_id.into_iter().partition(addrs::is_dnsaddr);
         let is_node = plan.content.is_some();
         let mut worker = Worker::new(plan, without_peer_id, inbox, Arc::clone(&network.shared))?;
+
         // Bitswap must be registered before the first connection, on which identify announces it.
         bitswap::start(&network, of_bitswap, &tasks)?;
         if is_node {
@@ -339,6 +325,7 @@ impl Network {
             autonat::start(&network, &tasks)?;
         }
         worker.listen().await?;
+
         if !dnsaddrs.is_empty() {
             let import = dnsaddr::import(dnsaddrs, network.clone(), stop.clone());
             tasks.spawn("dnsaddr", import);
@@ -350,6 +337,21 @@ impl Network {
         }
         tasks.spawn("network", worker.run(stop));
         Ok(network)
+    }
+
+    /// Puts the configured and saved addresses into the peerstore. Returns the DNS addresses that
+    /// cannot be stored, because they name no peer.
+    fn store_initial_addrs(&self, known: &[InitialAddr]) -> Vec<Multiaddr> {
+        let mut without_peer_id = Vec::new();
+        for initial in known {
+            match self.store_addr(&initial.addr, initial.ttl, Some(initial.priority)) {
+                Ok(_) => {}
+                Err(Error::NoPeerId { addr }) if addrs::is_dns(&addr) => without_peer_id.push(addr),
+                // Users edit these address lists, so one invalid entry must not stop the peer.
+                Err(e) => error!(target: "pstoremgr", "error importing {}: {e}", initial.origin),
+            }
+        }
+        without_peer_id
     }
 
     /// Returns the id of this peer.
@@ -450,6 +452,7 @@ impl Network {
                 topic: topic.to_owned(),
             });
         }
+
         let (messages, reader) = mpsc::channel(MAX_MESSAGES);
         let (subscribers, _) = watch::channel(0);
         let known = Arc::new(Topic {
@@ -461,6 +464,7 @@ impl Network {
             validator,
             messages,
         })?;
+
         topics.insert(topic.to_owned(), known);
         Ok(reader)
     }
@@ -468,22 +472,26 @@ impl Network {
     /// Publishes a message on a subscribed topic without waiting. Does nothing if no other peer
     /// subscribes to the topic. Failures are only logged.
     pub fn publish(&self, topic: &str, data: Vec<u8>) {
-        let known = {
-            let topics = self.shared.topics.read();
-            topics.get(topic).cloned()
-        };
+        let known = self.shared.topics.read().get(topic).cloned();
         let Some(known) = known else {
             error!(target: "pubsub", topic, "not publishing on a topic without subscription");
             return;
         };
+
         if *known.subscribers.borrow() == 0 {
             return;
         }
         let n_bytes = data.len();
         if n_bytes > gossip::MAX_MESSAGE_BYTES - gossip::FRAME_BYTES {
-            error!(target: "pubsub", topic, n_bytes, "not publishing a message that no peer takes in");
+            error!(
+                target: "pubsub",
+                topic,
+                n_bytes,
+                "not publishing a message that no peer takes in"
+            );
             return;
         }
+
         match self.command(Cmd::Publish { topic: known, data }) {
             // Publishing during shutdown is not an error.
             Ok(()) | Err(Error::Stopped) => {}
@@ -513,6 +521,7 @@ impl Network {
         let Some((peer, addr)) = addrs::split_peer(addr) else {
             return Err(Error::NoPeerId { addr: addr.clone() });
         };
+
         if peer != self.local_peer {
             self.shared
                 .peerstore()

@@ -66,6 +66,7 @@ impl Resources {
                 max_incoming: None,
             };
         }
+
         let max_memory_bytes = match config.memory_limit_bytes {
             0 => (total_memory_bytes() / 4).max(MEBIBYTE),
             limit => limit,
@@ -74,6 +75,7 @@ impl Resources {
             0 => open_files_limit() / 2,
             limit => limit,
         };
+
         info!(
             target: "cluster",
             "go-libp2p Resource Manager ENABLED: Limits based on max_memory: {}, max_fds: \
@@ -168,6 +170,7 @@ impl Connections {
         if self.by_id.len() <= marks.high {
             return Vec::new();
         }
+
         let is_spared = |peer: &PeerId, since: Instant| {
             now.duration_since(since) < marks.grace || is_protected(peer)
         };
@@ -177,6 +180,7 @@ impl Connections {
             .filter(|(_, (peer, since))| !is_spared(peer, *since))
             .map(|(id, (_, since))| (*since, *id))
             .collect();
+
         candidates.sort_unstable();
         candidates.truncate(self.by_id.len() - marks.low);
         candidates.into_iter().map(|(_, id)| id).collect()

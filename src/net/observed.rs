@@ -40,8 +40,10 @@ impl Identify {
     }
 
     fn lets_through(&mut self, addr: &Multiaddr) -> bool {
-        self.observed.contains(addr)
-            || self.observed.len() < MAX_OBSERVED && self.observed.insert(addr.clone())
+        if self.observed.contains(addr) {
+            return true;
+        }
+        self.observed.len() < MAX_OBSERVED && self.observed.insert(addr.clone())
     }
 }
 

@@ -8,7 +8,6 @@
 //! only if it was configured or has completed a handshake. Discovery keeps its addresses valid, but
 //! does not keep it in the file.
 
-use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -61,18 +60,17 @@ impl PeerRecord {
             || self.addrs.iter().any(|(_, until)| until.is_none())
     }
 
+    /// Returns when the last address expires, or `None` if there is none or one never expires.
+    fn expires_at(&self) -> Option<Instant> {
+        let mut last = None;
+        for (_, until) in &self.addrs {
+            last = last.max(Some((*until)?));
+        }
+        last
+    }
+
     fn save_until(&mut self, until: Instant) {
         self.saved_until = self.saved_until.max(Some(until));
-    }
-}
-
-/// Compares two expiry times, with `None` (never) as the latest.
-fn last(a: &Option<Instant>, b: &Option<Instant>) -> Ordering {
-    match (a, b) {
-        (None, None) => Ordering::Equal,
-        (None, Some(_)) => Ordering::Greater,
-        (Some(_), None) => Ordering::Less,
-        (Some(a), Some(b)) => a.cmp(b),
     }
 }
 
@@ -86,9 +84,11 @@ impl Peerstore {
         ttl: Option<Duration>,
         now: Instant,
     ) {
-        if self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&peer) && !self.evict_peer() {
+        let needs_space = self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&peer);
+        if needs_space && !self.evict_peer() {
             return;
         }
+
         let until = ttl.map(|ttl| now + ttl);
         let known = self.peers.entry(peer).or_default();
         if let Some((_, old)) = known.addrs.iter_mut().find(|(known, _)| *known == addr) {
@@ -119,8 +119,10 @@ impl Peerstore {
         let Some(known) = self.peers.get_mut(&peer) else {
             return;
         };
+
         known.priority = priority.unwrap_or(known.priority);
-        if let Some(ttl) = ttl.filter(|_| priority.is_some() || known.is_saved(now)) {
+        let is_saved = priority.is_some() || known.is_saved(now);
+        if is_saved && let Some(ttl) = ttl {
             known.save_until(now + ttl);
         }
     }
@@ -128,12 +130,12 @@ impl Peerstore {
     /// Evicts the disconnected peer whose addresses expire first. Returns false if no peer can be
     /// evicted.
     fn evict_peer(&mut self) -> bool {
-        let until = |known: &PeerRecord| known.addrs.iter().map(|(_, until)| *until).max_by(last);
-        let expiring = self.peers.iter().filter(|(_, known)| !known.is_connected);
-        let expiring = expiring.filter_map(|(peer, known)| Some((until(known)??, *peer)));
+        let disconnected = self.peers.iter().filter(|(_, known)| !known.is_connected);
+        let expiring = disconnected.filter_map(|(peer, known)| Some((known.expires_at()?, *peer)));
         let Some((_, peer)) = expiring.min_by_key(|(until, _)| *until) else {
             return false;
         };
+
         self.peers.remove(&peer).is_some()
     }
 
@@ -150,6 +152,7 @@ impl Peerstore {
         let Some(known) = self.peers.get_mut(peer) else {
             return;
         };
+
         if known.is_connected && !is_connected {
             known.save_until(now + RECENT_TTL);
             for until in known
@@ -160,6 +163,7 @@ impl Peerstore {
                 *until = (*until).max(now + RECENT_TTL);
             }
         }
+
         known.is_connected = is_connected;
     }
 
@@ -178,7 +182,7 @@ impl Peerstore {
             // which it was found.
             let is_connected = known.is_connected;
             known.addrs.retain(|(addr, until)| {
-                until.is_none_or(|until| until > now) || is_connected && is_dns(addr)
+                until.is_none_or(|until| until > now) || (is_connected && is_dns(addr))
             });
             known.is_connected || !known.addrs.is_empty()
         });
@@ -210,6 +214,7 @@ impl Peerstore {
             .filter(|(_, known)| has_addrs(known))
             .map(|(peer, known)| (known.priority, *peer))
             .collect();
+
         peers.sort_by(|a, b| {
             a.0.cmp(&b.0)
                 .then_with(|| a.1.to_bytes().cmp(&b.1.to_bytes()))
@@ -237,6 +242,7 @@ impl Peerstore {
             .filter_map(|peer| self.peers.get(peer).map(|known| (known.priority, *peer)))
             .collect();
         ranked.sort_by_key(|(priority, _)| *priority);
+
         let mut full = Vec::new();
         for (_, peer) in ranked {
             let mut addrs = self.addrs(&peer, now);

@@ -35,6 +35,7 @@ pub(super) fn start(network: &Network, tasks: &Tasks) -> Result<(), Error> {
 
 async fn respond(mut stream: Stream) {
     while matches!(timeout(IDLE_TIMEOUT, echo(&mut stream)).await, Ok(Ok(()))) {}
+
     // A stream that cannot be closed in order is reset.
     let _ = timeout(IDLE_TIMEOUT, stream.close()).await;
 }

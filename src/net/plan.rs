@@ -151,26 +151,13 @@ impl Plan {
         if args.secret.is_none() {
             warn!(target: "cluster", "the cluster has no secret: any libp2p peer can connect");
         }
-        let known = |addr: &Multiaddr, ttl, priority, origin| InitialAddr {
-            addr: addr.clone(),
-            ttl,
-            priority,
-            origin,
-        };
-        let from_file = (1..).zip(&args.peerstore).map(|(priority, addr)| {
-            known(
-                addr,
-                Some(peerstore::FILE_TTL),
-                priority,
-                "peer from the peerstore file",
-            )
-        });
-        let configured = config.peer_addresses.iter();
-        let configured = configured.map(|addr| known(addr, None, 0, "cluster.peer_addresses"));
-        let known = from_file.chain(configured).collect();
+
+        let known = cluster_addrs(&args.peerstore, &config.peer_addresses);
+
         // mDNS is disabled for a peer that listens only on loopback, because no other machine can
         // reach it.
         let discovers = config.mdns_interval.0 != 0 && !is_local(&config.listen_multiaddress);
+
         Self {
             keypair: args.keypair,
             secret: args.secret,
@@ -198,6 +185,7 @@ impl Plan {
             priority: 0,
             origin: "the bootstrap list",
         };
+
         let discovers = args.mdns && !is_local(&args.listen);
         let settings = Settings {
             // If the node listens only on loopback, the LAN DHT also accepts loopback addresses.
@@ -210,13 +198,9 @@ impl Plan {
             marks: NODE_MARKS,
             maintenance_every: MAINTENANCE_EVERY,
             has_peer_addresses: !args.bootstrap.is_empty(),
-            priority_peers: args
-                .bootstrap
-                .iter()
-                .filter_map(addrs::split_peer)
-                .map(|(peer, _)| peer)
-                .collect(),
+            priority_peers: peers_of(&args.bootstrap),
         };
+
         Self {
             keypair: args.keypair,
             secret: args.secret,
@@ -244,6 +228,33 @@ impl Plan {
     }
 }
 
+/// Returns the addresses with which a cluster peer starts. The `configured` ones are dialled first
+/// and never expire. The `saved` ones follow in the order of the peerstore file.
+fn cluster_addrs(saved: &[Multiaddr], configured: &[Multiaddr]) -> Vec<InitialAddr> {
+    let saved = (1..).zip(saved).map(|(priority, addr)| InitialAddr {
+        addr: addr.clone(),
+        ttl: Some(peerstore::FILE_TTL),
+        priority,
+        origin: "peer from the peerstore file",
+    });
+    let configured = configured.iter().map(|addr| InitialAddr {
+        addr: addr.clone(),
+        ttl: None,
+        priority: 0,
+        origin: "cluster.peer_addresses",
+    });
+
+    saved.chain(configured).collect()
+}
+
+fn peers_of(addrs: &[Multiaddr]) -> HashSet<PeerId> {
+    addrs
+        .iter()
+        .filter_map(addrs::split_peer)
+        .map(|(peer, _)| peer)
+        .collect()
+}
+
 fn is_local(listen: &[Multiaddr]) -> bool {
     listen.iter().all(addrs::is_loopback)
 }
@@ -251,12 +262,7 @@ fn is_local(listen: &[Multiaddr]) -> bool {
 impl From<&config::Cluster> for Settings {
     fn from(config: &config::Cluster) -> Self {
         let manager = &config.connection_manager;
-        let priority_peers = config
-            .peer_addresses
-            .iter()
-            .filter_map(addrs::split_peer)
-            .map(|(peer, _)| peer)
-            .collect();
+
         Self {
             listen: config.listen_multiaddress.clone(),
             is_loopback_only: false,
@@ -274,7 +280,7 @@ impl From<&config::Cluster> for Settings {
             },
             maintenance_every: MAINTENANCE_EVERY,
             has_peer_addresses: !config.peer_addresses.is_empty(),
-            priority_peers,
+            priority_peers: peers_of(&config.peer_addresses),
         }
     }
 }

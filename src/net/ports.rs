@@ -21,6 +21,7 @@ pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
         Some(Protocol::Ip6(ip)) => ip.into(),
         _ => return Ok(()),
     };
+
     let port = parts.next();
     let is_in_use = |ip: IpAddr| {
         let bound = match port {
@@ -31,6 +32,7 @@ pub fn check_free(addr: &Multiaddr) -> Result<(), Error> {
         // Other errors are reported later, by the real listener.
         bound.is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
     };
+
     // Unlike the real listener, a test socket on `::` also binds the IPv4 port. If the port is in
     // use on IPv4, the conflict says nothing about IPv6 and is ignored.
     let is_both = ip == IpAddr::V6(Ipv6Addr::UNSPECIFIED);
@@ -48,26 +50,31 @@ pub fn moved(addrs: &[Multiaddr]) -> Option<Vec<Multiaddr>> {
     for addr in addrs {
         // Skip an address whose port was already replaced, because an earlier address had the same
         // port.
-        let Some(port) = port(addr).filter(|port| *port != 0 && free.contains(addr)) else {
+        let Some(old) = port(addr).filter(|port| *port != 0 && free.contains(addr)) else {
             continue;
         };
         if check_free(addr).is_ok() {
             continue;
         }
-        let mut nearby = (1..=NEARBY).filter_map(|step| port.checked_add(step));
-        let is_free_for_all = |new: &u16| {
-            let is_own = free.iter().any(|addr| self::port(addr) == Some(*new));
-            let mut there = free.iter().filter(|addr| self::port(addr) == Some(port));
-            !is_own && there.all(|addr| check_free(&with_port(addr, *new)).is_ok())
-        };
-        let new = nearby.find(is_free_for_all).unwrap_or(0);
-        let there = free
-            .iter_mut()
-            .filter(|addr| self::port(addr) == Some(port));
-        there.for_each(|addr| *addr = with_port(addr, new));
+
+        let new = nearby_port(&free, old).unwrap_or(0);
+        for addr in free.iter_mut().filter(|addr| port(addr) == Some(old)) {
+            *addr = with_port(addr, new);
+        }
         is_moved = true;
     }
     is_moved.then_some(free)
+}
+
+/// Returns the first port above `old` that none of `addrs` has, and that is free for all of them
+/// that have `old`.
+fn nearby_port(addrs: &[Multiaddr], old: u16) -> Option<u16> {
+    let mut nearby = (1..=NEARBY).filter_map(|step| old.checked_add(step));
+    nearby.find(|new| {
+        let is_own = addrs.iter().any(|addr| port(addr) == Some(*new));
+        let mut moving = addrs.iter().filter(|addr| port(addr) == Some(old));
+        !is_own && moving.all(|addr| check_free(&with_port(addr, *new)).is_ok())
+    })
 }
 
 /// Returns the TCP or UDP port of an address.

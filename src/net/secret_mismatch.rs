@@ -62,6 +62,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for GreetingCheck<S> {
         buf: &mut [u8],
     ) -> Poll<io::Result<usize>> {
         let n_read = ready!(Pin::new(&mut self.socket).poll_read(cx, buf))?;
+
         let n_compared = n_read.min(self.expected.len());
         if n_compared > 0 {
             let (result, rest) = match self.expected.strip_prefix(&buf[..n_compared]) {
@@ -71,6 +72,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for GreetingCheck<S> {
             self.expected = rest;
             *self.result.lock() = result;
         }
+
         Poll::Ready(Ok(n_read))
     }
 }
@@ -106,24 +108,25 @@ impl SecretMismatchLog {
         if !self.is_new(key(remote, endpoint.is_listener()), Instant::now()) {
             return;
         }
+
         let direction = if endpoint.is_dialer() { "to" } else { "from" };
         warn!(target: "cluster", "connection {direction} {remote} refused: {explanation}");
     }
 
     fn is_new(&self, remote: Multiaddr, now: Instant) -> bool {
+        let is_recent = |at: &Instant| now.duration_since(*at) < WARNING_INTERVAL;
         let mut logged = self.logged.lock();
-        if logged
-            .get(&remote)
-            .is_some_and(|at| now.duration_since(*at) < WARNING_INTERVAL)
-        {
+        if logged.get(&remote).is_some_and(is_recent) {
             return false;
         }
+
         if logged.len() >= MAX_REMOTES {
-            logged.retain(|_, at| now.duration_since(*at) < WARNING_INTERVAL);
+            logged.retain(|_, at| is_recent(at));
         }
         if logged.len() >= MAX_REMOTES {
             return false;
         }
+
         logged.insert(remote, now);
         true
     }

@@ -78,6 +78,44 @@ impl Counts {
         // The limits can be set only once; later calls are ignored.
         let _ = self.limits.set(limits);
     }
+
+    /// Returns the number of connections since startup for each set of labels that has any.
+    fn opened_by_labels(&self) -> Vec<Opened> {
+        let mut opened = Vec::new();
+        for (direction, by_transport) in DIRECTIONS.into_iter().zip(&self.opened) {
+            for (transport, by_security) in TRANSPORTS.into_iter().zip(by_transport) {
+                for (security, by_ip_version) in SECURITIES.into_iter().zip(by_security) {
+                    for (ip_version, n) in IP_VERSIONS.into_iter().zip(by_ip_version) {
+                        let labels = [
+                            ("dir", direction),
+                            ("early_muxer", "false"),
+                            ("ip_version", ip_version),
+                            ("muxer", "/yamux/1.0.0"),
+                            ("security", security),
+                            ("transport", transport),
+                        ];
+                        opened.push((labels, n.load(Ordering::Relaxed)));
+                    }
+                }
+            }
+        }
+
+        opened.retain(|(_, n)| *n > 0);
+        opened
+    }
+
+    /// Returns `(direction, key type, count)` for the key types that remote peers have used.
+    fn used_key_types(&self) -> Vec<(&'static str, &'static str, u64)> {
+        let mut key_types = Vec::new();
+        for (direction, by_key_type) in DIRECTIONS.into_iter().zip(&self.key_types) {
+            for (key_type, n) in KEY_TYPES.into_iter().zip(by_key_type) {
+                key_types.push((direction, key_type, n.load(Ordering::Relaxed)));
+            }
+        }
+
+        key_types.retain(|(_, _, n)| *n > 0);
+        key_types
+    }
 }
 
 /// Returns the indexes of an address's transport in [`TRANSPORTS`] and its IP version in
@@ -123,38 +161,14 @@ impl Network {
     /// Returns the statistics of this swarm since startup.
     pub fn stats(&self) -> Stats {
         let counts = &self.shared.traffic.counts;
-        let read = |n: &AtomicU64| n.load(Ordering::Relaxed);
-        let mut opened = Vec::new();
-        let mut key_types = Vec::new();
-        for (dir, direction) in DIRECTIONS.into_iter().enumerate() {
-            for (t, transport) in TRANSPORTS.into_iter().enumerate() {
-                for (s, security) in SECURITIES.into_iter().enumerate() {
-                    for (i, ip_version) in IP_VERSIONS.into_iter().enumerate() {
-                        let labels = [
-                            ("dir", direction),
-                            ("early_muxer", "false"),
-                            ("ip_version", ip_version),
-                            ("muxer", "/yamux/1.0.0"),
-                            ("security", security),
-                            ("transport", transport),
-                        ];
-                        opened.push((labels, read(&counts.opened[dir][t][s][i])));
-                    }
-                }
-            }
-            for (key_type, n) in KEY_TYPES.into_iter().zip(&counts.key_types[dir]) {
-                key_types.push((direction, key_type, read(n)));
-            }
-        }
-        opened.retain(|(_, n)| *n > 0);
-        key_types.retain(|(_, _, n)| *n > 0);
-        let with = |dir: usize| DIRECTIONS[dir];
+        let n_open = |dir: usize| counts.connections[dir].load(Ordering::Relaxed);
+        let n_identified = |dir: usize| counts.identified[dir].load(Ordering::Relaxed);
+
         Stats {
-            connections: [0, 1]
-                .map(|dir| (with(dir), counts.connections[dir].load(Ordering::Relaxed))),
-            opened,
-            key_types,
-            identified: [0, 1].map(|dir| (with(dir), read(&counts.identified[dir]))),
+            opened: counts.opened_by_labels(),
+            key_types: counts.used_key_types(),
+            connections: [0, 1].map(|dir| (DIRECTIONS[dir], n_open(dir))),
+            identified: [0, 1].map(|dir| (DIRECTIONS[dir], n_identified(dir))),
             streams: self.shared.traffic.open_streams(),
             traffic: self.shared.traffic.totals(),
             limits: counts.limits.get().copied().unwrap_or_default(),

@@ -110,6 +110,7 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
     if secret.is_none() && std::env::var_os(FORCE_PRIVATE).is_some_and(|value| value == "1") {
         return Err(Error::NotPrivate);
     }
+
     let invalid = |reason: String| Error::Keypair { reason };
     let mut muxer = yamux::Config::default();
     muxer.set_max_num_streams(MAX_STREAMS);
@@ -123,6 +124,7 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
         mismatch_explanation: mismatch_explanation(secret.is_some(), is_ipfs_node),
         mismatch_log: (!has_quic).then(Arc::default),
     };
+
     // DNS is resolved beneath the WebSockets, because the HTTP upgrade and TLS need the host name.
     let web_sockets = WebSockets::new(
         Dialer::new(sockets(), options.filter.clone()),
@@ -134,22 +136,21 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
     let unresolved = handshake
         .clone()
         .over(unresolved.map(|socket, _| socket.into_inner()).boxed());
+
     let traffic = Arc::clone(&handshake.traffic);
     let mut direct = handshake.over(sockets().map(|socket, _| erased(socket)).boxed());
     if has_quic {
-        let on_udp = quic::tokio::Transport::new(quic_config(keypair, dial_timeout)).map(
-            move |(peer, muxer), _| {
-                (
-                    peer,
-                    StreamMuxerBox::new(Counted::new(muxer, Arc::clone(&traffic))),
-                )
-            },
-        );
+        let on_udp = quic::tokio::Transport::new(quic_config(keypair, dial_timeout));
+        let on_udp = on_udp.map(move |(peer, muxer), _| {
+            let counted = Counted::new(muxer, Arc::clone(&traffic));
+            (peer, StreamMuxerBox::new(counted))
+        });
         direct = on_udp
             .or_transport(direct)
             .map(|connected, _| connected.into_inner())
             .boxed();
     }
+
     // The DNS transport must come last, because it claims every address that contains a host name.
     let direct = Dialer::new(direct, options.filter.clone());
     let direct = TransportTimeout::with_outgoing_timeout(direct, 2 * dial_timeout);
@@ -236,11 +237,16 @@ enum HandshakeError {
 
 /// Returns the explanation that is shown if a remote seems to have a different secret.
 const fn mismatch_explanation(has_secret: bool, is_ipfs_node: bool) -> &'static str {
-    match (has_secret, is_ipfs_node) {
-        (true, false) => "it probably has another cluster secret, or none",
-        (false, false) => "it probably has a cluster secret, and we have none",
-        (true, true) => "that IPFS node probably has another swarm key, or none",
-        (false, true) => "that IPFS node probably has a swarm key, and this one has none",
+    if is_ipfs_node {
+        if has_secret {
+            "that IPFS node probably has another swarm key, or none"
+        } else {
+            "that IPFS node probably has a swarm key, and this one has none"
+        }
+    } else if has_secret {
+        "it probably has another cluster secret, or none"
+    } else {
+        "it probably has a cluster secret, and we have none"
     }
 }
 
@@ -265,13 +271,15 @@ impl Handshake {
             ACCEPT_TIMEOUT
         };
         let deadline = tokio::time::Instant::now() + limit;
+
         let mismatch_log = self.mismatch_log.clone();
         let result = self.run_until(deadline, socket, endpoint.clone()).await;
-        if let (Err(HandshakeError::SecretMismatch(explanation)), Some(mismatch_log)) =
-            (&result, mismatch_log)
+        if let Err(HandshakeError::SecretMismatch(explanation)) = &result
+            && let Some(mismatch_log) = mismatch_log
         {
             mismatch_log.log(&endpoint, explanation);
         }
+
         result
     }
 
@@ -291,35 +299,24 @@ impl Handshake {
                 .map_err(HandshakeError::Secret)?,
             None => socket,
         };
+
         let role = role(&endpoint);
-        let greeting = Arc::new(Mutex::new(Greeting::Nothing));
-        let socket = erased(GreetingCheck::new(socket, Arc::clone(&greeting)));
-        let (protocol, socket) = match within(deadline, negotiate(role, socket, SECURITY)).await {
-            Ok(Ok(agreed)) => agreed,
-            Ok(Err(NegotiationError::Failed)) => return Err(HandshakeError::NoSecurity),
-            // A member that abandons a parallel dial, stops or is overloaded also ends up here.
-            failure => {
-                let is_mismatch = match *greeting.lock() {
-                    Greeting::Garbage => true,
-                    Greeting::Readable => false,
-                    // A Rust listener sends its nonce, but does not respond to a greeting that it
-                    // cannot read.
-                    Greeting::Nothing => has_secret && role == Endpoint::Dialer,
-                };
-                return Err(if is_mismatch {
-                    HandshakeError::SecretMismatch(self.mismatch_explanation)
-                } else {
-                    failure.err().unwrap_or(HandshakeError::Interrupted)
-                });
-            }
-        };
-        let security = protocol;
-        let secured = if protocol == NOISE {
-            secure(role, self.noise, socket, protocol)
+        let (security, socket) = negotiate_security(
+            deadline,
+            role,
+            socket,
+            has_secret,
+            self.mismatch_explanation,
+        )
+        .await?;
+
+        let secured = if security == NOISE {
+            secure(role, self.noise, socket, security)
         } else {
-            secure(role, self.tls, socket, protocol)
+            secure(role, self.tls, socket, security)
         };
         let (peer, socket) = within(deadline, secured).await??;
+
         let (protocol, socket) = within(deadline, negotiate(role, socket, &[YAMUX]))
             .await?
             .map_err(|_| HandshakeError::NoMuxer)?;
@@ -329,8 +326,41 @@ impl Handshake {
             Endpoint::Listener => self.muxer.upgrade_inbound(socket, protocol).await,
         };
         let muxer = muxer.map_err(|_| HandshakeError::NoMuxer)?;
+
         self.traffic.counts.upgraded(&endpoint, security);
         Ok((peer, StreamMuxerBox::new(Counted::new(muxer, self.traffic))))
+    }
+}
+
+/// Agrees on a security protocol. This is the first exchange after the secret is applied, so it is
+/// where different secrets show.
+async fn negotiate_security(
+    deadline: tokio::time::Instant,
+    role: Endpoint,
+    socket: Socket,
+    has_secret: bool,
+    mismatch_explanation: &'static str,
+) -> Result<(&'static str, Negotiated<Socket>), HandshakeError> {
+    let greeting = Arc::new(Mutex::new(Greeting::Nothing));
+    let socket = erased(GreetingCheck::new(socket, Arc::clone(&greeting)));
+    let failure = match within(deadline, negotiate(role, socket, SECURITY)).await {
+        Ok(Ok(agreed)) => return Ok(agreed),
+        Ok(Err(NegotiationError::Failed)) => return Err(HandshakeError::NoSecurity),
+        // A member that abandons a parallel dial, stops or is overloaded also ends up here.
+        Ok(Err(_)) => HandshakeError::Interrupted,
+        Err(too_slow) => too_slow,
+    };
+
+    let is_mismatch = match *greeting.lock() {
+        Greeting::Garbage => true,
+        Greeting::Readable => false,
+        // A Rust listener sends its nonce, but does not respond to a greeting that it cannot read.
+        Greeting::Nothing => has_secret && role == Endpoint::Dialer,
+    };
+    if is_mismatch {
+        Err(HandshakeError::SecretMismatch(mismatch_explanation))
+    } else {
+        Err(failure)
     }
 }
 
@@ -381,6 +411,7 @@ where
             reason: e.to_string(),
         }),
     };
+
     match role {
         Endpoint::Dialer => upgrade.upgrade_outbound(socket, protocol).map(done).boxed(),
         Endpoint::Listener => upgrade.upgrade_inbound(socket, protocol).map(done).boxed(),

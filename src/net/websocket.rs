@@ -38,13 +38,16 @@ impl Certificate {
     pub async fn watch(chain: PathBuf, key: PathBuf, tasks: &Tasks) -> Result<Self, String> {
         let mut seen = read(&chain, &key).await;
         let (current, receiver) = watch::channel(parse(seen.clone()?, &chain, &key)?);
+
         tasks.spawn_until_stopped("certificate", async move {
             loop {
                 tokio::time::sleep(RELOAD_EVERY).await;
                 let files = read(&chain, &key).await;
-                if files == std::mem::replace(&mut seen, files.clone()) {
+                if files == seen {
                     continue;
                 }
+                seen.clone_from(&files);
+
                 match files.and_then(|files| parse(files, &chain, &key)) {
                     Ok(config) => {
                         current.send_replace(config);
@@ -56,6 +59,7 @@ impl Certificate {
                 }
             }
         });
+
         Ok(Self(receiver))
     }
 }
@@ -65,12 +69,10 @@ async fn read(chain: &Path, key: &Path) -> Result<PemFiles, String> {
     let chain_pem = tokio::fs::read(chain)
         .await
         .map_err(|cause| failed(chain, cause))?;
-    Ok([
-        chain_pem,
-        tokio::fs::read(key)
-            .await
-            .map_err(|cause| failed(key, cause))?,
-    ])
+    let key_pem = tokio::fs::read(key)
+        .await
+        .map_err(|cause| failed(key, cause))?;
+    Ok([chain_pem, key_pem])
 }
 
 fn parse([chain_pem, key_pem]: PemFiles, chain: &Path, key: &Path) -> Result<tls::Config, String> {
@@ -81,13 +83,14 @@ fn parse([chain_pem, key_pem]: PemFiles, chain: &Path, key: &Path) -> Result<tls
         .ok()
         .filter(|found: &Vec<_>| !found.is_empty())
         .ok_or_else(|| format!("{chain} is not a certificate chain in PEM format"))?;
+
     // libp2p panics if it cannot tell the format of a key, so that is tried first.
     let der = PrivateKeyDer::from_pem_slice(&key_pem)
         .ok()
-        .map(|key| key.secret_der().to_vec());
-    let der = der.filter(|der| PrivateKeyDer::try_from(der.as_slice()).is_ok());
-    let der =
-        der.ok_or_else(|| format!("{key} is not an unencrypted private key in PEM format"))?;
+        .map(|key| key.secret_der().to_vec())
+        .filter(|der| PrivateKeyDer::try_from(der.as_slice()).is_ok())
+        .ok_or_else(|| format!("{key} is not an unencrypted private key in PEM format"))?;
+
     let certificates = certificates
         .iter()
         .map(|certificate| tls::Certificate::new(certificate.to_vec()));

@@ -136,6 +136,7 @@ impl Worker {
             .traffic
             .counts
             .set_limits(plan.resources.limits(plan.settings.marks));
+
         let transport = transport::build(transport::Args {
             keypair: &plan.keypair,
             secret: plan.secret,
@@ -147,11 +148,13 @@ impl Worker {
             options: &plan.settings.options,
         })?;
         let behaviour = Behaviour::new(&plan, relay_client, Arc::clone(&shared.streams))?;
+
         // With libp2p's own executor, a panic in a connection task closes only that connection.
         let swarm_config = swarm::Config::with_tokio_executor()
             .with_idle_connection_timeout(IDLE_TIMEOUT)
             .with_max_negotiating_inbound_streams(MAX_NEGOTIATING);
         let direct_delivery = direct_delivery::DirectDelivery::new(local_peer);
+
         Ok(Self {
             swarm: Swarm::new(transport, behaviour, local_peer, swarm_config),
             commands,
@@ -183,18 +186,24 @@ impl Worker {
         let mut maintenance = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
         self.bootstrap(FIRST_PEERS, None);
         self.dial_addrs_without_id();
+
         let mut silence = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             let overdue_at = self.direct_delivery.deadline();
             if let Some(at) = overdue_at.filter(|at| *at != silence.deadline()) {
                 silence.as_mut().reset(at);
             }
+
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
                 Some(cmd) = self.commands.recv() => self.on_cmd(cmd),
                 event = self.swarm.select_next_some() => self.on_swarm_event(event),
-                Some(dead) = self.probes.next() => dead.into_iter().for_each(|id| self.on_dead(id)),
+                Some(probed) = self.probes.next() => {
+                    if let Some(dead) = probed {
+                        self.on_dead(dead);
+                    }
+                }
                 () = &mut silence, if overdue_at.is_some() => self.on_silent_subscriber(),
                 _ = maintenance.tick() => self.on_maintenance_tick(),
             }
@@ -219,9 +228,9 @@ impl Worker {
             } => self.on_disconnect(peer, addr.as_ref(), respond_to),
             Cmd::Ban { peer } => self.on_ban(peer),
             Cmd::Reserve { peers } => {
-                peers
-                    .iter()
-                    .for_each(|peer| self.swarm.behaviour_mut().limits.bypass_peer_id(peer));
+                for peer in &peers {
+                    self.swarm.behaviour_mut().limits.bypass_peer_id(peer);
+                }
             }
             Cmd::Reachability(verdict) => self.on_verdict(verdict),
             Cmd::FindProviders { key, found } => self.on_find_providers(&key, found),
@@ -241,44 +250,9 @@ impl Worker {
 
     fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
-            SwarmEvent::Behaviour(BehaviourEvent::Gossip(event)) => self.on_gossip(event),
-            SwarmEvent::Behaviour(BehaviourEvent::Identify(identify::Event::Received {
-                connection_id,
-                peer_id,
-                info,
-            })) => self.on_identified(connection_id, peer_id, info),
-            SwarmEvent::Behaviour(BehaviourEvent::Identify(identify::Event::Sent { .. })) => {
-                self.shared.traffic.counts.identified(true);
-            }
-            SwarmEvent::Behaviour(BehaviourEvent::Wan(event)) => {
-                self.on_dht_event(Scope::Wan, event)
-            }
-            SwarmEvent::Behaviour(BehaviourEvent::Lan(event)) => {
-                self.on_dht_event(Scope::Lan, event)
-            }
-            SwarmEvent::Behaviour(BehaviourEvent::Autonat(event)) => self.on_autonat(event),
-            SwarmEvent::Behaviour(BehaviourEvent::Upnp(event)) => self.on_upnp(event),
-            SwarmEvent::Behaviour(BehaviourEvent::Relay(event)) => {
-                self.reach.on_relay_service(&event)
-            }
-            SwarmEvent::Behaviour(BehaviourEvent::RelayClient(event)) => {
-                self.on_relay_client(event)
-            }
-            SwarmEvent::Behaviour(BehaviourEvent::Dcutr(event)) => self.on_hole_punched(event),
+            SwarmEvent::Behaviour(event) => self.on_behaviour_event(event),
             SwarmEvent::ExternalAddrConfirmed { address } => self.on_confirmed(&address),
             SwarmEvent::ExternalAddrExpired { address } => self.on_unconfirmed(&address),
-            SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event {
-                connection,
-                result: Ok(latency),
-                ..
-            })) => {
-                self.shared.contacts.record_latency(connection, latency);
-            }
-            SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event {
-                connection,
-                result: Err(ping::Failure::Timeout),
-                ..
-            })) => self.on_dead(connection),
             SwarmEvent::ConnectionEstablished {
                 peer_id,
                 connection_id,
@@ -300,6 +274,7 @@ impl Worker {
                     .connected(endpoint.is_dialer(), -1);
                 self.unidentified.remove(&connection_id);
                 debug!(target: "swarm2", peer = %peer_id, ?cause, "connection closed");
+
                 self.on_closed(peer_id, connection_id, num_established == 0);
                 if num_established > 0 {
                     self.resubscribe(peer_id, connection_id, &endpoint);
@@ -313,7 +288,11 @@ impl Worker {
                 error,
                 ..
             } => {
-                debug!(target: "swarm2", from = %send_back_addr, "incoming connection failed: {error}");
+                debug!(
+                    target: "swarm2",
+                    from = %send_back_addr,
+                    "incoming connection failed: {error}"
+                );
             }
             SwarmEvent::NewListenAddr { address, .. } => {
                 // A relayed address is announced only once the relay has confirmed it.
@@ -340,39 +319,69 @@ impl Worker {
         }
     }
 
+    fn on_behaviour_event(&mut self, event: BehaviourEvent) {
+        match event {
+            BehaviourEvent::Gossip(event) => self.on_gossip(event),
+            BehaviourEvent::Identify(identify::Event::Received {
+                connection_id,
+                peer_id,
+                info,
+            }) => self.on_identified(connection_id, peer_id, info),
+            BehaviourEvent::Identify(identify::Event::Sent { .. }) => {
+                self.shared.traffic.counts.identified(true);
+            }
+            BehaviourEvent::Wan(event) => self.on_dht_event(Scope::Wan, event),
+            BehaviourEvent::Lan(event) => self.on_dht_event(Scope::Lan, event),
+            BehaviourEvent::Autonat(event) => self.on_autonat(event),
+            BehaviourEvent::Upnp(event) => self.on_upnp(event),
+            BehaviourEvent::Relay(event) => self.reach.on_relay_service(&event),
+            BehaviourEvent::RelayClient(event) => self.on_relay_client(event),
+            BehaviourEvent::Dcutr(event) => self.on_hole_punched(event),
+            BehaviourEvent::Ping(event) => match event.result {
+                Ok(latency) => self
+                    .shared
+                    .contacts
+                    .record_latency(event.connection, latency),
+                Err(ping::Failure::Timeout) => self.on_dead(event.connection),
+                Err(_) => {}
+            },
+            _ => {}
+        }
+    }
+
     fn on_connected(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
         let now = Instant::now();
         let addr = endpoint.get_remote_address();
+        let is_dialer = endpoint.is_dialer();
         debug!(target: "swarm2", %peer, %addr, "connected");
+
         self.connections.opened(connection, peer, now);
         self.reach.opened(connection, endpoint);
         self.probe_older_connections(peer, addr);
-        self.seen.insert(
-            connection,
-            Remote::new(peer, addr.clone(), endpoint.is_dialer()),
-        );
-        self.shared
-            .traffic
-            .counts
-            .connected(endpoint.is_dialer(), 1);
-        self.unidentified.insert(connection, endpoint.is_dialer());
+        self.seen
+            .insert(connection, Remote::new(peer, addr.clone(), is_dialer));
+        self.shared.traffic.counts.connected(is_dialer, 1);
+        self.unidentified.insert(connection, is_dialer);
         if self.has_contacts {
             self.shared
                 .contacts
-                .opened(connection, peer, addr, endpoint.is_dialer());
+                .opened(connection, peer, addr, is_dialer);
         }
+
         {
             let mut store = self.shared.peerstore();
-            if endpoint.is_dialer() {
+            if is_dialer {
                 let addr = addrs::split_peer(addr).map_or_else(|| addr.clone(), |(_, addr)| addr);
                 store.add(peer, addr, Some(RECENT_TTL), now);
             }
             store.set_connected(&peer, true, now);
         }
+
         if self.shared.connected.write().insert(peer) {
             self.shared.streams.emit(PeerEvent::Connected(peer));
         }
         self.end_dial(&peer, Ok(()));
+
         if self.banned.get(&peer).is_some_and(|until| now < *until) {
             self.swarm.close_connection(connection);
         }
@@ -389,6 +398,7 @@ impl Worker {
         if self.banned.len() < MAX_BANNED {
             self.banned.insert(peer, now + BAN_DURATION);
         }
+
         // An error only means that the peer is not connected.
         let _ = self.swarm.disconnect_peer_id(peer);
     }
@@ -401,12 +411,14 @@ impl Worker {
         if !was_last {
             return;
         }
+
         self.shared
             .peerstore()
             .set_connected(&peer, false, Instant::now());
         self.shared.protected.lock().remove(&peer);
         self.shared.connected.write().remove(&peer);
         self.shared.streams.emit(PeerEvent::Disconnected(peer));
+
         self.remove_relay(&peer);
         self.direct_delivery.on_left(&peer);
         for subscription in self.subscriptions.values_mut() {
@@ -423,6 +435,7 @@ impl Worker {
                 .counts
                 .key(is_dialer, info.public_key.key_type());
         }
+
         let Some(Remote {
             addr: seen,
             is_dialled,
@@ -432,40 +445,59 @@ impl Worker {
             return;
         };
         let now = Instant::now();
-        // On the public network, only AutoNAT may confirm an address.
-        if self.has_contacts && addrs::is_direct(&seen) {
-            self.shared
-                .contacts
-                .record_observed(connection, &info.observed_addr);
-        } else if !self.has_contacts
-            && !addrs::is_relayed(&seen)
-            && self.shared.streams.has_trusted_quota(&peer)
-        {
+
+        if self.has_contacts {
+            // On the public network, only AutoNAT may confirm an address.
+            if addrs::is_direct(&seen) {
+                self.shared
+                    .contacts
+                    .record_observed(connection, &info.observed_addr);
+            }
+        } else if !addrs::is_relayed(&seen) && self.shared.streams.has_trusted_quota(&peer) {
             self.on_observed(&info.observed_addr, is_dialled, now);
         }
         self.shared.contacts.identified(peer, &info);
-        if !self.has_contacts && is_dialled && !info.agent_version.starts_with(RUST_AGENT) {
+
+        let is_go_cluster_peer = !self.has_contacts && !info.agent_version.starts_with(RUST_AGENT);
+        if is_go_cluster_peer && is_dialled {
             self.redial_after_start(connection, &info.protocols);
         }
         if info.protocols.contains(&GOSSIP_PROTOCOL) {
             self.update_gossip_support(peer, |remote| remote.announces_gossip = true);
         }
+
+        self.learn_addrs(peer, &info, &seen, is_dialled, now);
+    }
+
+    /// Gives the addresses of an identified peer to the DHTs, the list of relays and the peerstore.
+    /// `seen` is the remote address of its connection, which counts too if this peer has dialled
+    /// it.
+    fn learn_addrs(
+        &mut self,
+        peer: PeerId,
+        info: &identify::Info,
+        seen: &Multiaddr,
+        is_dialled: bool,
+        now: Instant,
+    ) {
         let claimed: Vec<Multiaddr> = info
             .listen_addrs
             .iter()
             .filter_map(|addr| addrs::claimed_by(&peer, addr))
             .collect();
-        self.on_routable(peer, &info.protocols, &claimed, &seen);
+        self.on_routable(peer, &info.protocols, &claimed, seen);
+
         let plausible: Vec<Multiaddr> = claimed
             .into_iter()
-            .filter(|addr| addrs::is_plausible(addr, &seen))
+            .filter(|addr| addrs::is_plausible(addr, seen))
             .collect();
         self.track_relay(peer, &info.protocols, &plausible);
+
         let mut store = self.shared.peerstore();
-        let dialled = is_dialled
-            .then(|| addrs::claimed_by(&peer, &seen))
-            .flatten();
-        for addr in plausible.into_iter().chain(dialled) {
+        for addr in plausible {
+            store.add(peer, addr, Some(RECENT_TTL), now);
+        }
+        if is_dialled && let Some(addr) = addrs::claimed_by(&peer, seen) {
             store.add(peer, addr, Some(RECENT_TTL), now);
         }
         store.set_connected(&peer, self.swarm.is_connected(&peer), now);

@@ -45,29 +45,18 @@ pub(super) fn candidates(
         addrs::is_plain_socket(addr) && addrs::is_public(addr) && !addrs::is_relayed(addr)
     };
     let observed: Vec<&Multiaddr> = observed.iter().filter(|addr| is_testable(addr)).collect();
+
     let mut found: Vec<Multiaddr> = announced.to_vec();
     for is_v4 in [true, false] {
-        let is_of_version = |ip: &IpAddr| ip.is_ipv4() == is_v4;
-        let exposed = |own: &&Multiaddr| {
-            addrs::ip(own).is_some_and(|ip| is_of_version(&ip) && !ip.is_loopback())
-        };
-        for ip in most_frequent(
-            observed
-                .iter()
-                .filter_map(|addr| addrs::ip(addr))
-                .filter(is_of_version),
-        ) {
-            found.extend(
-                listening
-                    .iter()
-                    .filter(exposed)
-                    .filter_map(|own| own.replace(0, |_| Some(ip.into()))),
-            );
+        let ips = observed.iter().filter_map(|addr| addrs::ip(addr));
+        for ip in most_frequent(ips.filter(|ip| ip.is_ipv4() == is_v4)) {
+            found.extend(listeners_at(ip, listening));
         }
     }
     if listening.iter().any(|own| !addrs::is_loopback(own)) {
         found.extend(most_frequent(observed.into_iter().cloned()));
     }
+
     let mut candidates = BTreeSet::new();
     for addr in found.into_iter().filter(is_testable) {
         if candidates.len() < MAX_CANDIDATES {
@@ -77,9 +66,22 @@ pub(super) fn candidates(
     candidates
 }
 
+/// Returns the listen addresses of the IP version of `ip`, with `ip` in place of their own address.
+/// Listeners on a loopback address are left out.
+fn listeners_at(ip: IpAddr, listening: &[Multiaddr]) -> impl Iterator<Item = Multiaddr> {
+    let is_exposed = move |own: IpAddr| own.is_ipv4() == ip.is_ipv4() && !own.is_loopback();
+    listening
+        .iter()
+        .filter(move |own| addrs::ip(own).is_some_and(is_exposed))
+        .filter_map(move |own| own.replace(0, |_| Some(ip.into())))
+}
+
 fn most_frequent<T: Ord>(items: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
     let mut counts: BTreeMap<T, usize> = BTreeMap::new();
-    items.for_each(|item| *counts.entry(item).or_default() += 1);
+    for item in items {
+        *counts.entry(item).or_default() += 1;
+    }
+
     let mut counts: Vec<(T, usize)> = counts.into_iter().collect();
     counts.sort_by_key(|(_, n)| Reverse(*n));
     counts.into_iter().take(MAX_OBSERVED).map(|(item, _)| item)
@@ -124,11 +126,15 @@ impl Addresses {
             .any(|addr| !known.contains(&addrs::ip(addr)));
         self.tested
             .retain(|addr, state| candidates.contains(addr) || state.is_reachable(now));
-        for state in self.tested.values_mut().filter(|_| has_moved) {
-            if let Some(at) = state.confirmed_at {
-                state.due_at = state.due_at.min(at + BACKOFF.first());
+
+        if has_moved {
+            for state in self.tested.values_mut() {
+                if let Some(at) = state.confirmed_at {
+                    state.due_at = state.due_at.min(at + BACKOFF.first());
+                }
             }
         }
+
         for addr in candidates {
             if self.tested.len() < 2 * MAX_CANDIDATES {
                 let untested = State {
@@ -165,6 +171,7 @@ impl Addresses {
         let Some(state) = self.tested.get_mut(addr) else {
             return;
         };
+
         if outcome == Outcome::Reached {
             *state = State {
                 confirmed_at: Some(now),
@@ -174,21 +181,16 @@ impl Addresses {
             };
             return;
         }
+
         state.due_at = now + BACKOFF.delay(state.n_attempts);
         state.n_attempts = state.n_attempts.saturating_add(1);
+
         // Servers refuse many tests of an IP address that they do not see the node at. If nobody
         // sees it there any more, the address needs a successful test to stay.
-        let has_left = state.confirmed_at.is_some()
-            && addrs::ip(addr).is_some_and(|ip| {
-                !self.observed.contains(&ip)
-                    && self
-                        .observed
-                        .iter()
-                        .any(|seen| seen.is_ipv4() == ip.is_ipv4())
-            });
-        state.n_failures = state
-            .n_failures
-            .saturating_add(u32::from(outcome == Outcome::Failed || has_left));
+        let has_left = state.confirmed_at.is_some() && is_seen_elsewhere(addr, &self.observed);
+        if outcome == Outcome::Failed || has_left {
+            state.n_failures = state.n_failures.saturating_add(1);
+        }
         if state.n_failures >= MAX_FAILURES {
             state.confirmed_at = None;
         }
@@ -200,6 +202,7 @@ impl Addresses {
             .iter()
             .filter(|(_, state)| state.is_reachable(now));
         let reachable: BTreeSet<Multiaddr> = reachable.map(|(addr, _)| addr.clone()).collect();
+
         // An address for which there is no server, such as one of the other IP version, must not
         // hold up the verdict.
         let is_tried =
@@ -207,11 +210,20 @@ impl Addresses {
         let have_all_failed = self.tested.values().all(is_tried)
             && self.tested.values().any(|state| state.n_failures > 0);
         self.is_private = reachable.is_empty() && (self.is_private || have_all_failed);
+
         Verdict {
             reachable,
             is_private: self.is_private,
         }
     }
+}
+
+/// Whether peers see the node at other IP addresses of the same version, but not at that of `addr`.
+fn is_seen_elsewhere(addr: &Multiaddr, observed: &BTreeSet<IpAddr>) -> bool {
+    let Some(ip) = addrs::ip(addr) else {
+        return false;
+    };
+    !observed.contains(&ip) && observed.iter().any(|seen| seen.is_ipv4() == ip.is_ipv4())
 }
 
 #[cfg(test)]

@@ -44,14 +44,17 @@ pub(super) fn start(network: &Network, tasks: &Tasks) -> Result<(), Error> {
 async fn run(network: Network, client: Client) {
     let mut addresses = Addresses::default();
     let mut reported = Verdict::default();
+
     loop {
         tokio::time::sleep(ROUND_EVERY).await;
+
         let observed = network.shared.contacts.observed();
         addresses.observe(&observed);
         addresses.update(
             candidates(&observed, &network.sockets(), &network.listen_addrs()),
             Instant::now(),
         );
+
         let tests = assign(addresses.due(Instant::now()), &network)
             .into_iter()
             .map(async |(addr, server)| {
@@ -62,15 +65,12 @@ async fn run(network: Network, client: Client) {
         for (addr, outcome) in join_all(tests).await {
             addresses.record(&addr, outcome, Instant::now());
         }
+
         let verdict = addresses.verdict(Instant::now());
         if verdict != reported {
             reported = verdict.clone();
-            if network
-                .commands
-                .send(Cmd::Reachability(verdict))
-                .await
-                .is_err()
-            {
+            let sent = network.commands.send(Cmd::Reachability(verdict)).await;
+            if sent.is_err() {
                 return;
             }
         }
@@ -83,6 +83,7 @@ fn assign(due: Vec<Multiaddr>, network: &Network) -> Vec<(Multiaddr, PeerId)> {
     if due.is_empty() {
         return Vec::new();
     }
+
     let mut servers = network.connections();
     servers.retain(|server| {
         let is_direct = addrs::is_public(&server.addr) && addrs::is_direct(&server.addr);
@@ -92,12 +93,18 @@ fn assign(due: Vec<Multiaddr>, network: &Network) -> Vec<(Multiaddr, PeerId)> {
                 .any(|protocol| network.speaks(&server.peer, protocol))
     });
     servers.shuffle(&mut rand::rng());
+
     let is_v4 = |addr: &Multiaddr| addrs::ip(addr).map(|ip| ip.is_ipv4());
-    let with_server = due.into_iter().filter_map(|addr| {
+    let mut tests = Vec::new();
+    for addr in due {
         let fits = |server: &Multiaddr| is_v4(server).is_none() || is_v4(server) == is_v4(&addr);
-        let peer = servers.iter().find(|server| fits(&server.addr))?.peer;
+        let Some(server) = servers.iter().find(|server| fits(&server.addr)) else {
+            continue;
+        };
+
+        let peer = server.peer;
         servers.retain(|server| server.peer != peer);
-        Some((addr, peer))
-    });
-    with_server.collect()
+        tests.push((addr, peer));
+    }
+    tests
 }

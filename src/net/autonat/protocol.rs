@@ -60,6 +60,7 @@ impl Client {
         let mut streams = network.accept(&[DIAL_BACK], MAX_DIAL_BACKS)?;
         let nonces = Nonces::default();
         let expected = Arc::clone(&nonces);
+
         tasks.spawn_until_stopped("autonat dial-backs", async move {
             let streams = futures::stream::poll_fn(|cx| streams.poll_recv(cx));
             let respond = async |(_, stream)| {
@@ -67,6 +68,7 @@ impl Client {
             };
             streams.for_each_concurrent(MAX_DIAL_BACKS, respond).await;
         });
+
         Ok(Self {
             network: network.clone(),
             nonces,
@@ -90,6 +92,7 @@ impl Client {
     ) -> Outcome {
         let nonce: u64 = rand::random();
         self.nonces.lock().insert(nonce, false);
+
         let exchange = async {
             let opened = self.network.open_connected(server, protocols).await;
             let (mut stream, protocol) = opened.map_err(io::Error::other)?;
@@ -98,16 +101,19 @@ impl Client {
             } else {
                 self.request_v1(&mut stream, addr).await?
             };
+
             // The result is known, whether or not the stream closes in order.
             let _ = stream.close().await;
             io::Result::Ok(outcome)
         };
+
         let outcome = timeout(TEST_TIMEOUT, exchange).await;
         self.nonces.lock().remove(&nonce);
-        outcome
-            .ok()
-            .and_then(Result::ok)
-            .unwrap_or(Outcome::Untested)
+
+        match outcome {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) | Err(_) => Outcome::Untested,
+        }
     }
 
     async fn request(
@@ -116,35 +122,23 @@ impl Client {
         addr: &Multiaddr,
         nonce: u64,
     ) -> io::Result<Outcome> {
-        let request = Some(DialRequest {
-            addrs: vec![addr.to_vec()],
-            nonce,
-        });
-        write(
-            stream,
-            &V2Message {
-                request,
-                ..V2Message::default()
-            },
-        )
-        .await?;
+        let request = V2Message {
+            request: Some(DialRequest {
+                addrs: vec![addr.to_vec()],
+                nonce,
+            }),
+            ..V2Message::default()
+        };
+        write(stream, &request).await?;
+
         let mut message: V2Message = read(stream).await?;
-        if let Some(PaddingRequest {
-            n_bytes: n_bytes @ ..=MAX_PADDING_BYTES,
-        }) = message.padding_request
+        if let Some(PaddingRequest { n_bytes }) = message.padding_request
+            && n_bytes <= MAX_PADDING_BYTES
         {
-            let padding = Some(Padding {
-                data: vec![0; PADDING_PART_BYTES],
-            });
-            let part = V2Message {
-                padding,
-                ..V2Message::default()
-            };
-            for _ in 0..n_bytes.div_ceil(PADDING_PART_BYTES as u64) {
-                write(stream, &part).await?;
-            }
+            write_padding(stream, n_bytes).await?;
             message = read(stream).await?;
         }
+
         // Only the nonce proves that the server has connected.
         let has_nonce = self.nonces.lock().get(&nonce) == Some(&true);
         Ok(match message.response {
@@ -163,28 +157,23 @@ impl Client {
             id: local_peer.to_bytes(),
             addrs: vec![addr.to_vec()],
         });
-        write(
-            stream,
-            &V1Message {
-                kind: Some(0),
-                dial: Some(V1Dial { peer }),
-                response: None,
-            },
-        )
-        .await?;
-        let Some(V1Response {
-            status,
-            addr: dialled,
-        }) = read::<V1Message>(stream).await?.response
-        else {
+        let request = V1Message {
+            kind: Some(0),
+            dial: Some(V1Dial { peer }),
+            response: None,
+        };
+        write(stream, &request).await?;
+
+        let Some(response) = read::<V1Message>(stream).await?.response else {
             return Ok(Outcome::Untested);
         };
+
         // A version 1 server dials the IP address that it observes, whichever one the request
         // names.
-        let dialled = Multiaddr::try_from(dialled)
+        let dialled = Multiaddr::try_from(response.addr)
             .ok()
             .and_then(|addr| addrs::claimed_by(&local_peer, &addr));
-        Ok(match status {
+        Ok(match response.status {
             V1_OK if dialled.as_ref() == Some(addr) => Outcome::Reached,
             V1_OK | DIAL_ERROR => Outcome::Failed,
             _ => Outcome::Untested,
@@ -192,20 +181,32 @@ impl Client {
     }
 }
 
+/// Sends at least `n_bytes` of padding, which a server may demand before it dials.
+async fn write_padding(stream: &mut Stream, n_bytes: u64) -> io::Result<()> {
+    let part = V2Message {
+        padding: Some(Padding {
+            data: vec![0; PADDING_PART_BYTES],
+        }),
+        ..V2Message::default()
+    };
+
+    for _ in 0..n_bytes.div_ceil(PADDING_PART_BYTES as u64) {
+        write(stream, &part).await?;
+    }
+    Ok(())
+}
+
 /// Notes the nonce of a server's dial-back, and acknowledges it if a test expects it.
 async fn dial_back(mut stream: Stream, expected: &Nonces) -> io::Result<()> {
     let DialBack { nonce } = read(&mut stream).await?;
-    let is_expected = expected
-        .lock()
-        .get_mut(&nonce)
-        .map(|has_come| *has_come = true)
-        .is_some();
-    if is_expected {
-        // The acknowledgement has only a status, whose value for success is the default.
-        write(&mut stream, &()).await?;
-        stream.close().await?;
+    match expected.lock().get_mut(&nonce) {
+        Some(has_come) => *has_come = true,
+        None => return Ok(()),
     }
-    Ok(())
+
+    // The acknowledgement has only a status, whose value for success is the default.
+    write(&mut stream, &()).await?;
+    stream.close().await
 }
 
 async fn write(stream: &mut Stream, message: &impl Message) -> io::Result<()> {
@@ -222,6 +223,7 @@ async fn read<M: Message + Default>(stream: &mut Stream) -> io::Result<M> {
     if length[0] >= 0x80 {
         stream.read_exact(&mut length[1..]).await?;
     }
+
     let n_bytes = prost::decode_length_delimiter(length.as_slice()).map_err(io::Error::other)?;
     let mut bytes = vec![0; n_bytes];
     stream.read_exact(&mut bytes).await?;

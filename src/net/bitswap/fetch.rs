@@ -90,6 +90,7 @@ impl Ended {
         if !self.known.insert(hash) {
             return;
         }
+
         self.order.push_back(hash);
         if self.order.len() > MAX_ENDED
             && let Some(oldest) = self.order.pop_front()
@@ -117,6 +118,36 @@ struct WantState {
 impl WantState {
     fn allows(&self, peer: &PeerId) -> bool {
         self.only.as_ref().is_none_or(|only| only.contains(peer))
+    }
+
+    /// Whether a peer that was asked for the block is still delivering those wanted earlier.
+    fn is_queued(&self, peers: &HashMap<PeerId, Peer>, now: Instant) -> bool {
+        self.requests.iter().any(|(peer, ask)| {
+            let awaits_block = ask.want == Want::Block && ask.state == RequestState::Open;
+            awaits_block
+                && peers
+                    .get(peer)
+                    .is_some_and(|known| known.is_busy_before(self.number, now))
+        })
+    }
+
+    /// Marks the requests that have timed out as late, and their peers as silent.
+    fn expire_requests(&mut self, peers: &mut HashMap<PeerId, Peer>, now: Instant) {
+        for (peer, ask) in &mut self.requests {
+            let is_unanswered = match ask.state {
+                RequestState::Open => true,
+                // The peer sent HAVE, but has not delivered the requested block.
+                RequestState::Have => ask.want == Want::Block,
+                RequestState::Late | RequestState::DontHave(_) => false,
+            };
+
+            if is_unanswered && now >= ask.at + REQUEST_TIMEOUT {
+                ask.state = RequestState::Late;
+                if let Some(known) = peers.get_mut(peer) {
+                    known.is_silent = true;
+                }
+            }
+        }
     }
 }
 
@@ -155,6 +186,14 @@ struct Peer {
 }
 
 impl Peer {
+    /// Frees the slot of the request `ask` for a block.
+    fn remove_request(&mut self, cid: &Cid, ask: Request) {
+        self.requests.remove(cid);
+        if let RequestState::DontHave(place) = ask.state {
+            self.denied.remove(&place);
+        }
+    }
+
     /// Whether the peer is still delivering the blocks that were wanted before the want with this
     /// number.
     fn is_busy_before(&self, number: u64, now: Instant) -> bool {
@@ -188,6 +227,7 @@ impl Wants {
             self.limit(&cid, only, now, out);
             return;
         }
+
         let wanted = WantState {
             only,
             likely: likely.iter().take(MAX_LIKELY).copied().collect(),
@@ -198,6 +238,7 @@ impl Wants {
             check_at: now + HEAD_START,
             rebroadcast_at: now + REBROADCAST_EVERY,
         };
+
         self.n_wants += 1;
         self.timers.insert((wanted.check_at, cid));
         self.wants.insert(cid, wanted);
@@ -215,8 +256,10 @@ impl Wants {
         let Some(wanted) = self.wants.get_mut(cid).filter(|wanted| wanted.only != only) else {
             return;
         };
+
         wanted.only = only;
         wanted.is_missing = false;
+
         let excluded: BTreeSet<PeerId> = wanted
             .requests
             .keys()
@@ -228,15 +271,13 @@ impl Wants {
             else {
                 continue;
             };
-            known.requests.remove(cid);
-            if let RequestState::DontHave(place) = ask.state {
-                known.denied.remove(&place);
-            }
+            known.remove_request(cid, ask);
             out.push(Effect::Cancel {
                 peer: *peer,
                 cid: *cid,
             });
         }
+
         if wanted.is_broadcast {
             self.broadcast(cid, now, out);
         }
@@ -262,11 +303,13 @@ impl Wants {
         let Some(wanted) = self.wants.get(cid) else {
             return false;
         };
+
         self.last_sender = Some(peer);
         if let Some(known) = self.peers.get_mut(&peer) {
             known.is_silent = false;
             known.last_delivery = Some((now, wanted.number));
         }
+
         self.end(cid, Some(peer), now, out);
         true
     }
@@ -289,6 +332,7 @@ impl Wants {
         let Some(known) = self.peers.get_mut(&peer) else {
             return;
         };
+
         known.is_silent = false;
         if let RequestState::DontHave(number) = ask.state {
             known.denied.remove(&number);
@@ -300,6 +344,7 @@ impl Wants {
             known.denied.insert(known.n_denied, *cid);
             known.n_denied += 1;
         }
+
         self.advance_want(cid, now, out);
         if !has {
             self.drain_backlog(peer, now, out);
@@ -318,12 +363,16 @@ impl Wants {
         let Some(wanted) = self.wants.get_mut(cid) else {
             return;
         };
+
         let is_denied = |ask: &Request| matches!(ask.state, RequestState::DontHave(_));
-        let n_allowed = wanted.only.as_ref().map_or(self.peers.len(), |only| {
-            only.iter()
+        let n_allowed = match &wanted.only {
+            Some(only) => only
+                .iter()
                 .filter(|peer| self.peers.contains_key(peer))
-                .count()
-        });
+                .count(),
+            None => self.peers.len(),
+        };
+
         let is_missing =
             wanted.requests.len() >= n_allowed && wanted.requests.values().all(is_denied);
         if is_missing && !wanted.is_missing {
@@ -337,6 +386,7 @@ impl Wants {
         if self.peers.contains_key(&peer) {
             return;
         }
+
         self.peers.insert(peer, Peer::default());
         let mut waiting: Vec<(u64, Cid)> = self
             .wants
@@ -345,6 +395,7 @@ impl Wants {
             .map(|(cid, wanted)| (wanted.number, *cid))
             .collect();
         waiting.sort_unstable_by_key(|(number, _)| *number);
+
         for (_, cid) in waiting {
             self.ask(peer, &cid, now, out);
         }
@@ -355,9 +406,11 @@ impl Wants {
         let Some(removed) = self.peers.remove(peer) else {
             return;
         };
+
         if self.last_sender == Some(*peer) {
             self.last_sender = None;
         }
+
         for cid in removed.requests {
             if let Some(wanted) = self.wants.get_mut(&cid) {
                 wanted.requests.remove(peer);
@@ -377,30 +430,12 @@ impl Wants {
             };
             wanted.check_at = now + FAILOVER_TIMEOUT;
             self.timers.insert((wanted.check_at, cid));
-            let is_queued = |(peer, ask): (&PeerId, &Request)| {
-                (ask.want, ask.state) == (Want::Block, RequestState::Open)
-                    && self
-                        .peers
-                        .get(peer)
-                        .is_some_and(|known| known.is_busy_before(wanted.number, now))
-            };
-            if wanted.requests.iter().any(is_queued) {
+
+            if wanted.is_queued(&self.peers, now) {
                 continue;
             }
-            for (peer, ask) in &mut wanted.requests {
-                let is_unanswered = match ask.state {
-                    RequestState::Open => true,
-                    // The peer sent HAVE, but has not delivered the requested block.
-                    RequestState::Have => ask.want == Want::Block,
-                    RequestState::Late | RequestState::DontHave(_) => false,
-                };
-                if is_unanswered && now >= ask.at + REQUEST_TIMEOUT {
-                    ask.state = RequestState::Late;
-                    if let Some(known) = self.peers.get_mut(peer) {
-                        known.is_silent = true;
-                    }
-                }
-            }
+            wanted.expire_requests(&mut self.peers, now);
+
             if !wanted.is_broadcast {
                 self.broadcast(&cid, now, out);
             } else if now >= wanted.rebroadcast_at {
@@ -419,22 +454,21 @@ impl Wants {
         let Some(wanted) = self.wants.get(cid) else {
             return;
         };
-        let answers = |peer: &&PeerId| {
+
+        let can_ask = |peer: &&PeerId| {
             wanted.allows(peer)
                 && !wanted.requests.contains_key(*peer)
                 && self.peers.get(*peer).is_some_and(|known| !known.is_silent)
         };
-        let last_sender = self
-            .last_sender
-            .iter()
-            .filter(|_| wanted.requests.is_empty());
-        match wanted
-            .likely
-            .iter()
-            .chain(last_sender)
-            .find(answers)
-            .copied()
-        {
+        // The sender of the last block is only worth the first request.
+        let last_sender = if wanted.requests.is_empty() {
+            self.last_sender.as_ref()
+        } else {
+            None
+        };
+        let preferred = wanted.likely.iter().chain(last_sender).find(can_ask);
+
+        match preferred.copied() {
             Some(peer) => self.ask_for(peer, cid, Want::Block, now, out),
             None => self.broadcast(cid, now, out),
         }
@@ -445,6 +479,7 @@ impl Wants {
         let Some(wanted) = self.wants.get_mut(cid) else {
             return;
         };
+
         // If no peer is connected, the first peer that connects is asked for the block.
         wanted.is_broadcast = !self.peers.is_empty();
         let mut others: Vec<PeerId> = self
@@ -454,6 +489,7 @@ impl Wants {
             .copied()
             .collect();
         others.sort_unstable();
+
         for peer in others {
             self.ask(peer, cid, now, out);
         }
@@ -483,6 +519,7 @@ impl Wants {
         let Some(wanted) = self.wants.get(cid) else {
             return;
         };
+
         let is_first = wanted.requests.is_empty() && !wanted.is_broadcast;
         let want = if is_first || wanted.likely.contains(&peer) {
             Want::Block
@@ -507,6 +544,7 @@ impl Wants {
         let Some(number) = allowed.map(|wanted| wanted.number) else {
             return;
         };
+
         if !known.requests.contains(cid) && known.requests.len() >= MAX_REQUESTS_PER_PEER {
             let Some((_, other)) = known.denied.pop_first() else {
                 known.backlog.insert(number, *cid);
@@ -520,22 +558,24 @@ impl Wants {
             }
             out.push(Effect::Cancel { peer, cid: other });
         }
+
         known.requests.insert(*cid);
         let Some(wanted) = self.wants.get_mut(cid) else {
             return;
         };
+
         let ask = Request {
             want,
             state: RequestState::Open,
             at: now,
         };
-        if let Some(Request {
-            state: RequestState::DontHave(place),
-            ..
-        }) = wanted.requests.insert(peer, ask)
+        let replaced = wanted.requests.insert(peer, ask);
+        if let Some(replaced) = replaced
+            && let RequestState::DontHave(place) = replaced.state
         {
             known.denied.remove(&place);
         }
+
         // Older wants get higher priorities, counting down from `i32::MAX` as in the Go
         // implementation.
         let priority = i32::MAX - i32::try_from(number % (1 << 30)).unwrap_or(0);
@@ -553,12 +593,14 @@ impl Wants {
         let Some(wanted) = self.wants.get(cid) else {
             return;
         };
+
         let has = |ask: &Request| ask.want == Want::Have && ask.state == RequestState::Have;
         let next = wanted
             .requests
             .iter()
             .filter(|(_, ask)| has(ask))
             .min_by_key(|(peer, ask)| (ask.at, **peer));
+
         let timeout = if next.is_some() {
             FAILOVER_TIMEOUT
         } else {
@@ -571,6 +613,7 @@ impl Wants {
         if wanted.requests.values().any(is_running) {
             return;
         }
+
         if let Some((peer, _)) = next {
             self.ask_for(*peer, cid, Want::Block, now, out);
         } else if !wanted.is_broadcast {
@@ -592,30 +635,24 @@ impl Wants {
         let Some(wanted) = self.wants.remove(cid) else {
             return;
         };
+
         self.ended.add(cid);
         self.timers.remove(&(wanted.check_at, *cid));
+
         let mut requests: Vec<(PeerId, Request)> = wanted.requests.into_iter().collect();
         requests.sort_unstable_by_key(|(peer, _)| *peer);
-        for (peer, ask) in &requests {
-            let Some(known) = self.peers.get_mut(peer) else {
+        for &(peer, ask) in &requests {
+            let Some(known) = self.peers.get_mut(&peer) else {
                 continue;
             };
-            known.requests.remove(cid);
-            if let RequestState::DontHave(place) = ask.state {
-                known.denied.remove(&place);
-            }
-            out.push(if last_sender == Some(*peer) {
-                Effect::Forget {
-                    peer: *peer,
-                    cid: *cid,
-                }
+            known.remove_request(cid, ask);
+            if last_sender == Some(peer) {
+                out.push(Effect::Forget { peer, cid: *cid });
             } else {
-                Effect::Cancel {
-                    peer: *peer,
-                    cid: *cid,
-                }
-            });
+                out.push(Effect::Cancel { peer, cid: *cid });
+            }
         }
+
         for known in self.peers.values_mut() {
             known.backlog.remove(&wanted.number);
         }

@@ -68,6 +68,7 @@ impl Allowance {
         if n_bytes <= SMALL_MESSAGE_BYTES {
             return Ok(Budget { _permit: None });
         }
+
         let permit = self
             .admission
             .admit(self.peer, self.is_trusted, n_bytes)
@@ -102,6 +103,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let Some(first) = self.byte().await? else {
             return Ok(None);
         };
+
         let _transfer = self.activity.begin();
         let read = tokio::time::timeout(self.timeout, self.rest(first)).await;
         read.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
@@ -120,11 +122,13 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let mut length = 0;
         let mut byte = first;
         let mut shift = 0;
+
         loop {
             length |= usize::from(byte & 0x7f) << shift;
             if byte < 0x80 {
                 break;
             }
+
             shift += 7;
             // A varint of more than four bytes always exceeds the message size limit.
             if shift > 21 {
@@ -133,6 +137,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             }
             byte = self.byte().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         }
+
         if length > MAX_MESSAGE_BYTES {
             let reason = format!("a message of more than {MAX_MESSAGE_BYTES} bytes");
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));

@@ -198,6 +198,7 @@ impl Drop for FetchGuard<'_> {
         if self.is_done {
             return;
         }
+
         // Close the result channel first, because the bitswap event loop treats an open channel as
         // a caller that still waits for the block.
         self.block.close();
@@ -213,6 +214,7 @@ impl Bitswap {
         if let Some(blocks) = rules.blocks {
             server.serve(blocks);
         }
+
         let bitswap = Self {
             digest: rules.digest,
             bans_unsolicited: rules.bans_unsolicited,
@@ -292,6 +294,7 @@ impl Network {
             });
         }
         self.check_verifiable(&cid)?;
+
         let bitswap = &self.shared.bitswap;
         let (respond_to, block) = oneshot::channel();
         let event = Event::Fetch {
@@ -303,11 +306,13 @@ impl Network {
                 only,
             },
         };
+
         bitswap
             .events
             .send(event)
             .await
             .map_err(|_| Error::Stopped)?;
+
         let mut waiting = FetchGuard {
             cancelled: &bitswap.cancelled,
             cid,
@@ -335,6 +340,7 @@ fn compute_cid(digest: Digest, prefix: &[u8], data: &[u8]) -> Option<Cid> {
     if !rest.is_empty() || usize::from(size) < MIN_DIGEST_BYTES || code == IDENTITY {
         return None;
     }
+
     Cid::new(version.try_into().ok()?, codec, digest(code, size, data)?).ok()
 }
 

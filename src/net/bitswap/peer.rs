@@ -74,6 +74,7 @@ impl Server {
             error!(target: "bitswap", "blocks are served already");
             return;
         }
+
         for ledger in self.ledgers().values() {
             ledger.wantlist().requeue_idle();
             ledger.wake.notify_one();
@@ -114,15 +115,18 @@ impl Server {
             });
             (Arc::clone(ledger), is_new)
         };
+
         if is_new {
             tasks.spawn(
                 "bitswap answers",
                 respond(Arc::clone(self), Arc::clone(&ledger), peer, network.clone()),
             );
         }
+
         if ledger.wantlist().apply(message) {
             ledger.wake.notify_one();
         }
+
         // The peer may have disconnected after sending its wantlist. Its disconnect may already
         // have been handled, so remove the newly created state here.
         if is_new && !network.shared.streams.is_connected(&peer) {
@@ -151,54 +155,65 @@ impl Server {
 }
 
 async fn respond(server: Arc<Server>, ledger: Arc<Ledger>, peer: PeerId, network: Network) {
-    let stop = ledger.stop.clone();
     let responses = async {
         let mut stream = None;
         loop {
             let items = ledger.wantlist().take(MAX_LOOK_UPS);
             if items.is_empty() {
-                if tokio::time::timeout(IDLE_TIMEOUT, ledger.wake.notified())
-                    .await
-                    .is_err()
-                {
-                    // Close the idle stream gracefully, because dropping an open stream resets it.
-                    close(stream.take()).await;
-                    ledger.wake.notified().await;
-                }
+                wait_for_wants(&ledger, &mut stream).await;
                 continue;
             }
+
             let responses = look_up(&server, &ledger, peer, items).await;
-            if responses.is_empty() {
-                continue;
-            }
-            let activity = network.shared.streams.activity(&peer);
-            let has_blocks = responses
-                .iter()
-                .any(|(_, response)| matches!(response, Response::Block(_)));
-            let _transfer = has_blocks.then(|| activity.begin());
-            match send(&network, peer, &mut stream, &responses).await {
-                Ok(()) => {
-                    let blocks = responses.iter().filter_map(|(_, response)| match response {
-                        Response::Block(block) => Some(block.len()),
-                        Response::Have | Response::DontHave => None,
-                    });
-                    let (n_blocks, n_bytes) =
-                        blocks.fold((0, 0), |(n, bytes), len| (n + 1, bytes + len));
-                    network.shared.bitswap.counters.sent(n_blocks, n_bytes);
-                    if has_blocks {
-                        activity.record_block(Instant::now());
-                    }
-                }
-                Err(e) => {
-                    debug!(target: "bitswap", %peer, "cannot answer: {e}");
-                    stream = None;
-                }
+            if !responses.is_empty() {
+                deliver(&network, peer, &mut stream, &responses).await;
             }
         }
     };
+
     tokio::select! {
-        () = stop.cancelled() => {}
-        () = responses => {}
+    () = ledger.stop.cancelled() => {}
+    () = responses => {}
+    }
+}
+
+/// Waits until a want is queued, and closes the stream if that takes long.
+async fn wait_for_wants(ledger: &Ledger, stream: &mut Option<(Stream, &'static str)>) {
+    let woken = tokio::time::timeout(IDLE_TIMEOUT, ledger.wake.notified()).await;
+    if woken.is_err() {
+        // Close the idle stream gracefully, because dropping an open stream resets it.
+        close(stream.take()).await;
+        ledger.wake.notified().await;
+    }
+}
+
+/// Sends responses and counts their blocks. If that fails, they are lost and the stream is dropped.
+async fn deliver(
+    network: &Network,
+    peer: PeerId,
+    stream: &mut Option<(Stream, &'static str)>,
+    responses: &[(Cid, Response)],
+) {
+    let mut n_blocks = 0;
+    let mut n_bytes = 0;
+    for (_, response) in responses {
+        if let Response::Block(block) = response {
+            n_blocks += 1;
+            n_bytes += block.len();
+        }
+    }
+
+    let activity = network.shared.streams.activity(&peer);
+    let _transfer = (n_blocks > 0).then(|| activity.begin());
+    if let Err(e) = send(network, peer, stream, responses).await {
+        debug!(target: "bitswap", %peer, "cannot answer: {e}");
+        *stream = None;
+        return;
+    }
+
+    network.shared.bitswap.counters.sent(n_blocks, n_bytes);
+    if n_blocks > 0 {
+        activity.record_block(Instant::now());
     }
 }
 
@@ -216,26 +231,22 @@ async fn look_up(
     items: Vec<Item>,
 ) -> Vec<(Cid, Response)> {
     let found = match server.blocks.get().cloned() {
-        None => items
-            .iter()
-            .map(|item| (*item, Response::DontHave))
-            .collect(),
+        None => dont_have(&items),
         Some(blocks) => {
             let looked_up = items.clone();
             let found =
                 tokio::task::spawn_blocking(move || read(&*blocks, &peer, &looked_up)).await;
             found.unwrap_or_else(|e| {
                 error!(target: "bitswap", "cannot look up blocks: {e}");
-                items
-                    .iter()
-                    .map(|item| (*item, Response::DontHave))
-                    .collect()
+                dont_have(&items)
             })
         }
     };
+
     let mut responses = Vec::new();
     let mut wantlist = ledger.wantlist();
     wantlist.put_back(&items[found.len()..]);
+
     for (item, response) in found {
         let outcome = match response {
             Response::Block(_) => Outcome::Sent,
@@ -250,6 +261,13 @@ async fn look_up(
     responses
 }
 
+fn dont_have(items: &[Item]) -> Vec<(Item, Response)> {
+    items
+        .iter()
+        .map(|item| (*item, Response::DontHave))
+        .collect()
+}
+
 /// Reads the wanted blocks in order, and stops when one response message is full. Performs blocking
 /// I/O.
 fn read(blocks: &dyn Blocks, peer: &PeerId, items: &[Item]) -> Vec<(Item, Response)> {
@@ -259,43 +277,47 @@ fn read(blocks: &dyn Blocks, peer: &PeerId, items: &[Item]) -> Vec<(Item, Respon
         if n_bytes >= TARGET_MESSAGE_BYTES {
             break;
         }
-        if blocks.is_withheld(&item.cid, peer) {
-            responses.push((*item, Response::DontHave));
-            continue;
-        }
-        let wants_block = match item.want {
-            Want::Block => true,
-            Want::Have => match blocks.size(&item.cid) {
-                None => {
-                    responses.push((*item, Response::DontHave));
-                    continue;
-                }
-                Some(size) => size <= MAX_REPLACED_BYTES,
-            },
-        };
-        let response = if wants_block {
-            match blocks.block(&item.cid) {
-                None => Response::DontHave,
-                Some(block) if block.len() > max_block_bytes(&item.cid) => {
-                    warn!(target: "bitswap", cid = %item.cid, n_bytes = block.len(), "block too large to be sent");
-                    Response::DontHave
-                }
-                Some(block)
-                    if !responses.is_empty() && n_bytes + block.len() > MAX_SHARED_BYTES =>
-                {
-                    break;
-                }
-                Some(block) => {
-                    n_bytes += block.len();
-                    Response::Block(block)
-                }
+
+        let response = response_to(blocks, peer, item);
+        if let Response::Block(block) = &response {
+            if !responses.is_empty() && n_bytes + block.len() > MAX_SHARED_BYTES {
+                break;
             }
-        } else {
-            Response::Have
-        };
+            n_bytes += block.len();
+        }
         responses.push((*item, response));
     }
     responses
+}
+
+/// Looks up one want of `peer`. Performs blocking I/O.
+fn response_to(blocks: &dyn Blocks, peer: &PeerId, item: &Item) -> Response {
+    if blocks.is_withheld(&item.cid, peer) {
+        return Response::DontHave;
+    }
+
+    if item.want == Want::Have {
+        let Some(size) = blocks.size(&item.cid) else {
+            return Response::DontHave;
+        };
+        if size > MAX_REPLACED_BYTES {
+            return Response::Have;
+        }
+    }
+
+    let Some(block) = blocks.block(&item.cid) else {
+        return Response::DontHave;
+    };
+    if block.len() > max_block_bytes(&item.cid) {
+        warn!(
+            target: "bitswap",
+            cid = %item.cid,
+            n_bytes = block.len(),
+            "block too large to be sent"
+        );
+        return Response::DontHave;
+    }
+    Response::Block(block)
 }
 
 /// Sends responses on the existing stream. Opens a new stream if there is none or the write fails.
@@ -309,6 +331,7 @@ async fn send(
         peer,
         reason: e.to_string(),
     };
+
     if let Some((open, protocol)) = stream
         && frames::write(open, &encode(protocol, responses))
             .await
@@ -316,6 +339,7 @@ async fn send(
     {
         return Ok(());
     }
+
     let (open, protocol) = stream.insert(network.open_connected(peer, &PROTOCOLS).await?);
     frames::write(open, &encode(protocol, responses))
         .await
@@ -359,6 +383,29 @@ struct OutboxState {
     sent: HashSet<Cid>,
 }
 
+impl OutboxState {
+    /// Returns the pending changes, or all wants for a new stream, and records them as sent.
+    fn take_changes(&mut self, is_new_stream: bool) -> Vec<(Cid, Option<(Want, i32)>)> {
+        let pending = std::mem::take(&mut self.pending);
+        if is_new_stream {
+            self.sent = self.all.keys().copied().collect();
+            return self
+                .all
+                .iter()
+                .map(|(cid, line)| (*cid, Some(*line)))
+                .collect();
+        }
+
+        for (cid, line) in &pending {
+            match line {
+                Some(_) => self.sent.insert(*cid),
+                None => self.sent.remove(cid),
+            };
+        }
+        pending.into_iter().collect()
+    }
+}
+
 impl Outbox {
     pub(super) fn ask(&self, cid: Cid, want: Want, priority: i32) {
         let mut lines = self.lines();
@@ -394,40 +441,27 @@ impl Outbox {
 
     /// Builds the next wantlist message, or returns `None` if there is nothing to send.
     fn message(&self, protocol: &str, is_new_stream: bool) -> Option<Vec<u8>> {
-        let mut lines: Vec<(Cid, Option<(Want, i32)>)> = {
-            let mut lines = self.lines();
-            let OutboxState { pending, all, sent } = &mut *lines;
-            let pending = std::mem::take(pending);
-            if is_new_stream {
-                *sent = all.keys().copied().collect();
-                all.iter().map(|(cid, line)| (*cid, Some(*line))).collect()
-            } else {
-                for (cid, line) in &pending {
-                    match line {
-                        Some(_) => sent.insert(*cid),
-                        None => sent.remove(cid),
-                    };
-                }
-                pending.into_iter().collect()
-            }
-        };
+        let mut lines = self.lines().take_changes(is_new_stream);
         if lines.is_empty() {
             return None;
         }
+
         lines.sort_unstable_by_key(|(cid, line)| (line.map(|(_, priority)| -priority), *cid));
         let mut builder = Builder::default();
         if is_new_stream {
             builder.full();
         }
+
+        // Only version 1.2.0 has WANT_HAVE and DONT_HAVE.
+        let has_presences = protocol == PROTOCOLS[0];
         for (cid, line) in lines {
             let (want, priority) = line.unwrap_or_default();
-            let is_new = protocol == PROTOCOLS[0];
             builder.entry(&Entry {
                 cid: &cid.to_bytes(),
                 priority,
                 is_cancelled: line.is_none(),
-                want: if is_new { want } else { Want::Block },
-                wants_dont_have: is_new && line.is_some(),
+                want: if has_presences { want } else { Want::Block },
+                wants_dont_have: has_presences && line.is_some(),
             });
         }
         Some(builder.build())
@@ -454,10 +488,12 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
     // Only the successor of a broken stream starts with a full wantlist. Otherwise the peer's list
     // is up to date.
     let mut was_broken = false;
+
     loop {
         while !outbox.has_pending() {
             outbox.wake.notified().await;
         }
+
         let opened_at = tokio::time::Instant::now();
         let failure = match network.open_connected(peer, &PROTOCOLS).await {
             Ok((mut stream, protocol)) => {
@@ -481,6 +517,7 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
             Err(Error::Unsupported { .. }) => return,
             Err(e) => e.to_string(),
         };
+
         debug!(target: "bitswap", %peer, "cannot send our wants: {failure}");
         tokio::time::sleep(backoff.next_delay()).await;
     }
@@ -501,6 +538,7 @@ async fn write_wants(
             sends_all = false;
             continue;
         }
+
         // The peer never writes on this stream. Reading only detects that it has reset or closed
         // its side.
         let mut nothing = [0];

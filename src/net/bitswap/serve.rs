@@ -73,6 +73,7 @@ impl Wantlist {
             self.queue.clear();
             self.idle.clear();
         }
+
         for part in message.parts() {
             let Part::Entry(entry) = part else { continue };
             // Oversized CIDs and identity CIDs get no response, as in the Go implementation.
@@ -85,18 +86,21 @@ impl Wantlist {
             if cid.hash().code() == IDENTITY {
                 continue;
             }
+
             if entry.is_cancelled {
                 self.remove(&cid);
             } else {
                 self.want(cid, &entry);
             }
         }
+
         !self.queue.is_empty()
     }
 
     fn want(&mut self, cid: Cid, entry: &Entry<'_>) {
         let number = self.next;
         self.next += 1;
+
         if let Some(wanted) = self.wants.get_mut(&cid) {
             // A later WANT_HAVE does not downgrade a WANT_BLOCK for the same CID.
             if entry.want == Want::Block {
@@ -106,12 +110,14 @@ impl Wantlist {
             self.again(&cid);
             return;
         }
+
         if self.wants.len() >= MAX_WANTS {
             let Some((_, oldest)) = self.idle.pop_first() else {
                 return;
             };
             self.wants.remove(&oldest);
         }
+
         let wanted = WantState {
             want: entry.want,
             wants_dont_have: entry.wants_dont_have,
@@ -126,6 +132,7 @@ impl Wantlist {
         let Some(wanted) = self.wants.get_mut(cid) else {
             return;
         };
+
         match &mut wanted.stage {
             Stage::Queued => {}
             Stage::InProgress { again } => *again = true,
@@ -207,6 +214,7 @@ impl Wantlist {
         let Stage::InProgress { again } = wanted.stage else {
             return;
         };
+
         match outcome {
             Outcome::Sent => self.remove(cid),
             Outcome::Reported if !again => self.remove(cid),

@@ -80,6 +80,7 @@ impl Network {
             .await
             .map_err(|_| Error::Stopped)?;
         let (wantlist, peers) = answer.await.map_err(|_| Error::Stopped)?;
+
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let counters = &bitswap.counters;
         Ok(Stat {

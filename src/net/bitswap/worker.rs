@@ -15,7 +15,7 @@ use wire::bitswap_pb::{Message, Part};
 
 use super::super::PeerEvent;
 use super::fetch::{Effect, Wants};
-use super::frames::{self, Allowance, Reader};
+use super::frames::{self, Allowance, Budget, Reader};
 use super::peer::{self, Outbox};
 use super::{
     Error, Event, Fetched, Network, PROTOCOLS, Received, ReceivedBlock, Stream, Waiter, compute_cid,
@@ -54,6 +54,7 @@ pub(crate) fn start(network: &Network, inbox: Inbox, tasks: &Tasks) -> Result<()
         peers: HashMap::new(),
         effects: Vec::new(),
     };
+
     tasks.spawn("bitswap", worker.run(tasks.token()));
     tasks.spawn(
         "bitswap streams",
@@ -94,12 +95,14 @@ impl Worker {
                 () = until(next_deadline) => self.wants.on_timer(Instant::now(), &mut self.effects),
                 Some(event) = self.inbox.recv() => self.on_event(event),
             }
+
             for _ in 1..MAX_BURST {
                 let Ok(event) = self.inbox.try_recv() else {
                     break;
                 };
                 self.on_event(event);
             }
+
             self.perform();
         }
     }
@@ -138,40 +141,54 @@ impl Worker {
         let peer = received.peer;
         // A peer that sends responses supports bitswap, even if it has not announced the protocol.
         self.add_peer(peer);
+
         let mut n_unasked = received.n_unverifiable;
-        for ReceivedBlock { cid, other, data } in received.blocks {
-            let mut is_wanted = false;
-            for cid in [Some(cid), other].into_iter().flatten() {
-                if self.wants.received(peer, &cid, now, &mut self.effects) {
-                    is_wanted = true;
-                    for waiter in self.waiting.remove(&cid).unwrap_or_default() {
-                        let _ = waiter.respond_to.send(Fetched {
-                            block: data.clone(),
-                            from: Some(peer),
-                        });
-                    }
-                }
+        for block in received.blocks {
+            if self.deliver(peer, &block, now) {
+                continue;
             }
-            if !is_wanted {
-                self.network
-                    .shared
-                    .bitswap
-                    .counters
-                    .received_duplicate(data.len());
-                let was_wanted = |cid: &Cid| self.wants.was_wanted(cid);
-                n_unasked +=
-                    usize::from(!was_wanted(&cid) && !other.as_ref().is_some_and(was_wanted));
+
+            let counters = &self.network.shared.bitswap.counters;
+            counters.received_duplicate(block.data.len());
+            if !block.cids().any(|cid| self.wants.was_wanted(&cid)) {
+                n_unasked += 1;
             }
         }
+
         if n_unasked > 0 && self.network.shared.bitswap.bans_unsolicited {
-            warn!(target: "bitswap", %peer, n_unasked, "dropping a peer that sends blocks nobody asked for");
+            warn!(
+                target: "bitswap",
+                %peer,
+                n_unasked,
+                "dropping a peer that sends blocks nobody asked for"
+            );
             self.network.ban(peer);
             return;
         }
+
         for (cid, has) in received.presences {
             self.wants
                 .on_presence(peer, &cid, has, now, &mut self.effects);
         }
+    }
+
+    /// Hands a block from `peer` to the callers that wait for it. Returns whether it was wanted.
+    fn deliver(&mut self, peer: PeerId, block: &ReceivedBlock, now: Instant) -> bool {
+        let mut is_wanted = false;
+        for cid in block.cids() {
+            if !self.wants.received(peer, &cid, now, &mut self.effects) {
+                continue;
+            }
+
+            is_wanted = true;
+            for waiter in self.waiting.remove(&cid).unwrap_or_default() {
+                let _ = waiter.respond_to.send(Fetched {
+                    block: block.data.clone(),
+                    from: Some(peer),
+                });
+            }
+        }
+        is_wanted
     }
 
     fn on_cancelled(&mut self, cids: Vec<Cid>) {
@@ -179,6 +196,7 @@ impl Worker {
             let Some(waiting) = self.waiting.get_mut(&cid) else {
                 continue;
             };
+
             waiting.retain(|waiter| !waiter.respond_to.is_closed());
             if waiting.is_empty() {
                 self.waiting.remove(&cid);
@@ -202,30 +220,37 @@ impl Worker {
             // Ignore a stale disconnect event if the peer has already reconnected.
             Ok(PeerEvent::Disconnected(peer))
                 if self.network.shared.streams.is_connected(&peer) => {}
-            Ok(PeerEvent::Disconnected(peer)) => {
-                self.network.shared.bitswap.server.remove_peer(&peer);
-                self.forget(peer);
-            }
+            Ok(PeerEvent::Disconnected(peer)) => self.on_disconnected(peer),
             Err(broadcast::error::RecvError::Lagged(n_missed)) => {
                 debug!(target: "bitswap", n_missed, "looking at all connections again");
-                let connected = self.network.connected_peers();
-                let known: Vec<PeerId> = self.peers.keys().copied().collect();
-                for peer in known.into_iter().filter(|peer| !connected.contains(peer)) {
-                    self.network.shared.bitswap.server.remove_peer(&peer);
-                    self.forget(peer);
-                }
-                for peer in connected {
-                    self.on_identified(peer);
-                }
+                self.review_connections();
             }
         }
     }
 
+    fn on_disconnected(&mut self, peer: PeerId) {
+        self.network.shared.bitswap.server.remove_peer(&peer);
+        self.forget(peer);
+    }
+
+    /// Brings the registered peers in line with the connections, after events were missed.
+    fn review_connections(&mut self) {
+        let connected = self.network.connected_peers();
+        let known: Vec<PeerId> = self.peers.keys().copied().collect();
+
+        for peer in known.into_iter().filter(|peer| !connected.contains(peer)) {
+            self.on_disconnected(peer);
+        }
+        for peer in connected {
+            self.on_identified(peer);
+        }
+    }
+
     fn on_identified(&mut self, peer: PeerId) {
-        if PROTOCOLS
+        let speaks_bitswap = PROTOCOLS
             .iter()
-            .any(|protocol| self.network.speaks(&peer, protocol))
-        {
+            .any(|protocol| self.network.speaks(&peer, protocol));
+        if speaks_bitswap {
             self.add_peer(peer);
         } else {
             self.forget(peer);
@@ -238,6 +263,7 @@ impl Worker {
         if self.peers.contains_key(&peer) || !self.network.shared.streams.is_connected(&peer) {
             return;
         }
+
         let stop = self.tasks.token().child_token();
         let outbox = Arc::new(Outbox::default());
         let sending = peer::send_wants(self.network.clone(), peer, Arc::clone(&outbox));
@@ -251,6 +277,7 @@ impl Worker {
                 }
             }
         });
+
         self.peers.insert(peer, Peer { outbox, stop });
         self.wants.peer_up(peer, Instant::now(), &mut self.effects);
     }
@@ -264,6 +291,7 @@ impl Worker {
         }
     }
 
+    /// Puts the pending effects into the outboxes, and then wakes each affected sender once.
     fn perform(&mut self) {
         let mut changed: Vec<PeerId> = Vec::new();
         for effect in self.effects.drain(..) {
@@ -272,13 +300,8 @@ impl Worker {
                 | Effect::Cancel { peer, .. }
                 | Effect::Forget { peer, .. } => peer,
                 Effect::Missing { cid } => {
-                    for missing in self
-                        .waiting
-                        .get(&cid)
-                        .into_iter()
-                        .flatten()
-                        .flat_map(|waiter| &waiter.missing)
-                    {
+                    let waiters = self.waiting.get(&cid).into_iter().flatten();
+                    for missing in waiters.flat_map(|waiter| &waiter.missing) {
                         missing.notify_one();
                     }
                     continue;
@@ -287,6 +310,7 @@ impl Worker {
             let Some(known) = self.peers.get(&peer) else {
                 continue;
             };
+
             match effect {
                 Effect::Request {
                     cid,
@@ -302,6 +326,7 @@ impl Worker {
                 changed.push(peer);
             }
         }
+
         for peer in changed {
             if let Some(known) = self.peers.get(&peer) {
                 known.outbox.send();
@@ -330,6 +355,7 @@ async fn until(at: Option<Instant>) {
 async fn accept(mut streams: mpsc::Receiver<(PeerId, Stream)>, network: Network, tasks: Tasks) {
     let stop = tasks.token();
     let admission = frames::admission();
+
     loop {
         let (peer, stream) = tokio::select! {
             biased;
@@ -339,12 +365,14 @@ async fn accept(mut streams: mpsc::Receiver<(PeerId, Stream)>, network: Network,
                 None => return,
             },
         };
+
         let is_trusted = network.has_trusted_quota(&peer);
         let allowance = Allowance {
             admission: Arc::clone(&admission),
             peer,
             is_trusted,
         };
+
         let network = network.clone();
         let of_reader = tasks.clone();
         let stop = stop.clone();
@@ -374,79 +402,82 @@ async fn read(
     while let Some((bytes, budget)) = reader.next().await? {
         let bytes = Bytes::from(bytes);
         let message = Message::decode(&bytes).map_err(std::io::Error::other)?;
-        let mut blocks = Vec::new();
-        let mut n_unverifiable = 0;
+        let mut received = Received::new(peer, budget);
         let mut n_data_bytes = 0;
-        let mut presences = Vec::new();
         let mut has_wants = message.is_full;
+
         for part in message.parts() {
             match part {
                 Part::Entry(_) => has_wants = true,
                 Part::Block { prefix, data } => {
                     n_data_bytes += data.len();
-                    match compute_cid(bitswap.digest, prefix, data) {
-                        Some(cid) => blocks.push(ReceivedBlock {
-                            cid,
-                            other: None,
-                            data: owned(&bytes, data),
-                        }),
-                        None => n_unverifiable += 1,
-                    }
+                    let cid = compute_cid(bitswap.digest, prefix, data);
+                    received.add_block(cid, None, &bytes, data);
                 }
                 Part::OldBlock(data) => {
                     n_data_bytes += data.len();
-                    let mut names = OLD_PREFIXES
-                        .iter()
-                        .map(|prefix| compute_cid(bitswap.digest, prefix, data));
-                    match (names.next().flatten(), names.next().flatten()) {
-                        (Some(cid), other) => {
-                            blocks.push(ReceivedBlock {
-                                cid,
-                                other,
-                                data: owned(&bytes, data),
-                            });
-                        }
-                        _ => n_unverifiable += 1,
-                    }
+                    let [v0, v1] =
+                        OLD_PREFIXES.map(|prefix| compute_cid(bitswap.digest, &prefix, data));
+                    received.add_block(v0, v1, &bytes, data);
                 }
                 Part::Presence { cid, has } => {
-                    presences.extend(Cid::try_from(cid).ok().map(|cid| (cid, has)));
+                    if let Ok(cid) = Cid::try_from(cid) {
+                        received.presences.push((cid, has));
+                    }
                 }
             }
         }
+
         if has_wants {
             bitswap.server.wanted(peer, &message, network, tasks);
         }
-        bitswap
-            .counters
-            .received(blocks.len() + n_unverifiable, n_data_bytes);
+
+        let n_blocks = received.blocks.len() + received.n_unverifiable;
+        bitswap.counters.received(n_blocks, n_data_bytes);
         if n_data_bytes > 0 {
-            network
-                .shared
-                .streams
-                .activity(&peer)
-                .record_block(Instant::now());
+            let activity = network.shared.streams.activity(&peer);
+            activity.record_block(Instant::now());
         }
-        if blocks.is_empty() && presences.is_empty() && n_unverifiable == 0 {
+
+        if n_blocks == 0 && received.presences.is_empty() {
             continue;
         }
-        let received = Received {
-            peer,
-            blocks,
-            n_unverifiable,
-            presences,
-            _budget: budget,
-        };
-        if bitswap
-            .events
-            .send(Event::Received(received))
-            .await
-            .is_err()
-        {
+        let sent = bitswap.events.send(Event::Received(received)).await;
+        if sent.is_err() {
             return Ok(());
         }
     }
     Ok(())
+}
+
+impl Received {
+    fn new(peer: PeerId, budget: Budget) -> Self {
+        Self {
+            peer,
+            blocks: Vec::new(),
+            n_unverifiable: 0,
+            presences: Vec::new(),
+            _budget: budget,
+        }
+    }
+
+    /// Adds the block `data` of `message`. Without a `cid`, it only counts as unverifiable.
+    fn add_block(&mut self, cid: Option<Cid>, other: Option<Cid>, message: &Bytes, data: &[u8]) {
+        let Some(cid) = cid else {
+            self.n_unverifiable += 1;
+            return;
+        };
+
+        let data = owned(message, data);
+        self.blocks.push(ReceivedBlock { cid, other, data });
+    }
+}
+
+impl ReceivedBlock {
+    /// Returns the CIDs under which the block may be wanted.
+    fn cids(&self) -> impl Iterator<Item = Cid> {
+        std::iter::once(self.cid).chain(self.other)
+    }
 }
 
 /// Copies a block out of its message, so that the block does not keep the whole message buffer

@@ -44,6 +44,7 @@ impl Gossip {
         let connections = self.connections.entry(peer).or_default();
         let sender = connections.first().copied();
         change(connections);
+
         match connections.first() {
             None => _ = self.connections.remove(&peer),
             Some(oldest) if sender != Some(*oldest) => self.promoted.push_back((peer, *oldest)),
@@ -107,6 +108,7 @@ impl NetworkBehaviour for Gossip {
             }
             _ => {}
         }
+
         self.inner.on_swarm_event(event);
     }
 
@@ -131,6 +133,7 @@ impl NetworkBehaviour for Gossip {
                 event: Input::StartSending,
             });
         }
+
         self.inner.poll(cx).map(|event| event.map_in(Input::Inner))
     }
 }
@@ -186,6 +189,7 @@ impl<H: ConnectionHandler> ConnectionHandler for Handler<H> {
             if let Some(request) = self.request.take_if(|_| self.may_send) {
                 return Poll::Ready(request);
             }
+
             match self.inner.poll(cx) {
                 Poll::Ready(request @ ConnectionHandlerEvent::OutboundSubstreamRequest { .. }) => {
                     self.request = Some(request);

@@ -99,18 +99,27 @@ impl Mdns {
                 warn!(target: "cluster", "mDNS discovery is off: cannot open port {PORT}: {e}");
                 return;
             }
-            (v4, v6) => (self.v4, self.v6) = (v4.ok(), v6.ok()),
+            (v4, v6) => {
+                self.v4 = v4.ok();
+                self.v6 = v6.ok();
+            }
         }
+
         self.join();
         if self.joined_v4.is_empty() && self.joined_v6.is_empty() {
-            warn!(target: "cluster", "no interface takes part in multicast yet: mDNS discovery finds nobody");
+            warn!(
+                target: "cluster",
+                "no interface takes part in multicast yet: mDNS discovery finds nobody"
+            );
         }
+
         let mut from_v4 = vec![0; MAX_PACKET_BYTES];
         let mut from_v6 = vec![0; MAX_PACKET_BYTES];
         let mut pause = FIRST_QUERY_INTERVAL;
         let ask = tokio::time::sleep(Duration::ZERO);
         tokio::pin!(ask);
         self.send_response().await;
+
         loop {
             tokio::select! {
                 biased;
@@ -119,10 +128,14 @@ impl Mdns {
                     self.join();
                     self.send(&packet::encode_query(self.service)).await;
                     ask.as_mut().reset(Instant::now() + pause);
-                    pause = pause.mul_f64(rand::rng().random_range(1.5..2.5)).min(MAX_QUERY_INTERVAL);
+                    pause = next_query_interval(pause);
                 }
-                received = receive(self.v4.as_ref(), &mut from_v4) => self.on_packet(received, &from_v4).await,
-                received = receive(self.v6.as_ref(), &mut from_v6) => self.on_packet(received, &from_v6).await,
+                received = receive(self.v4.as_ref(), &mut from_v4) => {
+                    self.on_packet(received, &from_v4).await;
+                }
+                received = receive(self.v6.as_ref(), &mut from_v6) => {
+                    self.on_packet(received, &from_v6).await;
+                }
             }
         }
     }
@@ -137,6 +150,7 @@ impl Mdns {
                 return tokio::time::sleep(MIN_RESPONSE_INTERVAL).await;
             }
         };
+
         match packet::decode(self.service, &buffer[..n_bytes]) {
             Packet::Question => self.send_response().await,
             Packet::Peers(found) => {
@@ -154,12 +168,13 @@ impl Mdns {
 
     async fn send_response(&mut self) {
         let now = Instant::now();
-        if self
+        let has_just_responded = self
             .responded_at
-            .is_some_and(|at| now.duration_since(at) < MIN_RESPONSE_INTERVAL)
-        {
+            .is_some_and(|at| now.duration_since(at) < MIN_RESPONSE_INTERVAL);
+        if has_just_responded {
             return;
         }
+
         self.responded_at = Some(now);
         match packet::encode_response(
             self.service,
@@ -189,6 +204,7 @@ impl Mdns {
                 self.joined_v4.insert(ip);
             }
         }
+
         let Some(socket) = &self.v6 else { return };
         let text = std::fs::read_to_string(INTERFACES_V6).unwrap_or_default();
         for index in interfaces_v6(&text) {
@@ -205,33 +221,41 @@ impl Mdns {
     async fn send(&self, packet: &[u8]) {
         if let Some(socket) = &self.v4 {
             for ip in &self.joined_v4 {
-                let sent = match SockRef::from(socket).set_multicast_if_v4(ip) {
-                    Ok(()) => socket
-                        .send_to(packet, SocketAddr::from((GROUP_V4, PORT)))
-                        .await
-                        .map(drop),
-                    Err(e) => Err(e),
-                };
-                if let Err(e) = sent {
+                if let Err(e) = send_v4(socket, ip, packet).await {
                     debug!(target: "mdns", %ip, "cannot send: {e}");
                 }
             }
         }
+
         if let Some(socket) = &self.v6 {
             for index in &self.joined_v6 {
-                let sent = match SockRef::from(socket).set_multicast_if_v6(*index) {
-                    Ok(()) => socket
-                        .send_to(packet, SocketAddr::from((GROUP_V6, PORT)))
-                        .await
-                        .map(drop),
-                    Err(e) => Err(e),
-                };
-                if let Err(e) = sent {
+                if let Err(e) = send_v6(socket, *index, packet).await {
                     debug!(target: "mdns", index, "cannot send: {e}");
                 }
             }
         }
     }
+}
+
+/// Returns the interval that follows `previous`. The factor itself is random, so the intervals of
+/// peers that started together drift apart, which a backoff with jitter would not achieve.
+fn next_query_interval(previous: Duration) -> Duration {
+    let factor = rand::rng().random_range(1.5..2.5);
+    previous.mul_f64(factor).min(MAX_QUERY_INTERVAL)
+}
+
+async fn send_v4(socket: &UdpSocket, interface: &Ipv4Addr, packet: &[u8]) -> io::Result<usize> {
+    SockRef::from(socket).set_multicast_if_v4(interface)?;
+    socket
+        .send_to(packet, SocketAddr::from((GROUP_V4, PORT)))
+        .await
+}
+
+async fn send_v6(socket: &UdpSocket, interface: u32, packet: &[u8]) -> io::Result<usize> {
+    SockRef::from(socket).set_multicast_if_v6(interface)?;
+    socket
+        .send_to(packet, SocketAddr::from((GROUP_V6, PORT)))
+        .await
 }
 
 /// Opens a socket on the mDNS port, shared with the other mDNS responders on this machine.
@@ -240,6 +264,7 @@ fn socket(domain: Domain) -> io::Result<UdpSocket> {
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(true)?;
     socket.set_nonblocking(true)?;
+
     let ip: IpAddr = if domain == Domain::IPV4 {
         socket.set_multicast_loop_v4(true)?;
         socket.set_multicast_ttl_v4(255)?;
@@ -250,6 +275,7 @@ fn socket(domain: Domain) -> io::Result<UdpSocket> {
         socket.set_multicast_hops_v6(255)?;
         Ipv6Addr::UNSPECIFIED.into()
     };
+
     socket.bind(&SocketAddr::new(ip, PORT).into())?;
     UdpSocket::from_std(socket.into())
 }

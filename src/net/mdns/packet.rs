@@ -84,9 +84,11 @@ pub(super) fn encode_response(
     if texts.is_empty() {
         return None;
     }
+
     let full = name(&format!("{instance}.{}", service.name()))?;
     let service = name(service.name())?;
     let host = name(&format!("{instance}.local."))?;
+
     let mut message = Message::new(0, MessageType::Response, OpCode::Query);
     message.metadata.authoritative = true;
     message.add_answer(Record::from_rdata(
@@ -94,10 +96,12 @@ pub(super) fn encode_response(
         TTL,
         RData::PTR(PTR(full.clone())),
     ));
+
     let srv = SRV::new(0, 0, UNUSED_PORT, host.clone());
     message.add_additional(Record::from_rdata(full.clone(), TTL, RData::SRV(srv)));
     let txt = TXT::from_bytes(texts.iter().map(String::as_bytes).collect());
     message.add_additional(Record::from_rdata(full, TTL, RData::TXT(txt)));
+
     // Other implementations require an A or AAAA record, although they do not use its value.
     let ips: Vec<IpAddr> = fit.iter().filter_map(|addr| addrs::ip(addr)).collect();
     if let Some(IpAddr::V4(ip)) = ips.iter().find(|ip| ip.is_ipv4()) {
@@ -106,6 +110,7 @@ pub(super) fn encode_response(
     if let Some(IpAddr::V6(ip)) = ips.iter().find(|ip| ip.is_ipv6()) {
         message.add_additional(Record::from_rdata(host, TTL, RData::AAAA(AAAA(*ip))));
     }
+
     message.to_vec().ok()
 }
 
@@ -114,6 +119,7 @@ pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
     let (Ok(message), Some(service)) = (Message::from_vec(bytes), name(service.name())) else {
         return Packet::Other;
     };
+
     if message.metadata.message_type == MessageType::Query {
         let is_ours =
             |query: &Query| query.name() == &service && query.query_type() == RecordType::PTR;
@@ -125,6 +131,7 @@ pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
             Packet::Other
         };
     }
+
     let mut peers: BTreeMap<PeerId, Vec<Multiaddr>> = BTreeMap::new();
     let texts = message
         .answers
@@ -136,6 +143,7 @@ pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
             _ => None,
         })
         .flatten();
+
     for text in texts.take(MAX_ADDRS) {
         let addr = std::str::from_utf8(text)
             .ok()
@@ -146,6 +154,7 @@ pub(super) fn decode(service: Service, bytes: &[u8]) -> Packet {
             peers.entry(peer).or_default().push(addr);
         }
     }
+
     if peers.is_empty() {
         Packet::Other
     } else {
@@ -166,6 +175,7 @@ fn is_suitable(addr: &Multiaddr) -> bool {
         ) => name.to_ascii_lowercase().ends_with(".local"),
         _ => false,
     };
+
     let is_unfit = |part: Protocol<'_>| {
         matches!(
             part,

@@ -49,16 +49,19 @@ impl Checker {
     ) {
         self.failures
             .retain(|(peer, name), _| peers.latest_of(name, peer).is_some());
+
         let mut n_untrusted = 0;
         let mut emit = |alert: Alert| {
-            n_untrusted += usize::from(
-                alert
-                    .metric
-                    .peer
-                    .is_some_and(|peer| peers.is_untrusted(&peer)),
-            );
+            if alert
+                .metric
+                .peer
+                .is_some_and(|peer| peers.is_untrusted(&peer))
+            {
+                n_untrusted += 1;
+            }
             n_untrusted <= MAX_UNTRUSTED_ALERTS && emit(alert)
         };
+
         let windows_of = |untrusted| {
             peers
                 .windows()
@@ -68,6 +71,7 @@ impl Checker {
             if !is_expired(window.latest(), now.unix_nanos()) || !window.is_received() {
                 continue;
             }
+
             // The failure count determines how soon an alert repeats. With a member list (Raft), an
             // expired metric adds one failure per stored sample. Otherwise it adds one per check,
             // or none if it is marked invalid. Go: `monitor/metrics/checker.go`, `CheckPeers` and
@@ -97,14 +101,16 @@ impl Checker {
     ) -> bool {
         let key = (*peer, name.to_owned());
         let failures = self.failures.get(&key).copied().unwrap_or(0) + 1;
-        if failures == 1
-            && !emit(Alert {
+        if failures == 1 {
+            let alert = Alert {
                 metric: window.latest().clone(),
                 triggered_at: now,
-            })
-        {
-            return false;
+            };
+            if !emit(alert) {
+                return false;
+            }
         }
+
         if failures >= N_FAILURES_UNTIL_AGAIN {
             self.failures.remove(&key);
         } else {

@@ -51,15 +51,17 @@ impl Clock {
             self.pings.pop_front();
         }
         self.pings.push_back((now, expire));
+
         let offset = self.offset()?;
         self.skew = (offset != 0).then_some(Duration(offset));
         if offset == 0 {
             return self.logged_at.take().map(|_| Verdict::InSync);
         }
-        if self
+
+        let is_logged = self
             .logged_at
-            .is_some_and(|logged| now.saturating_sub(logged) < LOG_EVERY)
-        {
+            .is_some_and(|logged| now.saturating_sub(logged) < LOG_EVERY);
+        if is_logged {
             return None;
         }
         self.logged_at = Some(now);
@@ -77,6 +79,7 @@ impl Clock {
         if self.pings.len() < N_PINGS || sent <= 0 || arrived.saturating_mul(2) < sent {
             return None;
         }
+
         let pairs = self.pings.iter().zip(self.pings.iter().skip(1));
         let intervals = pairs.map(|(a, b)| b.1.saturating_sub(a.1));
         let shortest = intervals.clone().min()?;
@@ -84,23 +87,25 @@ impl Clock {
         if shortest.saturating_mul(MAX_STRETCH) < longest {
             return None;
         }
+
         let lifetime = longest.saturating_mul(2).max(self.min_lifetime);
         let offsets = self
             .pings
             .iter()
             .map(|(now, expire)| expire.saturating_sub(*now).saturating_sub(lifetime));
+
         // One lost ping doubles the estimated lifetime of a ping, so an offset of up to one
         // lifetime is not skew.
         let tolerance = lifetime.max(MIN_OFFSET);
         let smallest = offsets
             .clone()
             .min_by_key(|offset| offset.saturating_abs())?;
-        let is_one_sided = offsets.clone().all(|offset| (offset < 0) == (smallest < 0));
-        match smallest.saturating_abs() > tolerance {
-            true if is_one_sided => Some(smallest),
-            true => None,
-            false => Some(0),
+        if smallest.saturating_abs() <= tolerance {
+            return Some(0);
         }
+
+        let is_one_sided = offsets.clone().all(|offset| (offset < 0) == (smallest < 0));
+        is_one_sided.then_some(smallest)
     }
 }
 

@@ -108,6 +108,25 @@ struct State {
     has_warned: bool,
 }
 
+impl State {
+    /// Gives a ping of `peer` to the estimator of its clock. Returns a verdict if there is
+    /// something new to log.
+    fn on_ping(
+        &mut self,
+        peer: PeerId,
+        local_peer: &PeerId,
+        now: Time,
+        expire: i64,
+    ) -> Option<Verdict> {
+        let own_ping = self.peers.latest_of(PING, local_peer).map(Window::latest);
+        let own_lifetime = own_ping.map_or(0, |ping| ping.expire.saturating_sub(ping.received_at));
+
+        let clock = self.clocks.entry(peer).or_default();
+        clock.min_lifetime = own_lifetime;
+        clock.on_ping(now.unix_nanos(), expire)
+    }
+}
+
 impl Monitor {
     /// Subscribes to the metrics topic and starts the periodic expiry checks.
     pub fn start(mut args: MonitorArgs) -> Result<Self, Error> {
@@ -128,6 +147,7 @@ impl Monitor {
             state: Mutex::default(),
         });
         publish::subscribe(&shared, &args.tasks)?;
+
         let checked = Arc::clone(&shared);
         args.tasks.every(
             "monitor checks",
@@ -202,6 +222,7 @@ impl Monitor {
             partitionable: false,
             received_at: 0,
         };
+
         self.shared.store(metric, false, Time::now());
     }
 
@@ -244,6 +265,7 @@ impl Shared {
         } else {
             Peers::add_untrusted
         };
+
         let mut state = self.lock();
         if let Err(refusal) = add(&mut state.peers, metric, is_received) {
             drop(state);
@@ -255,14 +277,12 @@ impl Shared {
         if is_good {
             state.checker.reset(&peer, &name);
         }
+
         if name != PING || !is_received || peer == self.peer {
             return;
         }
-        let own_ping = state.peers.latest_of(PING, &self.peer).map(Window::latest);
-        let own_lifetime = own_ping.map_or(0, |ping| ping.expire.saturating_sub(ping.received_at));
-        let clock = state.clocks.entry(peer).or_default();
-        clock.min_lifetime = own_lifetime;
-        let verdict = clock.on_ping(now.unix_nanos(), expire);
+
+        let verdict = state.on_ping(peer, &self.peer, now, expire);
         drop(state);
         if let Some(verdict) = verdict {
             log_clock(&peer, verdict);
@@ -276,21 +296,26 @@ impl Shared {
         state
             .clocks
             .retain(|peer, _| state.peers.latest_of(PING, peer).is_some());
+
+        let emit = |alert| self.send_alert(alert);
         state
             .checker
-            .check(&state.peers, members.as_deref(), now, |alert| {
-                match self.alerts.try_send(alert) {
-                    Ok(()) => true,
-                    Err(TrySendError::Full(_)) => {
-                        error!(target: "monitor", "alert channel is full");
-                        false
-                    }
-                    Err(TrySendError::Closed(_)) => {
-                        debug!(target: "monitor", "nobody takes alerts any more");
-                        false
-                    }
-                }
-            });
+            .check(&state.peers, members.as_deref(), now, emit);
+    }
+
+    /// Returns whether the channel has accepted the alert.
+    fn send_alert(&self, alert: Alert) -> bool {
+        match self.alerts.try_send(alert) {
+            Ok(()) => true,
+            Err(TrySendError::Full(_)) => {
+                error!(target: "monitor", "alert channel is full");
+                false
+            }
+            Err(TrySendError::Closed(_)) => {
+                debug!(target: "monitor", "nobody takes alerts any more");
+                false
+            }
+        }
     }
 }
 

@@ -78,6 +78,7 @@ impl Peers {
         let peer = checked_sender(&metric)?;
         // If the peer was untrusted before, drop the metrics that were charged to its quota.
         self.forget_untrusted(&peer);
+
         if self.latest_of(&metric.name, &peer).is_none() {
             if self.n_trusted_entries >= N_WINDOWS_MAX {
                 return Err(Rejection::Full);
@@ -86,6 +87,7 @@ impl Peers {
             // all peers that used it are removed.
             self.n_trusted_entries += 1 + usize::from(!self.by_name.contains_key(&metric.name));
         }
+
         self.insert(peer, metric, is_received);
         Ok(())
     }
@@ -99,39 +101,68 @@ impl Peers {
         let peer = checked_sender(&metric)?;
         let now = metric.received_at;
         let n_bytes = OVERHEAD_BYTES + metric.name.len() + metric.value.len();
-        // Membership depends on the ping metric, so a quarter of the peer's quota is reserved for
-        // it.
-        let max_bytes =
-            MAX_UNTRUSTED_PEER_BYTES / 4 * if metric.name == super::PING { 4 } else { 3 };
-        let is_over_quota = |peers: &Self| {
-            let (used, replaced) = peers.usage_of(&peer, &metric.name);
-            n_bytes > replaced && used - replaced + n_bytes > max_bytes
-        };
-        if is_over_quota(self) {
-            self.remove_untrusted(&peer, |window| is_discarded(window.latest(), now));
-            if is_over_quota(self) {
-                return Err(Rejection::PeerQuota);
-            }
-        }
+
+        self.free_peer_quota(&peer, &metric, n_bytes)?;
         let (_, replaced) = self.usage_of(&peer, &metric.name);
-        while self.untrusted_bytes - replaced + n_bytes > MAX_UNTRUSTED_BYTES
-            || self.untrusted.len() >= MAX_UNTRUSTED_PEERS && !self.untrusted.contains_key(&peer)
-        {
-            let others = self.untrusted.iter().filter(|(other, _)| **other != peer);
-            match others.map(|(other, usage)| (usage.heard_at, *other)).min() {
-                Some((at, silent)) if now.saturating_sub(at) >= EVICTABLE_AFTER => {
-                    self.forget_untrusted(&silent)
-                }
-                _ => return Err(Rejection::UntrustedQuota),
-            }
+        while !self.fits_untrusted_quota(&peer, n_bytes, replaced) {
+            let silent = self
+                .longest_silent(&peer, now)
+                .ok_or(Rejection::UntrustedQuota)?;
+            self.forget_untrusted(&silent);
         }
+
         let usage = self.untrusted.entry(peer).or_default();
         usage.bytes_by_name.insert(metric.name.clone(), n_bytes);
         usage.n_bytes = usage.n_bytes - replaced + n_bytes;
         usage.heard_at = now;
         self.untrusted_bytes = self.untrusted_bytes - replaced + n_bytes;
+
         self.insert(peer, metric, is_received);
         Ok(())
+    }
+
+    /// Fails unless a sample of `n_bytes` fits into the quota of its untrusted `peer`, if necessary
+    /// after the peer's invalid and expired metrics are removed.
+    fn free_peer_quota(
+        &mut self,
+        peer: &PeerId,
+        metric: &Metric,
+        n_bytes: usize,
+    ) -> Result<(), Rejection> {
+        // Membership depends on the ping metric, so a quarter of the peer's quota is reserved for
+        // it.
+        let n_quarters = if metric.name == super::PING { 4 } else { 3 };
+        let max_bytes = MAX_UNTRUSTED_PEER_BYTES / 4 * n_quarters;
+        let is_over_quota = |peers: &Self| {
+            let (used, replaced) = peers.usage_of(peer, &metric.name);
+            n_bytes > replaced && used - replaced + n_bytes > max_bytes
+        };
+        if !is_over_quota(self) {
+            return Ok(());
+        }
+
+        self.remove_untrusted(peer, |window| {
+            is_discarded(window.latest(), metric.received_at)
+        });
+        if is_over_quota(self) {
+            return Err(Rejection::PeerQuota);
+        }
+        Ok(())
+    }
+
+    /// Whether the quota of all untrusted peers allows `peer` to store `n_bytes` in place of
+    /// `replaced` bytes.
+    fn fits_untrusted_quota(&self, peer: &PeerId, n_bytes: usize, replaced: usize) -> bool {
+        let has_bytes = self.untrusted_bytes - replaced + n_bytes <= MAX_UNTRUSTED_BYTES;
+        has_bytes && (self.untrusted.len() < MAX_UNTRUSTED_PEERS || self.is_untrusted(peer))
+    }
+
+    /// Returns the untrusted peer other than `spared` that has been silent for the longest time, if
+    /// that is long enough to evict it.
+    fn longest_silent(&self, spared: &PeerId, now: i64) -> Option<PeerId> {
+        let others = self.untrusted.iter().filter(|(peer, _)| *peer != spared);
+        let (heard_at, peer) = others.map(|(peer, usage)| (usage.heard_at, *peer)).min()?;
+        (now.saturating_sub(heard_at) >= EVICTABLE_AFTER).then_some(peer)
     }
 
     /// Returns the bytes used by all metrics of an untrusted peer, and by its metric called `name`.
@@ -159,6 +190,7 @@ impl Peers {
         let Some(usage) = self.untrusted.get_mut(peer) else {
             return;
         };
+
         usage.bytes_by_name.retain(|name, n_bytes| {
             if let Some(windows) = self.by_name.get_mut(name) {
                 if windows.get(peer).is_some_and(|window| !is_removed(window)) {
@@ -169,6 +201,7 @@ impl Peers {
                     self.by_name.remove(name);
                 }
             }
+
             usage.n_bytes -= *n_bytes;
             self.untrusted_bytes -= *n_bytes;
             false

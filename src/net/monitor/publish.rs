@@ -23,6 +23,7 @@ impl Monitor {
             warn!(target: "monitor", "discarding invalid metric: {}", go_text(&metric));
             return;
         }
+
         debug!(target: "monitor", name = metric.name, value = metric.value, "publish metric");
         let data = wire::metric::encode(&metric);
         self.shared.store(metric, true, now);
@@ -46,6 +47,7 @@ impl Monitor {
             expire: i64::MAX,
             ..Metric::default()
         };
+
         debug!(target: "monitor", name, "withdraw metric");
         let data = wire::metric::encode(&metric);
         self.shared.store(metric, true, Time::now());
@@ -60,10 +62,12 @@ pub(super) fn subscribe(shared: &Arc<Shared>, tasks: &Tasks) -> Result<(), Error
     let Some(network) = &shared.network else {
         return Ok(());
     };
+
     // Metrics are accepted from all peers, because pins can also be allocated to untrusted peers.
     let mut messages = network.subscribe(TOPIC, Arc::new(|_, _| true))?;
     let shared = Arc::clone(shared);
     let stop = tasks.token();
+
     tasks.spawn("monitor gossip", async move {
         loop {
             let message = tokio::select! {
@@ -87,14 +91,28 @@ pub(super) fn on_message(shared: &Shared, message: &crate::Message) {
     if message.source == shared.peer {
         return;
     }
+
     if metric.peer != Some(message.source) {
-        if !shared.should_warn(&message.source) {
-            return;
+        if shared.should_warn(&message.source) {
+            let claimed = metric.peer.map(|peer| peer.to_string()).unwrap_or_default();
+            warn!(
+                target: "monitor",
+                source = %message.source,
+                name = metric.name,
+                claimed,
+                "dropping a metric that its signer made for another peer"
+            );
         }
-        let claimed = metric.peer.map(|peer| peer.to_string()).unwrap_or_default();
-        return warn!(target: "monitor", source = %message.source, name = metric.name, claimed, "dropping a metric that its signer made for another peer");
+        return;
     }
-    debug!(target: "monitor", source = %message.source, name = metric.name, value = metric.value, "received metric");
+
+    debug!(
+        target: "monitor",
+        source = %message.source,
+        name = metric.name,
+        value = metric.value,
+        "received metric"
+    );
     shared.store(metric, true, Time::now());
 }
 

@@ -49,11 +49,12 @@ impl Client {
 
     fn method_for(&self, peer: &PeerId, call: Call) -> Method {
         let is_trusted = self.network.has_trusted_quota(peer);
-        call.method().limited_to(if is_trusted {
+        let max_bytes = if is_trusted {
             usize::MAX
         } else {
             MAX_UNTRUSTED_REPLY_BYTES
-        })
+        };
+        call.method().limited_to(max_bytes)
     }
 
     /// Makes a unary call, with `limit` as an optional timeout. Dropping the future cancels the
@@ -70,12 +71,14 @@ impl Client {
             let stream = open(&self.network, peer).await?;
             unary(stream, &self.method_for(&peer, call), &argument).await
         };
+
         let reply = match limit {
             None => called.await,
             Some(limit) => tokio::time::timeout(limit, called)
                 .await
                 .unwrap_or(Err(Error::Deadline(limit))),
         };
+
         if let Err(cause) = &reply {
             span.fail(|| cause.to_string());
         }
@@ -94,6 +97,7 @@ impl Client {
         let method = self.method_for(&peer, call);
         let mut span = traced::span(Kind::Client, call.method(), &peer);
         let is_traced = span.context().is_some();
+
         // Only a stream that is open in both directions can be reset, which cancels the call. Go
         // peers need the end of the arguments, and do not speak the token protocol.
         let stays_open = matches!(call, Call::Query | Call::FetchAndPin)
@@ -104,6 +108,7 @@ impl Client {
                 Err(cause) => stream::iter([Err(cause)]).boxed(),
             }
         };
+
         let replies = opened.into_stream().flatten();
         if !is_traced {
             return replies.boxed();
@@ -144,6 +149,7 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
 ) -> Result<Bytes, Error> {
     let (reader, mut writer) = tokio::io::split(stream);
     let request = [&service_id(method).encode(), argument].concat();
+
     // A server that rejects the call may stop reading, which makes our write fail. If the server
     // sent a response, report that instead of the write error.
     let sent = async {
@@ -151,6 +157,7 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
         writer.flush().await
     };
     let sent = sent.await;
+
     let mut incoming = Incoming::new(reader);
     let reply = match read_reply(&mut incoming, &mut None, &[], method).await {
         Ok(Some(reply)) => Ok(reply),
@@ -160,6 +167,7 @@ pub(super) async fn unary<S: AsyncRead + AsyncWrite>(
     if let (Err(Error::NoAnswer | Error::Broken(_)), Err(cause)) = (&reply, sent) {
         return Err(Error::Broken(cause.into()));
     }
+
     // Close the write side gracefully, without waiting.
     let _ = writer.shutdown().now_or_never();
     reply
@@ -188,6 +196,7 @@ async fn read_reply<R: AsyncRead + Unpin>(
             })
         }
     };
+
     if !response.error.is_empty() {
         let text = std::mem::take(&mut response.error);
         return Err(match response.error_type {
@@ -196,6 +205,7 @@ async fn read_reply<R: AsyncRead + Unpin>(
             _ => Error::Server(text),
         });
     }
+
     let body = incoming
         .value(method.max_bytes)
         .await?
@@ -229,6 +239,7 @@ pub(super) fn streaming<S: RpcStream>(
 ) -> Replies {
     let (reader, mut writer) = tokio::io::split(stream);
     let method = *method;
+
     let sending = async move {
         let sent = async {
             writer.write_all(&service_id(&method).encode()).await?;
@@ -237,6 +248,7 @@ pub(super) fn streaming<S: RpcStream>(
                 writer.write_all(&argument).await?;
                 writer.flush().await?;
             }
+
             if stays_open {
                 return Ok(());
             }
@@ -246,6 +258,7 @@ pub(super) fn streaming<S: RpcStream>(
         let sent = sent.await;
         (writer, sent)
     };
+
     let incoming = Incoming::new(reader);
     let sending = Some(sending.boxed());
     let success = Response {
@@ -253,6 +266,7 @@ pub(super) fn streaming<S: RpcStream>(
         ..Response::default()
     }
     .encode();
+
     let state = Streaming {
         incoming,
         head: None,
@@ -292,13 +306,13 @@ impl<S: RpcStream> Streaming<S> {
                     }
                 },
             };
+
             return match reply {
                 Ok(Some(reply)) => Some((Ok(reply), Some(self))),
-                Ok(None) => self
-                    .check_complete()
-                    .await
-                    .err()
-                    .map(|error| (Err(error), None)),
+                Ok(None) => match self.check_complete().await {
+                    Ok(()) => None,
+                    Err(error) => Some((Err(error), None)),
+                },
                 Err(error) => Some((Err(error), None)),
             };
         }
@@ -309,12 +323,14 @@ impl<S: RpcStream> Streaming<S> {
         if let Some(cause) = self.unsent {
             return Err(Error::Broken(cause.into()));
         }
+
         // The call failed if the replies ended before all arguments were sent.
         let mut writer = self.writer.ok_or(Error::NoAnswer)?;
         if self.stays_open {
             // All replies have arrived, and a lost connection is detected below.
             let _ = writer.shutdown().await;
         }
+
         let mut stream = self.incoming.into_reader().unsplit(writer);
         if stream.is_cut().await {
             Err(Error::NoAnswer)

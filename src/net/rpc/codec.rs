@@ -63,6 +63,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
                 None if self.scanner.min_len(&self.buffer) <= max => {}
                 _ => return Err(Error::TooLong { max }),
             }
+
             self.buffer.reserve(READ_BYTES);
             if self.reader.read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() {

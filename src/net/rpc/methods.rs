@@ -298,17 +298,19 @@ const fn with_pins(method: Method) -> Method {
 /// holds its owner's own content, which the cluster must neither list nor garbage-collect.
 /// `follows` is true for `ipfs-cluster-follow`.
 pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call] {
-    match (follows, follower_mode) {
-        (true, _) => &[
+    if follows {
+        &[
             Call::Orphans,
             Call::Query,
             Call::FetchAndPin,
             Call::RepoGcLocal,
             Call::LogPin,
             Call::LogUnpin,
-        ],
-        (false, true) => &[Call::Orphans, Call::Query, Call::FetchAndPin],
-        (false, false) => &[],
+        ]
+    } else if follower_mode {
+        &[Call::Orphans, Call::Query, Call::FetchAndPin]
+    } else {
+        &[]
     }
 }
 
@@ -329,6 +331,7 @@ pub(super) fn find(service: &str, name: &str) -> Lookup {
     {
         return Lookup::Method(method);
     }
+
     match CLOSED.iter().find(|(known, _)| *known == service) {
         None => Lookup::NoService,
         Some((_, names)) if names.contains(&name) => Lookup::Closed,

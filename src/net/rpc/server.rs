@@ -14,7 +14,6 @@ use futures::stream::{self, BoxStream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 use wire::call::{Response, ServiceId};
@@ -108,6 +107,17 @@ struct Quotas {
     transfers: [(Call, Admission); Call::TRANSFERS.len()],
 }
 
+impl Quotas {
+    /// Returns the separate quota of a method, if it is one of [`Call::TRANSFERS`].
+    fn of_transfer(&self, call: Call) -> Option<&Admission> {
+        let (_, quota) = self
+            .transfers
+            .iter()
+            .find(|(transfer, _)| *transfer == call)?;
+        Some(quota)
+    }
+}
+
 impl Server {
     /// Creates a server that dispatches calls to `handler`.
     pub fn new(handler: Arc<dyn Handler>) -> Self {
@@ -156,12 +166,14 @@ impl Server {
                 Some(ended) = calls.join_next() => on_end(ended),
                 stream = streams.recv() => {
                     let Some((peer, stream)) = stream else { break };
-                    let (handler, quotas) = (Arc::clone(&self.handler), Arc::clone(&self.quotas));
+                    let handler = Arc::clone(&self.handler);
+                    let quotas = Arc::clone(&self.quotas);
                     let call = admit_and_serve(open(stream), peer, handler, quotas);
                     calls.spawn(wake_order::apply(Box::pin(call)));
                 }
             }
         }
+
         let all = async {
             while let Some(ended) = calls.join_next().await {
                 on_end(ended)
@@ -187,18 +199,17 @@ where
     let Some(permit) = quotas.control.admit(peer, is_trusted, 1).await else {
         return;
     };
+
     let quotas = &*quotas;
+    // A transfer leaves the quota of control calls once its method is known.
     let readmit = move |call: Call| async move {
-        let Some((_, quota)) = quotas
-            .transfers
-            .iter()
-            .find(|(transfer, _)| *transfer == call)
-        else {
+        let Some(quota) = quotas.of_transfer(call) else {
             return Some(permit);
         };
         drop(permit);
         quota.admit(peer, is_trusted, 1).await
     };
+
     let answered = tokio::select! {
         biased;
         answered = serve_call(stream, peer, &*handler, readmit) => answered,
@@ -206,6 +217,7 @@ where
             Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into())
         }
     };
+
     if let Err(cause) = answered {
         debug!(target: "p2p-gorpc", %peer, "call not answered: {cause}");
     }
@@ -230,11 +242,13 @@ where
         pending: Vec::new(),
         served: None,
     };
+
     let max_bytes = if handler.is_trusted(&peer) {
         usize::MAX
     } else {
         MAX_UNTRUSTED_BYTES
     };
+
     let named = with_request_timeout(incoming.value(MAX_HEAD_BYTES.min(max_bytes))).await?;
     let service = match named {
         Ok(Some(data)) => ServiceId::decode(&data).map_err(|e| e.to_string()),
@@ -252,45 +266,26 @@ where
             return outgoing.finish().await;
         }
     };
-    let method = match methods::find(&service.service, &service.method) {
-        Lookup::NoService => {
-            let text = format!("rpc: can't find service {}", service.service);
-            outgoing.service_error(service, text);
-            return outgoing.finish().await;
-        }
-        Lookup::NoMethod => {
-            let text = format!("rpc: can't find method {}", service.method);
-            outgoing.service_error(service, text);
-            return outgoing.finish().await;
-        }
-        Lookup::Method(method)
-            if !handler.is_closed(method.call)
-                && (method.policy == Policy::Open || handler.is_trusted(&peer)) =>
-        {
-            method
-        }
-        Lookup::Method(_) | Lookup::Closed => {
-            let error = format!(
-                "client does not have permissions to call {}.{}",
-                service.service, service.method
-            );
-            debug!(target: "p2p-gorpc", %peer, "{error}");
-            outgoing.error(
-                Response {
-                    service,
-                    error,
-                    error_type: TYPE_AUTHORIZATION,
-                },
-                NIL,
-            );
+
+    let method = match authorize(&service, &peer, handler) {
+        Ok(method) => method,
+        Err(Refusal { error, error_type }) => {
+            let head = Response {
+                service,
+                error,
+                error_type,
+            };
+            outgoing.put(head, NIL);
             return outgoing.finish().await;
         }
     };
+
     let _permit = tokio::select! {
         biased;
         permit = admit(method.call) => permit,
         cause = outgoing.wait_for_reset() => return Err(cause.into()),
     };
+
     let served = Served::begin(method, &peer);
     outgoing.served.clone_from(&served);
     let method = &method.limited_to(max_bytes);
@@ -300,11 +295,57 @@ where
             Kind::Streaming => streaming(incoming, outgoing, service, method, handler).await,
         }
     };
+
     match served {
         // The traced future is boxed so that it does not enlarge the future of untraced calls.
         Some(served) => Box::pin(served.span.scope(answered)).await,
         None => answered.await,
     }
+}
+
+/// Why a call is not dispatched, in the terms of a response header.
+struct Refusal {
+    error: String,
+    error_type: i64,
+}
+
+/// Returns the method that `service` names, if it exists and `peer` may call it.
+fn authorize(
+    service: &ServiceId,
+    peer: &PeerId,
+    handler: &dyn Handler,
+) -> Result<&'static Method, Refusal> {
+    let unknown = |error| Refusal {
+        error,
+        error_type: TYPE_SERVER,
+    };
+
+    match methods::find(&service.service, &service.method) {
+        Lookup::NoService => Err(unknown(format!(
+            "rpc: can't find service {}",
+            service.service
+        ))),
+        Lookup::NoMethod => Err(unknown(format!(
+            "rpc: can't find method {}",
+            service.method
+        ))),
+        Lookup::Method(method) if may_call(method, peer, handler) => Ok(method),
+        Lookup::Method(_) | Lookup::Closed => {
+            let error = format!(
+                "client does not have permissions to call {}.{}",
+                service.service, service.method
+            );
+            debug!(target: "p2p-gorpc", %peer, "{error}");
+            Err(Refusal {
+                error,
+                error_type: TYPE_AUTHORIZATION,
+            })
+        }
+    }
+}
+
+fn may_call(method: &Method, peer: &PeerId, handler: &dyn Handler) -> bool {
+    !handler.is_closed(method.call) && (method.policy == Policy::Open || handler.is_trusted(peer))
 }
 
 /// The msgpack `nil`, sent as the body of an error response.
@@ -337,19 +378,13 @@ async fn unary<S: AsyncRead + AsyncWrite>(
             }
         }
         Ok(None) => {
-            outgoing.error(
-                Response {
-                    service,
-                    error: "EOF".into(),
-                    error_type: 0,
-                },
-                NIL,
-            );
+            outgoing.failure(service, &Failure::Method("EOF".into()), NIL);
             return outgoing.finish().await;
         }
         Err(codec::Error::Io(cause)) => return Err(cause.into()),
         Err(cause) => Err(Failure::Argument(cause.to_string())),
     };
+
     match outcome {
         Ok(reply) => outgoing.reply(service, &reply),
         Err(failure) => outgoing.failure(service, &failure, zero),
@@ -369,21 +404,24 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
     let arguments = stream::unfold(start, move |state| async move {
         let (mut incoming, served) = state?;
         match incoming.value(max).await {
-            Ok(value) => value.map(|value| {
+            Ok(Some(value)) => {
                 if let Some(served) = &served {
                     served.received(value.len());
                 }
-                (Ok(value), Some((incoming, served)))
-            }),
+                Some((Ok(value), Some((incoming, served))))
+            }
+            Ok(None) => None,
             Err(cause) => Some((Err(Failure::Argument(cause.to_string())), None)),
         }
     });
+
     let mut outcomes = handler.stream(method.call, arguments.boxed());
     let success = Response {
         service: service.clone(),
         ..Response::default()
     }
     .encode();
+
     loop {
         // Replies that are ready are batched. The batch is flushed before waiting for the next
         // reply.
@@ -398,6 +436,7 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
                 }
             }
         };
+
         match next {
             Some(Ok(reply)) => {
                 outgoing.pending.put_slice(&success);
@@ -424,48 +463,44 @@ struct Outgoing<S> {
 
 impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
     fn reply(&mut self, service: ServiceId, body: &[u8]) {
-        self.error(
-            Response {
-                service,
-                ..Response::default()
-            },
-            body,
-        );
+        let head = Response {
+            service,
+            ..Response::default()
+        };
+        self.put(head, body);
     }
 
     fn failure(&mut self, service: ServiceId, failure: &Failure, zero: &[u8]) {
         match failure {
             Failure::Method(text) => {
-                self.error(
-                    Response {
-                        service,
-                        error: text.clone(),
-                        error_type: 0,
-                    },
-                    zero,
-                );
+                let head = Response {
+                    service,
+                    error: text.clone(),
+                    error_type: 0,
+                };
+                self.put(head, zero);
             }
             Failure::Argument(_) => self.service_error(service, failure.to_string()),
         }
     }
 
     fn service_error(&mut self, service: ServiceId, error: String) {
-        self.error(
-            Response {
-                service,
-                error,
-                error_type: TYPE_SERVER,
-            },
-            NIL,
-        );
+        let head = Response {
+            service,
+            error,
+            error_type: TYPE_SERVER,
+        };
+        self.put(head, NIL);
     }
 
-    fn error(&mut self, head: Response, body: &[u8]) {
+    /// Buffers a response. The header says whether the call has failed.
+    fn put(&mut self, head: Response, body: &[u8]) {
         if let Some(served) = &self.served
             && !head.error.is_empty()
         {
             served.failed(&head.error);
         }
+
         self.pending.put_slice(&head.encode());
         self.pending.put_slice(body);
     }
@@ -475,6 +510,7 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
         if let Some(served) = &self.served {
             served.sent(self.pending.len());
         }
+
         // The timeout applies to each chunk, so that a large response can be read slowly.
         for piece in self.pending.chunks(WRITE_BYTES) {
             tokio::time::timeout(WRITE_TIMEOUT, self.writer.write_all(piece))
@@ -482,6 +518,7 @@ impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
                 .map_err(late)??;
         }
         self.pending.clear();
+
         tokio::time::timeout(WRITE_TIMEOUT, self.writer.flush())
             .await
             .map_err(late)??;

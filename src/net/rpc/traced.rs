@@ -16,6 +16,7 @@ pub(super) fn span(kind: Kind, method: &Method, peer: &PeerId) -> Span {
     if !trace::is_on() {
         return Span::default();
     }
+
     let mut span = trace::span(kind, method.full_name(), None);
     span.set("rpc.system", || Value::Text("gorpc".to_owned()));
     span.set("rpc.service", || Value::Text(method.service.to_owned()));
@@ -37,16 +38,18 @@ pub(super) struct Served {
 impl Served {
     /// Starts to record a call. Returns `None` if tracing is disabled.
     pub(super) fn begin(method: &Method, peer: &PeerId) -> Option<Arc<Self>> {
-        trace::is_on().then(|| {
-            Arc::new(Self {
-                place: method.call as usize,
-                began: Instant::now(),
-                received: AtomicU64::new(0),
-                sent: AtomicU64::new(0),
-                failure: OnceLock::new(),
-                span: span(Kind::Server, method, peer),
-            })
-        })
+        if !trace::is_on() {
+            return None;
+        }
+
+        Some(Arc::new(Self {
+            place: method.call as usize,
+            began: Instant::now(),
+            received: AtomicU64::new(0),
+            sent: AtomicU64::new(0),
+            failure: OnceLock::new(),
+            span: span(Kind::Server, method, peer),
+        }))
     }
 
     /// Counts received argument bytes.
@@ -75,6 +78,7 @@ impl Drop for Served {
             counts.sent.observe(self.sent.load(Ordering::Relaxed));
             counts.latency.observe(self.began.elapsed());
         }
+
         if let Some(why) = self.failure.take() {
             self.span.fail(|| why);
         }

@@ -53,6 +53,7 @@ impl Streams {
         // The peer's outbound stream quota limits the number of pending requests to open a stream,
         // so it is also the capacity of this channel.
         let (requests, inbox) = mpsc::channel(self.max_outbound_per_peer);
+
         let mut state = self.write();
         let known = state.peers.entry(peer).or_insert_with(|| Peer {
             links: Vec::new(),
@@ -61,12 +62,14 @@ impl Streams {
             outbound: Arc::new(Semaphore::new(self.max_outbound_per_peer)),
             activity: Arc::default(),
         });
+
         let is_relayed = addrs::is_relayed(addr);
         known.links.push(Link {
             connection,
             is_relayed,
             requests: requests.clone(),
         });
+
         Handler {
             peer,
             streams: Arc::clone(self),
@@ -85,6 +88,7 @@ impl Streams {
         let Some(known) = state.peers.get_mut(peer) else {
             return;
         };
+
         known.links.retain(|link| link.connection != connection);
         if known.links.is_empty() {
             state.peers.remove(peer);
@@ -197,27 +201,46 @@ struct Waiting {
 impl Handler {
     fn on_inbound(&mut self, inner: libp2p::Stream, protocol: &'static str) {
         let Ok(share) = Arc::clone(&self.inbound).try_acquire_owned() else {
-            debug!(target: "swarm2", peer = %self.peer, protocol, "too many streams of one peer: reset");
+            debug!(
+                target: "swarm2",
+                peer = %self.peer,
+                protocol,
+                "too many streams of one peer: reset"
+            );
             return;
         };
+
         let n_open = self.streams.max_inbound_per_peer - self.inbound.available_permits();
         let mut untrusted = None;
         if n_open > GUARANTEED_INBOUND && !self.streams.has_trusted_quota(&self.peer) {
             untrusted = self.streams.untrusted.try_admit(self.peer);
             if untrusted.is_none() {
-                debug!(target: "swarm2", peer = %self.peer, protocol, "too many streams of untrusted peers: reset");
+                debug!(
+                    target: "swarm2",
+                    peer = %self.peer,
+                    protocol,
+                    "too many streams of untrusted peers: reset"
+                );
                 return;
             }
         }
+
         let stream = Stream::new(
             (inner, protocol),
             (share, untrusted),
             self.requests.clone(),
             &self.activity,
         );
+        self.deliver(stream, protocol);
+    }
+
+    /// Puts an inbound stream into the accept queue of its protocol, or lets it wait for space.
+    fn deliver(&mut self, stream: Stream, protocol: &'static str) {
         let Some(acceptor) = self.streams.read().acceptors.get(protocol).cloned() else {
             return;
         };
+
+        // A stream must not overtake those that already wait for the same acceptor.
         let same = |known: &&mut Waiting| {
             known
                 .acceptor
@@ -228,6 +251,7 @@ impl Handler {
             waiting.streams.push_back(stream);
             return;
         }
+
         match acceptor.try_send((self.peer, stream)) {
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full((_, stream))) => {
@@ -238,7 +262,12 @@ impl Handler {
                 });
             }
             Err(mpsc::error::TrySendError::Closed(_)) => {
-                debug!(target: "swarm2", peer = %self.peer, protocol, "nobody accepts streams any more: reset");
+                debug!(
+                    target: "swarm2",
+                    peer = %self.peer,
+                    protocol,
+                    "nobody accepts streams any more: reset"
+                );
             }
         }
     }
@@ -280,6 +309,7 @@ impl ConnectionHandler for Handler {
     ) -> Poll<ConnectionHandlerEvent<Proposed, PendingOpen, Infallible>> {
         self.waiting
             .retain_mut(|waiting| waiting.poll(self.peer, cx).is_pending());
+
         while let Poll::Ready(Some(request)) = self.inbox.poll_recv(cx) {
             match request {
                 // The caller has stopped waiting for the stream.
@@ -301,6 +331,7 @@ impl ConnectionHandler for Handler {
                 }
             }
         }
+
         while let Poll::Ready(Some(())) = self.draining.poll_next_unpin(cx) {}
         Poll::Pending
     }

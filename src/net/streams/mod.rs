@@ -220,6 +220,7 @@ impl Streams {
     pub(super) fn link(&self, peer: &PeerId) -> Option<(Link, Arc<Semaphore>)> {
         let state = self.read();
         let peer = state.peers.get(peer)?;
+
         let open_links = || {
             peer.links
                 .iter()
@@ -235,27 +236,29 @@ impl Streams {
     /// Resolves when the peer has sent anything in response to a new stream on `connection`, or the
     /// connection is closed.
     pub(super) async fn probe(&self, peer: &PeerId, connection: ConnectionId) {
-        let link = self.read().peers.get(peer).and_then(|known| {
-            known
-                .links
-                .iter()
-                .find(|link| link.connection == connection)
-                .cloned()
-        });
-        let Some(link) = link else { return };
+        let Some(link) = self.link_on(peer, connection) else {
+            return;
+        };
+
         // The probe has a quota of its own, so that busy streams do not make a connection look
         // dead.
-        if let Some(Ok((mut stream, _))) = self
-            .request((link, Arc::new(Semaphore::new(1))), &[IDENTIFY])
-            .await
-        {
-            // A reset is a response too.
-            let _ = futures::io::copy(
-                (&mut stream).take(MAX_PROBE_BYTES),
-                &mut futures::io::sink(),
-            )
-            .await;
-        }
+        let quota = Arc::new(Semaphore::new(1));
+        let Some(Ok((mut stream, _))) = self.request((link, quota), &[IDENTIFY]).await else {
+            return;
+        };
+
+        // A reset is a response too.
+        let response = (&mut stream).take(MAX_PROBE_BYTES);
+        let _ = futures::io::copy(response, &mut futures::io::sink()).await;
+    }
+
+    fn link_on(&self, peer: &PeerId, connection: ConnectionId) -> Option<Link> {
+        let state = self.read();
+        let links = &state.peers.get(peer)?.links;
+        links
+            .iter()
+            .find(|link| link.connection == connection)
+            .cloned()
     }
 
     /// Returns the record of a peer's active transfers. For a disconnected peer, returns an empty
@@ -296,10 +299,12 @@ impl Streams {
         if let Some(protocol) = protocols.iter().find(is_taken) {
             return Err(Error::AlreadyAccepted { protocol });
         }
+
         let (streams, acceptor) = mpsc::channel(capacity.max(1));
         for protocol in protocols {
             state.acceptors.insert(protocol, streams.clone());
         }
+
         let mut accepted: Vec<&'static str> = state.acceptors.keys().copied().collect();
         accepted.sort_unstable();
         state.accepted = accepted.into();
@@ -331,14 +336,12 @@ impl Streams {
     ) -> Option<Result<(Stream, &'static str), NegotiationError>> {
         let share = shares.acquire_owned().await.ok()?;
         let (respond_to, opened) = oneshot::channel();
-        let answer = PendingOpen { respond_to, share };
-        link.requests
-            .send(Request::Open {
-                protocols: protocols.to_vec(),
-                answer,
-            })
-            .await
-            .ok()?;
+        let request = Request::Open {
+            protocols: protocols.to_vec(),
+            answer: PendingOpen { respond_to, share },
+        };
+
+        link.requests.send(request).await.ok()?;
         opened.await.ok()
     }
 }
@@ -374,6 +377,7 @@ impl Network {
         if peer == streams.local_peer {
             return Err(Error::OpenToSelf);
         }
+
         let failed = |reason: String| Error::Open {
             peer,
             reason: format!("{}: {reason}", protocols.join(", ")),
@@ -383,6 +387,7 @@ impl Network {
             protocols: protocols.join(", "),
             limit,
         };
+
         let open = async {
             // Retry once, because the chosen connection may close while another one is available.
             for _ in 0..2 {
@@ -397,6 +402,7 @@ impl Network {
                         link
                     }
                 };
+
                 match streams.request(link, protocols).await {
                     Some(Ok(opened)) => return Ok(opened),
                     Some(Err(NegotiationError::Unsupported)) => {
@@ -412,6 +418,7 @@ impl Network {
             }
             Err(failed("the connection was closed".into()))
         };
+
         match tokio::time::timeout(streams.open_timeout, open).await {
             Ok(opened) => opened,
             Err(_) => Err(silent(streams.open_timeout)),
@@ -444,15 +451,13 @@ impl Network {
     /// Returns the numbers of inbound and outbound raw streams that are open or being opened.
     pub fn n_streams(&self) -> (usize, usize) {
         let streams = &self.shared.streams;
-        let in_use = |max: usize, share: &Semaphore| max - share.available_permits();
-        let add = |(inbound, outbound): (usize, usize), peer: &Peer| {
-            let of_others = in_use(streams.max_inbound_per_peer, &peer.inbound);
-            (
-                inbound + of_others,
-                outbound + in_use(streams.max_outbound_per_peer, &peer.outbound),
-            )
-        };
-        streams.read().peers.values().fold((0, 0), add)
+        let mut n_inbound = 0;
+        let mut n_outbound = 0;
+        for peer in streams.read().peers.values() {
+            n_inbound += streams.max_inbound_per_peer - peer.inbound.available_permits();
+            n_outbound += streams.max_outbound_per_peer - peer.outbound.available_permits();
+        }
+        (n_inbound, n_outbound)
     }
 
     /// Subscribes to peer events. A receiver that lags by more than `MAX_EVENTS` events misses the
@@ -488,11 +493,8 @@ impl Stream {
     /// result is reliable once a read has returned EOF.
     pub async fn is_cut(&mut self) -> bool {
         let (respond_to, answer) = oneshot::channel();
-        self.requests
-            .send(Request::Probe { respond_to })
-            .await
-            .is_err()
-            || answer.await.is_err()
+        let sent = self.requests.send(Request::Probe { respond_to }).await;
+        sent.is_err() || answer.await.is_err()
     }
 
     fn inner(&mut self) -> io::Result<Pin<&mut libp2p::Stream>> {
@@ -525,7 +527,11 @@ impl AsyncRead for Stream {
         buf: &mut [u8],
     ) -> Poll<io::Result<usize>> {
         let read = ready!(self.inner()?.poll_read(cx, buf));
-        self.is_read |= read.is_err() || (read.as_ref().is_ok_and(|n| *n == 0) && !buf.is_empty());
+        let has_ended = match read {
+            Ok(n_bytes) => n_bytes == 0 && !buf.is_empty(),
+            Err(_) => true,
+        };
+        self.is_read |= has_ended;
         Poll::Ready(read)
     }
 }

@@ -62,6 +62,7 @@ impl<S> SplitFrames<S> {
         let mut header = self.received;
         let n_body = self.n_unassigned.min(MAX_BODY_BYTES);
         self.n_unassigned -= n_body;
+
         if header[1] == DATA {
             header[8..].copy_from_slice(&n_body.to_be_bytes());
         }
@@ -69,6 +70,7 @@ impl<S> SplitFrames<S> {
             header[3] &= !CLOSING_FLAGS;
             self.received[3] &= !OPENING_FLAGS;
         }
+
         State::PassingHeader {
             header,
             n_passed: 0,
@@ -97,10 +99,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for SplitFrames<S> {
                     };
                     this.next_part()
                 }
+
                 State::ReceivingHeader { n_received } => {
-                    match ready!(
-                        Pin::new(&mut this.socket).poll_read(cx, &mut this.received[n_received..])
-                    )? {
+                    let unfilled = &mut this.received[n_received..];
+                    match ready!(Pin::new(&mut this.socket).poll_read(cx, unfilled))? {
                         0 if n_received == 0 => return Poll::Ready(Ok(0)),
                         0 => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
                         n => State::ReceivingHeader {
@@ -108,6 +110,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for SplitFrames<S> {
                         },
                     }
                 }
+
                 State::PassingHeader {
                     n_passed: HEADER_BYTES,
                     n_body,
@@ -127,6 +130,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for SplitFrames<S> {
                     };
                     return Poll::Ready(Ok(n));
                 }
+
                 State::PassingBody { n_left: 0 } if this.n_unassigned > 0 => this.next_part(),
                 State::PassingBody { n_left: 0 } => State::ReceivingHeader { n_received: 0 },
                 State::PassingBody { n_left } => {

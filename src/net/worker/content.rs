@@ -74,6 +74,7 @@ impl Worker {
     fn search(&mut self, start: impl Fn(&mut Dht) -> QueryId) -> (u64, usize) {
         let number = self.content.next;
         self.content.next += 1;
+
         let scopes = self.scopes();
         for scope in &scopes {
             let query = start(self.dht(*scope));
@@ -87,16 +88,15 @@ impl Worker {
             debug!(target: "dht", "too many searches for providers");
             return;
         }
+
         let (number, n_queries) = self.search(|dht| dht.get_providers(key.clone()));
         if n_queries > 0 {
-            self.content.finds.insert(
-                number,
-                Find {
-                    found,
-                    seen: HashSet::new(),
-                    n_queries,
-                },
-            );
+            let find = Find {
+                found,
+                seen: HashSet::new(),
+                n_queries,
+            };
+            self.content.finds.insert(number, find);
         }
     }
 
@@ -116,6 +116,7 @@ impl Worker {
         let Some(respond_to) = self.content.lookups.remove(&(scope, id)) else {
             return;
         };
+
         let contact = |server: &kad::PeerInfo| {
             let claimed = server
                 .addrs
@@ -128,6 +129,7 @@ impl Worker {
                 addrs: usable.take(dht::MAX_ADDRS_PER_PEER).collect(),
             }
         };
+
         let _ = respond_to.send(Ok(servers.iter().map(contact).collect()));
     }
 
@@ -150,36 +152,37 @@ impl Worker {
         start: impl Fn(&mut Dht) -> Result<QueryId, kad::store::Error>,
     ) {
         let scopes = self.scopes();
-        if scopes.is_empty() || self.content.provides.len() >= MAX_PROVIDES {
-            let _ = respond_to.send(Err(if scopes.is_empty() {
-                Error::NoDhtPeers
-            } else {
-                Error::Busy
-            }));
+        if scopes.is_empty() {
+            let _ = respond_to.send(Err(Error::NoDhtPeers));
             return;
         }
+        if self.content.provides.len() >= MAX_PROVIDES {
+            let _ = respond_to.send(Err(Error::Busy));
+            return;
+        }
+
         let mut queries = Vec::new();
         for scope in scopes {
-            queries.extend(start(self.dht(scope)).ok().map(|query| (scope, query)));
+            if let Ok(query) = start(self.dht(scope)) {
+                queries.push((scope, query));
+            }
         }
         if queries.is_empty() {
             let _ = respond_to.send(Err(Error::NotProvided));
             return;
         }
+
         let number = self.content.next;
         self.content.next += 1;
-        let n_queries = queries.len();
-        self.content
-            .queries
-            .extend(queries.into_iter().map(|query| (query, number)));
-        self.content.provides.insert(
-            number,
-            Provide {
-                respond_to,
-                n_queries,
-                is_announced: false,
-            },
-        );
+        let provide = Provide {
+            respond_to,
+            n_queries: queries.len(),
+            is_announced: false,
+        };
+        for query in queries {
+            self.content.queries.insert(query, number);
+        }
+        self.content.provides.insert(number, provide);
     }
 
     /// Starts a search for the values of a key. If both DHTs are empty, the search ends without
@@ -189,16 +192,15 @@ impl Worker {
             debug!(target: "dht", "too many searches for values");
             return;
         }
+
         let (number, n_queries) = self.search(|dht| dht.get_record(key.clone()));
         if n_queries > 0 {
-            self.content.gets.insert(
-                number,
-                Get {
-                    found,
-                    n_found: 0,
-                    n_queries,
-                },
-            );
+            let get = Get {
+                found,
+                n_found: 0,
+                n_queries,
+            };
+            self.content.gets.insert(number, get);
         }
     }
 
@@ -210,6 +212,7 @@ impl Worker {
         let Some(get) = self.content.gets.get_mut(&number) else {
             return;
         };
+
         get.n_found += 1;
         // Stop the query if the value limit is reached, or if the caller's channel is full or
         // closed.
@@ -224,6 +227,7 @@ impl Worker {
         let Some(number) = self.content.queries.get(&(scope, id)).copied() else {
             return;
         };
+
         let local_peer = *self.swarm.local_peer_id();
         for peer in providers {
             let Some(find) = self.content.finds.get_mut(&number) else {
@@ -232,6 +236,7 @@ impl Worker {
             if find.seen.len() >= MAX_PROVIDERS || !find.seen.insert(peer) {
                 continue;
             }
+
             let addrs = if peer == local_peer {
                 Vec::new()
             } else {
@@ -240,6 +245,7 @@ impl Worker {
             let Some(find) = self.content.finds.get_mut(&number) else {
                 break;
             };
+
             // If the caller's channel is full, skip this provider. If the channel is closed, stop
             // the query.
             if find.found.try_send(Contact { peer, addrs }).is_err() && find.found.is_closed() {
@@ -247,12 +253,9 @@ impl Worker {
                 break;
             }
         }
-        if self
-            .content
-            .finds
-            .get(&number)
-            .is_some_and(|find| find.found.is_closed())
-        {
+
+        let find = self.content.finds.get(&number);
+        if find.is_some_and(|find| find.found.is_closed()) {
             self.finish(scope, id);
         }
     }
@@ -267,14 +270,12 @@ impl Worker {
             &[],
             Endpoint::Dialer,
         );
-        let mut addrs: Vec<Multiaddr> = known.unwrap_or_default();
-        addrs.retain_mut(|addr| match addrs::claimed_by(&peer, addr) {
-            Some(claimed) => {
-                *addr = claimed;
-                true
-            }
-            None => false,
-        });
+
+        let mut addrs: Vec<Multiaddr> = known
+            .iter()
+            .flatten()
+            .filter_map(|addr| addrs::claimed_by(&peer, addr))
+            .collect();
         addrs.sort_unstable();
         addrs.dedup();
         addrs
@@ -292,6 +293,7 @@ impl Worker {
         let Some(number) = self.content.queries.remove(&(scope, id)) else {
             return;
         };
+
         if let Some(find) = self.content.finds.get_mut(&number) {
             find.n_queries -= 1;
             if find.n_queries == 0 {
@@ -304,6 +306,7 @@ impl Worker {
                 self.content.gets.remove(&number);
             }
         }
+
         if let Some(provide) = self.content.provides.get_mut(&number) {
             provide.n_queries -= 1;
             provide.is_announced |= is_ok;
@@ -339,6 +342,7 @@ impl Worker {
         if record.addresses.is_empty() {
             return;
         }
+
         if let Err(e) = kad::store::RecordStore::add_provider(self.dht(scope).store_mut(), record) {
             debug!(target: "dht", peer = %provider, "provider record not kept: {e}");
         }

@@ -95,6 +95,7 @@ impl Worker {
                 store.add(peer, addr, Some(RECENT_TTL), now);
             }
         }
+
         let has_capacity = self.connections.len() < self.config.marks.high
             && self.dials.len() < MAX_DISCOVERED_DIALS;
         if has_capacity && peer != *self.swarm.local_peer_id() && !self.swarm.is_connected(&peer) {
@@ -115,6 +116,7 @@ impl Worker {
             .or_default()
             .waiting
             .extend(respond_to);
+
         if is_new {
             self.advance_dial(peer, format!("{NO_ADDRESSES} are known"));
         }
@@ -131,6 +133,7 @@ impl Worker {
             known.reverse();
             let (relayed, direct): (Vec<_>, Vec<_>) =
                 known.iter().cloned().partition(addrs::is_relayed);
+
             let attempt = match dial.next {
                 Step::Direct => {
                     dial.next = Step::Relayed;
@@ -167,6 +170,7 @@ impl Worker {
                 }
                 Step::Over => return self.end_dial(&peer, Err(reason)),
             };
+
             match attempt {
                 Ok(()) => return,
                 Err(failure) => reason = failure,
@@ -178,17 +182,19 @@ impl Worker {
         let options = DialOpts::peer_id(peer)
             .condition(PeerCondition::DisconnectedAndNotDialing)
             .addresses(addrs);
+
         // The caches of identify and the DHTs would bring back an address that another peer has
         // taken.
-        let options = if self
+        let may_use_caches = self
             .dials
             .get(&peer)
-            .is_none_or(|dial| dial.taken.is_empty())
-        {
+            .is_none_or(|dial| dial.taken.is_empty());
+        let options = if may_use_caches {
             options.extend_addresses_through_behaviour().build()
         } else {
             options.build()
         };
+
         match self.swarm.dial(options) {
             Ok(()) | Err(DialError::DialPeerConditionFalse(_)) => Ok(()),
             Err(e) => Err(reason(&e)),
@@ -209,17 +215,24 @@ impl Worker {
         let Some(remote) = self.seen.get_mut(&connection) else {
             return;
         };
+
         let is_starting = !protocols.contains(&StreamProtocol::new(rpc::PROTOCOL));
         let was_starting = std::mem::replace(&mut remote.is_starting, is_starting);
-        if was_starting && !is_starting {
-            let peer = remote.peer;
-            let addr = remote.addr.clone();
-            let options = DialOpts::peer_id(peer)
-                .condition(PeerCondition::Always)
-                .addresses(vec![addr]);
-            if let Err(e) = self.swarm.dial(options.allocate_new_port().build()) {
-                warn!(target: "pstoremgr", "cannot connect to {peer} again after its start: {}", reason(&e));
-            }
+        let has_just_started = was_starting && !is_starting;
+        if !has_just_started {
+            return;
+        }
+
+        let peer = remote.peer;
+        let options = DialOpts::peer_id(peer)
+            .condition(PeerCondition::Always)
+            .addresses(vec![remote.addr.clone()]);
+        if let Err(e) = self.swarm.dial(options.allocate_new_port().build()) {
+            warn!(
+                target: "pstoremgr",
+                "cannot connect to {peer} again after its start: {}",
+                reason(&e)
+            );
         }
     }
 
@@ -249,6 +262,7 @@ impl Worker {
         let missing = wanted.saturating_sub(self.swarm.connected_peers().count());
         let mut candidates = self.shared.peerstore().by_priority(Instant::now());
         candidates.retain(|peer| !self.swarm.is_connected(peer));
+
         self.rounds
             .push(Round::new(missing, candidates, respond_to));
         self.advance_rounds();
@@ -276,29 +290,30 @@ impl Worker {
         for id in self.excess(now) {
             self.swarm.close_connection(id);
         }
+
         // Do not start a bootstrap round while another one is in progress.
         if self.rounds.is_empty() && self.connections.len() < self.config.marks.low {
             self.bootstrap(self.config.marks.low, None);
         }
         if self.config.has_peer_addresses && self.n_ticks.is_multiple_of(TICKS_PER_PRIORITY_ROUND) {
-            let is_reached = self
-                .config
-                .priority_peers
-                .iter()
-                .any(|peer| self.swarm.is_connected(peer));
-            if !is_reached {
-                self.rounds.push(Round::new(
-                    1,
-                    self.config.priority_peers.iter().copied(),
-                    None,
-                ));
-                self.advance_rounds();
-            }
+            self.reach_priority_peer();
         }
+
         self.find_relays();
         if self.connections.len() == 0 {
             self.dial_addrs_without_id();
         }
+    }
+
+    /// Dials the configured peers until one is connected, unless one already is.
+    fn reach_priority_peer(&mut self) {
+        let peers = &self.config.priority_peers;
+        if peers.iter().any(|peer| self.swarm.is_connected(peer)) {
+            return;
+        }
+
+        self.rounds.push(Round::new(1, peers.iter().copied(), None));
+        self.advance_rounds();
     }
 
     /// Returns the excess connections to close. Connections to a protected peer are exempt, and so
@@ -307,11 +322,13 @@ impl Worker {
         if self.connections.len() <= self.config.marks.high {
             return Vec::new();
         }
+
         let mut protected = self.shared.protected.lock().clone();
         protected.extend(self.reach.relay_peers());
         if let Some(members) = self.shared.members.get() {
             protected.extend(members());
         }
+
         let is_protected =
             |peer: &PeerId| protected.contains(peer) || self.shared.streams.is_busy(peer, now);
         self.connections
@@ -324,17 +341,21 @@ impl Worker {
             return;
         };
         debug!(target: "pstoremgr", %peer, "cannot connect: {}", reason(error));
-        let is_connected = self.swarm.is_connected(&peer);
-        if is_connected {
+
+        if self.swarm.is_connected(&peer) {
             self.end_dial(&peer, Ok(()));
-        } else if !self.is_searched(&peer) {
-            if let DialError::WrongPeerId { address, .. } = error {
-                self.skip_taken_address(&peer, without_peer_id(address));
-            }
-            // A DHT lookup makes its own dials. Their failures must not move the connection attempt
-            // to its next step.
-            self.advance_dial(peer, reason(error));
+            return;
         }
+        // A DHT lookup makes its own dials. Their failures must not move the connection attempt to
+        // its next step.
+        if self.is_searched(&peer) {
+            return;
+        }
+
+        if let DialError::WrongPeerId { address, .. } = error {
+            self.skip_taken_address(&peer, without_peer_id(address));
+        }
+        self.advance_dial(peer, reason(error));
     }
 
     /// Restarts a connection attempt without an address at which another peer has answered. libp2p
@@ -342,13 +363,15 @@ impl Worker {
     /// peer.
     fn skip_taken_address(&mut self, peer: &PeerId, addr: Multiaddr) {
         let known = self.shared.peerstore().addrs(peer, Instant::now());
-        if let Some(dial) = self.dials.get_mut(peer)
-            && !dial.taken.contains(&addr)
-            && dial.taken.len() < MAX_TAKEN_ADDRS
-            && known
-                .iter()
-                .any(|other| *other != addr && !dial.taken.contains(other))
-        {
+        let Some(dial) = self.dials.get_mut(peer) else {
+            return;
+        };
+
+        let may_restart = !dial.taken.contains(&addr) && dial.taken.len() < MAX_TAKEN_ADDRS;
+        let has_other = known
+            .iter()
+            .any(|other| *other != addr && !dial.taken.contains(other));
+        if may_restart && has_other {
             dial.taken.push(addr);
             dial.next = Step::Direct;
         }
@@ -369,6 +392,7 @@ impl Worker {
                 let _ = respond_to.send(result);
             }
         }
+
         let mut was_ours = false;
         for round in &mut self.rounds {
             was_ours |= round.on_ended(peer, result.is_ok());
@@ -439,14 +463,15 @@ fn cause(addr: &Multiaddr, error: &dyn std::error::Error) -> String {
     while let Some(source) = error.source() {
         error = source;
     }
-    let refused = error.to_string().starts_with("Connection refused");
-    match (refused, socket(addr)) {
-        (true, Some(socket)) => {
-            let version = if socket.is_ipv4() { 4 } else { 6 };
-            format!("dial tcp{version} {socket}: connect: connection refused")
-        }
-        _ => error.to_string(),
+
+    let text = error.to_string();
+    if text.starts_with("Connection refused")
+        && let Some(socket) = socket(addr)
+    {
+        let version = if socket.is_ipv4() { 4 } else { 6 };
+        return format!("dial tcp{version} {socket}: connect: connection refused");
     }
+    text
 }
 
 fn socket(addr: &Multiaddr) -> Option<SocketAddr> {

@@ -56,27 +56,32 @@ impl DirectDelivery {
 
     /// Returns the digest of this peer and its subscribers, unless it cannot send to all of them.
     fn digest(&self) -> Option<u64> {
-        let end = |peer: &PeerId| {
+        if self.heard_at.len() > MAX_DIRECT_PEERS {
+            return None;
+        }
+
+        let last_bytes = |peer: &PeerId| {
             peer.to_bytes()
                 .last_chunk()
                 .copied()
                 .map_or(0, u64::from_be_bytes)
         };
         let peers = self.heard_at.keys().chain([&self.local_peer]);
-        (self.heard_at.len() <= MAX_DIRECT_PEERS).then(|| peers.map(end).fold(0, u64::wrapping_add))
+        Some(peers.map(last_bytes).fold(0, u64::wrapping_add))
     }
 
     /// Appends the trailer to a metric of this peer. Its digest is zero if the metric must be
     /// relayed.
     pub(super) fn append_trailer(&self, metric: &mut Vec<u8>) {
         let hears_all = self.max_silence.is_some() && self.heard_at.values().all(Option::is_some);
+        let digest = if hears_all {
+            self.digest().unwrap_or(0)
+        } else {
+            0
+        };
+
         metric.extend(MAGIC);
-        metric.extend(
-            self.digest()
-                .filter(|_| hears_all)
-                .unwrap_or(0)
-                .to_be_bytes(),
-        );
+        metric.extend(digest.to_be_bytes());
     }
 
     /// Removes the trailer from a received metric, and returns whether other peers may still need
@@ -88,34 +93,30 @@ impl DirectDelivery {
         metric: &mut Vec<u8>,
         now: Instant,
     ) -> bool {
-        let trailer = metric
-            .last_chunk::<TRAILER_BYTES>()
-            .and_then(|trailer| trailer.strip_prefix(&MAGIC));
-        let digest = trailer
-            .and_then(|digest| digest.try_into().ok())
-            .map(u64::from_be_bytes);
-        if digest.is_some() {
-            metric.truncate(metric.len() - TRAILER_BYTES);
+        let digest = take_trailer(metric);
+        let is_direct = source == from;
+        if let Some(heard_at) = self.heard_at.get_mut(&source) {
+            if digest.is_none() {
+                *heard_at = None;
+            } else if is_direct {
+                *heard_at = Some(now);
+            }
         }
-        if let Some(heard_at) = self
-            .heard_at
-            .get_mut(&source)
-            .filter(|_| source == from || digest.is_none())
-        {
-            *heard_at = digest.map(|_| now);
-        }
-        source != from || digest.is_none_or(|digest| digest == 0 || Some(digest) != self.digest())
+
+        let has_reached_all =
+            is_direct && digest.is_some_and(|digest| digest != 0 && Some(digest) == self.digest());
+        !has_reached_all
     }
 
     /// Returns when the next subscriber is overdue, as long as this peer's metrics are not relayed.
     pub(super) fn deadline(&self) -> Option<Instant> {
+        if self.heard_at.len() > MAX_DIRECT_PEERS {
+            return None;
+        }
+
         // `None` is the smallest value, so one overdue subscriber is enough.
-        let oldest = self
-            .heard_at
-            .values()
-            .min()
-            .filter(|_| self.heard_at.len() <= MAX_DIRECT_PEERS)?;
-        Some((*oldest)? + self.max_silence?)
+        let oldest = self.heard_at.values().copied().min().flatten()?;
+        Some(oldest + self.max_silence?)
     }
 
     /// Marks the subscriber as overdue whose [`Self::deadline`] has passed, and returns it.
@@ -126,6 +127,15 @@ impl DirectDelivery {
             .min_by_key(|(_, heard_at)| **heard_at)?;
         heard_at.take().map(|_| *peer)
     }
+}
+
+/// Removes the trailer from a metric, and returns its digest. Returns `None` if there is none.
+fn take_trailer(metric: &mut Vec<u8>) -> Option<u64> {
+    let trailer = metric.last_chunk::<TRAILER_BYTES>()?;
+    let digest = trailer.strip_prefix(&MAGIC)?.try_into().ok()?;
+
+    metric.truncate(metric.len() - TRAILER_BYTES);
+    Some(u64::from_be_bytes(digest))
 }
 
 #[cfg(test)]

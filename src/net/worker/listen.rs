@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use cluster_compat::types::Multiaddr;
 use futures::{FutureExt as _, StreamExt as _};
+use libp2p::core::transport::ListenerId;
 use libp2p::swarm::SwarmEvent;
 use tracing::{debug, error, info, warn};
 
@@ -24,8 +25,45 @@ impl Worker {
     /// Binds all listen addresses and waits until each listener has reported an address.
     pub(crate) async fn listen(&mut self) -> Result<(), Error> {
         let configured = self.config.listen.clone();
+        let usable = self.usable_listen_addrs(&configured)?;
+        // Check that all ports are free before binding any, or our own listeners would make a port
+        // look taken.
+        for addr in &usable {
+            check_free(addr)?;
+        }
+
+        let listeners = self.bind(&usable);
+        // The embedded node may have no listen address. It then serves blocks over its outbound
+        // connections.
+        let is_dial_only = configured.is_empty() && self.has_contacts;
+        if listeners.is_empty() && !is_dial_only {
+            let addrs: Vec<String> = configured.iter().map(ToString::to_string).collect();
+            return Err(Error::NoListenAddress {
+                addrs: addrs.join(", "),
+            });
+        }
+        self.wait_for_addrs(listeners).await?;
+
+        let quic_ports: Vec<u16> = self
+            .listening
+            .iter()
+            .filter(|addr| addrs::is_quic(addr))
+            .filter_map(port)
+            .collect();
+        if !quic_ports.is_empty() {
+            udp_buffers::enlarge(&quic_ports);
+        }
+        Ok(())
+    }
+
+    /// Returns the addresses whose transport this swarm has. Another address is an error, unless
+    /// it is safe to skip.
+    fn usable_listen_addrs<'a>(
+        &self,
+        configured: &'a [Multiaddr],
+    ) -> Result<Vec<&'a Multiaddr>, Error> {
         let mut usable = Vec::new();
-        for addr in &configured {
+        for addr in configured {
             match addrs::listen_kind(addr)? {
                 addrs::Listen::Tcp => usable.push(addr),
                 addrs::Listen::SecureWebSocket if self.config.options.certificate.is_some() => {
@@ -54,45 +92,41 @@ impl Worker {
                 }
             }
         }
-        // Check that all ports are free before binding any, or our own listeners would make a port
-        // look taken.
-        for addr in &usable {
-            check_free(addr)?;
-        }
-        let mut waiting = HashSet::new();
-        for addr in usable {
+        Ok(usable)
+    }
+
+    /// Starts a listener for each address. A failure on one address is only logged, so that a
+    /// machine without IPv6 can still listen on IPv4.
+    fn bind(&mut self, usable: &[&Multiaddr]) -> HashSet<ListenerId> {
+        let mut listeners = HashSet::new();
+        for &addr in usable {
+            let is_any_ipv6 = addrs::ip(addr) == Some(Ipv6Addr::UNSPECIFIED.into());
             match self.swarm.listen_on(addr.clone()) {
                 Ok(id) => {
-                    waiting.insert(id);
+                    listeners.insert(id);
                 }
-                // A failure on one address is not fatal, so that a machine without IPv6 can still
-                // listen on IPv4.
-                Err(e)
-                    if self.has_contacts
-                        && addrs::ip(addr) == Some(Ipv6Addr::UNSPECIFIED.into()) =>
-                {
-                    info!(target: "node", "not listening on {addr}, because IPv6 is unavailable: {e}");
+                Err(e) if self.has_contacts && is_any_ipv6 => {
+                    info!(
+                        target: "node",
+                        "not listening on {addr}, because IPv6 is unavailable: {e}"
+                    );
                 }
                 Err(e) => error!(target: "cluster", "cannot listen on {addr}: {e}"),
             }
         }
-        // The embedded node may have no listen address. It then serves blocks over its outbound
-        // connections.
-        let is_dial_only = configured.is_empty() && self.has_contacts;
-        if waiting.is_empty() && !is_dial_only {
-            let addrs = configured
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(", ");
-            return Err(Error::NoListenAddress { addrs });
-        }
+        listeners
+    }
+
+    /// Handles the swarm's events until each of the `waiting` listeners has reported an address, or
+    /// the timeout has passed.
+    async fn wait_for_addrs(&mut self, mut waiting: HashSet<ListenerId>) -> Result<(), Error> {
         let deadline = tokio::time::Instant::now() + LISTEN_TIMEOUT;
         while !waiting.is_empty() {
             let Ok(event) = tokio::time::timeout_at(deadline, self.swarm.select_next_some()).await
             else {
                 break;
             };
+
             match &event {
                 SwarmEvent::NewListenAddr { listener_id, .. } => {
                     waiting.remove(listener_id);
@@ -104,7 +138,7 @@ impl Worker {
                 } if waiting.contains(listener_id) => {
                     let addr = addresses
                         .first()
-                        .or(configured.first())
+                        .or(self.config.listen.first())
                         .cloned()
                         .unwrap_or_else(Multiaddr::empty);
                     return Err(Error::Listen {
@@ -116,19 +150,11 @@ impl Worker {
             }
             self.on_swarm_event(event);
         }
+
         // A wildcard listener reports one address per interface. Handle those that are already
         // queued.
         while let Some(event) = self.swarm.select_next_some().now_or_never() {
             self.on_swarm_event(event);
-        }
-        let quic_ports: Vec<u16> = self
-            .listening
-            .iter()
-            .filter(|addr| addrs::is_quic(addr))
-            .filter_map(port)
-            .collect();
-        if !quic_ports.is_empty() {
-            udp_buffers::enlarge(&quic_ports);
         }
         Ok(())
     }
@@ -139,6 +165,7 @@ impl Worker {
         for addr in addrs::from_observation(observed, is_dialled, &self.listening) {
             self.observed.insert(addr, now);
         }
+
         while self.observed.len() > MAX_OBSERVED
             && let Some(oldest) = self
                 .observed
@@ -150,6 +177,7 @@ impl Worker {
         }
         self.observed
             .retain(|_, at| now.duration_since(*at) < RECENT_TTL);
+
         self.announce();
     }
 
@@ -166,9 +194,11 @@ impl Worker {
             append_announce,
             ..
         } = &self.config.options;
+
         let mut announced = addrs::announced(detected, announce, &self.config.no_announce);
         announced.retain(|addr| !append_announce.contains(addr));
         announced.extend_from_slice(append_announce);
+
         let expired: Vec<Multiaddr> = self
             .swarm
             .external_addresses()
@@ -183,6 +213,7 @@ impl Worker {
                 self.swarm.add_external_address(addr.clone());
             }
         }
+
         self.shared.listening.write().clone_from(&self.listening);
         let is_changed = *self.shared.announced.read() != announced;
         if is_changed {

@@ -57,6 +57,7 @@ impl Worker {
         let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() else {
             return;
         };
+
         // The event is not real, so it bypasses the wrapper that tracks connections.
         (**gossip).on_swarm_event(FromSwarm::ConnectionEstablished(ConnectionEstablished {
             peer_id: peer,
@@ -65,8 +66,9 @@ impl Worker {
             failed_addresses: &[],
             other_established: 0,
         }));
-        self.subscriptions
-            .values()
-            .for_each(|subscription| subscription.on_missed(&peer));
+
+        for subscription in self.subscriptions.values() {
+            subscription.on_missed(&peer);
+        }
     }
 }

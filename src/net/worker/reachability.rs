@@ -77,6 +77,7 @@ impl Reachability {
             .iter()
             .take_while(|part| *part != Protocol::P2pCircuit)
             .last();
+
         if let Some(Protocol::P2p(relay)) = relay
             && addrs::is_relayed(address)
         {
@@ -129,6 +130,7 @@ impl Worker {
             return;
         };
         info!(target: "autonat", ?old, ?new, "reachability changed");
+
         match new {
             NatStatus::Public(_) => {
                 self.reach.is_private = false;
@@ -140,24 +142,27 @@ impl Worker {
     }
 
     /// Announces the addresses that tests have confirmed, in place of the earlier ones.
-    pub(super) fn on_verdict(
-        &mut self,
-        Verdict {
+    pub(super) fn on_verdict(&mut self, verdict: Verdict) {
+        let Verdict {
             reachable,
             is_private,
-        }: Verdict,
-    ) {
+        } = verdict;
         for addr in reachable.difference(&self.reach.tested) {
             info!(target: "node", "other IPFS nodes reach this node at {addr}");
         }
         for addr in self.reach.tested.difference(&reachable) {
             info!(target: "node", "other IPFS nodes no longer reach this node at {addr}");
         }
+
         self.reach.tested = reachable;
         if is_private {
-            info!(target: "node", "other IPFS nodes cannot dial this node, so it looks for a relay");
+            info!(
+                target: "node",
+                "other IPFS nodes cannot dial this node, so it looks for a relay"
+            );
             return self.make_private();
         }
+
         self.reach.is_private = false;
         self.set_public(!self.reach.tested.is_empty());
         self.announce();
@@ -185,7 +190,12 @@ impl Worker {
                 local_addr,
                 external_addr,
             } => {
-                info!(target: "nat", %local_addr, %external_addr, "a port is closed on the gateway");
+                info!(
+                    target: "nat",
+                    %local_addr,
+                    %external_addr,
+                    "a port is closed on the gateway"
+                );
             }
             upnp::Event::GatewayNotFound => debug!(target: "nat", "no gateway to open ports on"),
             upnp::Event::NonRoutableGateway => {
@@ -211,7 +221,11 @@ impl Worker {
                 debug!(target: "p2p-holepunch", peer = %event.remote_peer_id, "direct connection")
             }
             Err(e) => {
-                debug!(target: "p2p-holepunch", peer = %event.remote_peer_id, "no direct connection: {e}")
+                debug!(
+                    target: "p2p-holepunch",
+                    peer = %event.remote_peer_id,
+                    "no direct connection: {e}"
+                );
             }
         }
     }
@@ -240,6 +254,7 @@ impl Worker {
         } else {
             (kad::Mode::Client, relay::Status::Disable)
         };
+
         let behaviour = self.swarm.behaviour_mut();
         behaviour.wan.set_mode(Some(mode));
         if let Some(relay) = behaviour.relay.as_mut() {
@@ -254,16 +269,19 @@ impl Worker {
         protocols: &[StreamProtocol],
         plausible: &[Multiaddr],
     ) {
+        if !protocols.contains(&HOP_PROTOCOL) {
+            return self.remove_relay(&peer);
+        }
+
         let direct = || plausible.iter().filter(|addr| !addrs::is_relayed(addr));
         let is_public = |addr: &&Multiaddr| addrs::ip(addr).map(addrs::reach) == Some(Reach::World);
-        let best = direct().find(is_public).or_else(|| direct().next());
-        match best.filter(|_| protocols.contains(&HOP_PROTOCOL)) {
-            Some(addr) if self.reach.relays.len() < MAX_KNOWN_RELAYS => {
-                self.reach.relays.insert(peer, addr.clone());
-                self.find_relays();
-            }
-            Some(_) => {}
-            None => self.remove_relay(&peer),
+        let Some(best) = direct().find(is_public).or_else(|| direct().next()) else {
+            return self.remove_relay(&peer);
+        };
+
+        if self.reach.relays.len() < MAX_KNOWN_RELAYS {
+            self.reach.relays.insert(peer, best.clone());
+            self.find_relays();
         }
     }
 
@@ -276,6 +294,7 @@ impl Worker {
         if !self.reach.is_private {
             return;
         }
+
         let used: Vec<PeerId> = self.reach.reservations.values().copied().collect();
         let unused: Vec<(PeerId, Multiaddr)> = self
             .reach
@@ -285,6 +304,7 @@ impl Worker {
             .map(|(peer, addr)| (*peer, addr.clone()))
             .take(MAX_RELAYS.saturating_sub(used.len()))
             .collect();
+
         for (relay, addr) in unused {
             self.reserve(relay, addr);
         }

@@ -41,6 +41,7 @@ impl Worker {
         if self.searches.queries.len() >= MAX_SEARCHES {
             return false;
         }
+
         for scope in [Scope::Wan, Scope::Lan] {
             let dht = self.dht(scope);
             if dht.kbuckets().next().is_some() {
@@ -73,11 +74,13 @@ impl Worker {
             if addrs.is_empty() {
                 continue;
             }
+
             let dht = self.dht(scope);
             if scope == Scope::Wan && !has_capacity(dht, &peer, &addrs) {
                 debug!(target: "dht", %peer, "too many peers of one network in the routing table");
                 continue;
             }
+
             // The routing table never drops a peer's old addresses, so reset its entry before it
             // has too many.
             if n_addrs(dht, &peer) + addrs.len() > MAX_ADDRS_PER_PEER {
@@ -120,8 +123,13 @@ impl Worker {
     }
 
     fn on_progress(&mut self, scope: Scope, id: QueryId, result: QueryResult, is_last: bool) {
-        let result = match result {
-            QueryResult::GetClosestPeers(result) => result,
+        match result {
+            QueryResult::GetClosestPeers(result) => {
+                let (Ok(kad::GetClosestPeersOk { peers, .. })
+                | Err(kad::GetClosestPeersError::Timeout { peers, .. })) = result;
+                self.on_servers(scope, id, &peers);
+                self.on_closest_peers(scope, id, peers, is_last);
+            }
             QueryResult::GetProviders(result) => {
                 if let Ok(kad::GetProvidersOk::FoundProviders { providers, .. }) = result {
                     self.on_providers(scope, id, providers);
@@ -129,7 +137,6 @@ impl Worker {
                 if is_last {
                     self.on_query_finished(scope, id, true);
                 }
-                return;
             }
             QueryResult::GetRecord(result) => {
                 if let Ok(kad::GetRecordOk::FoundRecord(found)) = result {
@@ -138,19 +145,25 @@ impl Worker {
                 if is_last {
                     self.on_query_finished(scope, id, true);
                 }
-                return;
             }
-            QueryResult::PutRecord(result) => {
-                return self.on_query_finished(scope, id, result.is_ok());
-            }
-            _ => return,
-        };
-        let (Ok(kad::GetClosestPeersOk { peers, .. })
-        | Err(kad::GetClosestPeersError::Timeout { peers, .. })) = result;
-        self.on_servers(scope, id, &peers);
+            QueryResult::PutRecord(result) => self.on_query_finished(scope, id, result.is_ok()),
+            _ => {}
+        }
+    }
+
+    /// Stores the addresses of the wanted peer, if the query is a lookup of one. Its connection
+    /// attempt continues once the last such query has ended.
+    fn on_closest_peers(
+        &mut self,
+        scope: Scope,
+        id: QueryId,
+        peers: Vec<kad::PeerInfo>,
+        is_last: bool,
+    ) {
         let Some(peer) = self.searches.queries.get(&(scope, id)).copied() else {
             return;
         };
+
         let found = peers
             .into_iter()
             .filter(|found| found.peer_id == peer)
@@ -162,6 +175,7 @@ impl Worker {
                 store.add(peer, addr, Some(RECENT_TTL), now);
             }
         }
+
         if is_last {
             self.searches.queries.remove(&(scope, id));
             if self.searches.n_of(&peer) == 0 {

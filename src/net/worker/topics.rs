@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use base::observe::metrics;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::PeerId;
-use libp2p::gossipsub::{self, MessageAcceptance, PublishError, TopicHash};
+use libp2p::gossipsub::{self, MessageAcceptance, MessageId, PublishError, TopicHash};
 use tokio::sync::mpsc;
 use tracing::{debug, error, warn};
 
@@ -45,11 +45,13 @@ impl RateLimit {
         if now.duration_since(self.started_at) >= Duration::from_secs(1) {
             *self = Self::new(now);
         }
+
         let n_bytes = n_bytes.max(MIN_MESSAGE_BYTES);
         let of_signer = self.by_signer.get(&signer).unwrap_or(&0) + n_bytes;
         if of_signer > UNTRUSTED_BYTES.per_peer || self.n_bytes + n_bytes > UNTRUSTED_BYTES.total {
             return false;
         }
+
         self.by_signer.insert(signer, of_signer);
         self.n_bytes += n_bytes;
         true
@@ -79,37 +81,32 @@ impl Worker {
         if let Err(e) = gossip.subscribe(&topic.ident) {
             error!(target: "pubsub", topic = %hash, "cannot subscribe: {e}");
         }
+
         let is_subscribed = |topics: &[&TopicHash]| topics.contains(&&hash);
         let peers: HashSet<PeerId> = gossip
             .all_peers()
             .filter(|(_, topics)| is_subscribed(topics))
             .map(|(peer, _)| *peer)
             .collect();
+
         topic.subscribers.send_replace(peers.len());
-        self.subscriptions.insert(
-            hash,
-            Subscription {
-                topic,
-                validator,
-                messages,
-                peers,
-            },
-        );
+        let subscription = Subscription {
+            topic,
+            validator,
+            messages,
+            peers,
+        };
+        self.subscriptions.insert(hash, subscription);
     }
 
     pub(super) fn on_publish(&mut self, topic: &Topic, mut data: Vec<u8>) {
         if is_metrics(&topic.ident.hash()) {
-            if let Some(ping) = wire::metric::decode(&data)
-                .ok()
-                .filter(|metric| metric.name == monitor::PING)
-            {
-                let lifetime = u64::try_from(ping.expire.saturating_sub(Time::now().unix_nanos()))
-                    .unwrap_or(0);
-                self.direct_delivery
-                    .set_ping_lifetime(Duration::from_nanos(lifetime));
+            if let Some(lifetime) = ping_lifetime(&data) {
+                self.direct_delivery.set_ping_lifetime(lifetime);
             }
             self.direct_delivery.append_trailer(&mut data);
         }
+
         let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() else {
             return;
         };
@@ -125,32 +122,8 @@ impl Worker {
             gossipsub::Event::Message {
                 propagation_source,
                 message_id,
-                mut message,
-            } => {
-                let is_relayed = message
-                    .source
-                    .filter(|_| is_metrics(&message.topic))
-                    .is_none_or(|source| {
-                        let now = tokio::time::Instant::now();
-                        self.direct_delivery.on_received(
-                            source,
-                            propagation_source,
-                            &mut message.data,
-                            now,
-                        )
-                    });
-                let acceptance = match self.deliver(propagation_source, message) {
-                    MessageAcceptance::Accept if !is_relayed => MessageAcceptance::Ignore,
-                    acceptance => acceptance,
-                };
-                if let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() {
-                    gossip.report_message_validation_result(
-                        &message_id,
-                        &propagation_source,
-                        acceptance,
-                    );
-                }
-            }
+                message,
+            } => self.on_message(propagation_source, &message_id, message),
             gossipsub::Event::Subscribed { peer_id, topic } => {
                 if is_metrics(&topic) {
                     self.direct_delivery
@@ -175,8 +148,33 @@ impl Worker {
                 peer_id,
                 failed_messages,
             } => {
-                debug!(target: "pubsub", peer = %peer_id, ?failed_messages, "peer is too slow for its messages");
+                debug!(
+                    target: "pubsub",
+                    peer = %peer_id,
+                    ?failed_messages,
+                    "peer is too slow for its messages"
+                );
             }
+        }
+    }
+
+    /// Delivers a message that `from` has passed on, and tells gossipsub whether to relay it.
+    fn on_message(&mut self, from: PeerId, id: &MessageId, mut message: gossipsub::Message) {
+        let needs_relay = match message.source {
+            Some(source) if is_metrics(&message.topic) => {
+                let now = tokio::time::Instant::now();
+                self.direct_delivery
+                    .on_received(source, from, &mut message.data, now)
+            }
+            _ => true,
+        };
+
+        let acceptance = match self.deliver(from, message) {
+            MessageAcceptance::Accept if !needs_relay => MessageAcceptance::Ignore,
+            acceptance => acceptance,
+        };
+        if let Some(gossip) = self.swarm.behaviour_mut().gossip.as_mut() {
+            gossip.report_message_validation_result(id, &from, acceptance);
         }
     }
 
@@ -192,8 +190,13 @@ impl Worker {
             change(remote);
             is_stuck |= remote.has_refused_gossip && remote.announces_gossip;
         }
+
         if is_stuck && self.swarm.disconnect_peer_id(peer).is_ok() {
-            debug!(target: "pubsub", %peer, "disconnecting a peer that refused gossip while it started");
+            debug!(
+                target: "pubsub",
+                %peer,
+                "disconnecting a peer that refused gossip while it started"
+            );
         }
     }
 
@@ -212,31 +215,43 @@ impl Worker {
         else {
             return MessageAcceptance::Ignore;
         };
+
         // Half of the topic's message queue is reserved for messages that trusted peers have
         // signed.
-        let is_admitted = self.shared.streams.has_trusted_quota(&source)
-            || subscription.messages.capacity() > MAX_MESSAGES / 2
+        let is_admitted = if self.shared.streams.has_trusted_quota(&source) {
+            true
+        } else {
+            let has_space = subscription.messages.capacity() > MAX_MESSAGES / 2;
+            has_space
                 && self
                     .untrusted_gossip
-                    .admits(source, message.data.len(), Instant::now());
+                    .admits(source, message.data.len(), Instant::now())
+        };
         if !is_admitted {
             metrics::GOSSIP_REFUSED.inc();
             return MessageAcceptance::Ignore;
         }
+
         if !(subscription.validator)(&source, &message.data) {
             metrics::GOSSIP_REFUSED.inc();
             return MessageAcceptance::Reject;
         }
-        match subscription.messages.try_send(Message {
+
+        let accepted = Message {
             source,
             from,
             data: message.data,
-        }) {
+        };
+        match subscription.messages.try_send(accepted) {
             Ok(()) => metrics::GOSSIP_RECEIVED.inc(),
             Err(mpsc::error::TrySendError::Closed(_)) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
                 metrics::GOSSIP_LOST.inc();
-                warn!(target: "pubsub", topic = %message.topic, "subscriber too slow: message lost");
+                warn!(
+                    target: "pubsub",
+                    topic = %message.topic,
+                    "subscriber too slow: message lost"
+                );
             }
         }
         MessageAcceptance::Accept
@@ -245,6 +260,17 @@ impl Worker {
 
 fn is_metrics(topic: &TopicHash) -> bool {
     topic.as_str() == monitor::TOPIC
+}
+
+/// Returns how long an encoded metric remains valid, if it is a ping.
+fn ping_lifetime(data: &[u8]) -> Option<Duration> {
+    let metric = wire::metric::decode(data).ok()?;
+    if metric.name != monitor::PING {
+        return None;
+    }
+
+    let nanos = metric.expire.saturating_sub(Time::now().unix_nanos());
+    Some(Duration::from_nanos(u64::try_from(nanos).unwrap_or(0)))
 }
 
 impl Subscription {

@@ -19,6 +19,7 @@ pub(super) fn enlarge(ports: &[u16]) {
         let Ok(number @ 0..) = entry.file_name().to_string_lossy().parse::<RawFd>() else {
             continue;
         };
+
         // SAFETY: the number is not -1. Another thread may close or reuse the descriptor meanwhile.
         // The queries below then fail or describe another file, and only a socket that the caller
         // keeps open is changed.
@@ -28,6 +29,7 @@ pub(super) fn enlarge(ports: &[u16]) {
         )]
         let descriptor = unsafe { BorrowedFd::borrow_raw(number) };
         let socket = SockRef::from(&descriptor);
+
         let addr = socket.local_addr().ok().and_then(|addr| addr.as_socket());
         if addr.is_some_and(|addr| ports.contains(&addr.port()))
             && socket.r#type().is_ok_and(|kind| kind == Type::DGRAM)
