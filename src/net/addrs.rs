@@ -97,7 +97,7 @@ pub(super) fn from_observation(
     is_dialled: bool,
     listening: &BTreeSet<Multiaddr>,
 ) -> Vec<Multiaddr> {
-    let observed = split_peer(observed).map_or_else(|| observed.clone(), |(_, addr)| addr);
+    let observed = without_peer_id(observed);
 
     let is_foreign =
         |seen: &IpAddr| !seen.is_loopback() && listening.iter().all(|own| ip(own) != Some(*seen));
@@ -125,6 +125,11 @@ pub(super) fn split_peer(addr: &Multiaddr) -> Option<(PeerId, Multiaddr)> {
         Some(Protocol::P2p(peer)) => Some((peer, addr)),
         _ => None,
     }
+}
+
+/// Strips the `/p2p/<id>` suffix from an address, if it has one.
+pub(super) fn without_peer_id(addr: &Multiaddr) -> Multiaddr {
+    split_peer(addr).map_or_else(|| addr.clone(), |(_, addr)| addr)
 }
 
 /// Strips the `/p2p/<id>` suffix from an address that `peer` claims. Returns `None` if the id is

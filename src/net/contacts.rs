@@ -69,7 +69,7 @@ impl Contacts {
         addr: &Multiaddr,
         is_outbound: bool,
     ) {
-        let addr = addrs::split_peer(addr).map_or_else(|| addr.clone(), |(_, addr)| addr);
+        let addr = addrs::without_peer_id(addr);
         let mut by_id = self.by_id.write();
         let identity = by_id
             .values()
@@ -94,7 +94,7 @@ impl Contacts {
     }
 
     pub(super) fn record_observed(&self, id: ConnectionId, addr: &Multiaddr) {
-        let addr = addrs::split_peer(addr).map_or_else(|| addr.clone(), |(_, addr)| addr);
+        let addr = addrs::without_peer_id(addr);
         self.observed.write().insert(id, addr);
     }
 

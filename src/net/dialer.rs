@@ -175,7 +175,7 @@ impl<T: Transport<Error = io::Error> + Unpin> Transport for Sockets<T> {
         }
 
         let mut state = self.state.lock();
-        let bare = addrs::split_peer(&addr).map_or_else(|| addr.clone(), |(_, bare)| bare);
+        let bare = addrs::without_peer_id(&addr);
         // Containers on different machines often have the same private address.
         if state.listening.contains(&bare) {
             return Err(TransportError::MultiaddrNotSupported(addr));

@@ -371,7 +371,7 @@ impl Worker {
         {
             let mut store = self.shared.peerstore();
             if is_dialer {
-                let addr = addrs::split_peer(addr).map_or_else(|| addr.clone(), |(_, addr)| addr);
+                let addr = addrs::without_peer_id(addr);
                 store.add(peer, addr, Some(RECENT_TTL), now);
             }
             store.set_connected(&peer, true, now);

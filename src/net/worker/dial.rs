@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
 use super::Worker;
+use crate::addrs::without_peer_id;
 use crate::bootstrap::{Round, TICKS_PER_PRIORITY_ROUND};
 use crate::peerstore::{RECENT_TTL, UNREACHABLE};
 use crate::{Error, addrs, rpc};
@@ -452,10 +453,6 @@ pub(crate) fn reason(error: &DialError) -> String {
         }
         other => other.to_string(),
     }
-}
-
-fn without_peer_id(addr: &Multiaddr) -> Multiaddr {
-    addrs::split_peer(addr).map_or_else(|| addr.clone(), |(_, addr)| addr)
 }
 
 fn cause(addr: &Multiaddr, error: &dyn std::error::Error) -> String {
