@@ -203,7 +203,7 @@ where
                 }
                 Some(Protocol::Dnsaddr(_)) | None => {}
                 Some(_) if found.len() < MAX_ADDRS && !found.contains(&entry) => {
-                    found.push(entry.clone())
+                    found.push(entry.clone());
                 }
                 Some(_) => {}
             }

@@ -350,7 +350,7 @@ impl Worker {
     fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
             SwarmEvent::ConnectionEstablished { connection_id, .. } => {
-                self.answer(connection_id, Ok(()))
+                self.answer(connection_id, Ok(()));
             }
             SwarmEvent::OutgoingConnectionError {
                 connection_id,

@@ -54,7 +54,7 @@ impl Certificate {
                         info!(target: "node", "using the new certificate in {}", chain.display());
                     }
                     Err(cause) => {
-                        warn!(target: "node", "{cause}; the previous certificate stays in use")
+                        warn!(target: "node", "{cause}; the previous certificate stays in use");
                     }
                 }
             }

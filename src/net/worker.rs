@@ -281,7 +281,7 @@ impl Worker {
                 }
             }
             SwarmEvent::OutgoingConnectionError { peer_id, error, .. } => {
-                self.on_dial_failed(peer_id, &error)
+                self.on_dial_failed(peer_id, &error);
             }
             SwarmEvent::IncomingConnectionError {
                 send_back_addr,
@@ -313,7 +313,7 @@ impl Worker {
                 self.on_listener_closed(listener_id, &addresses, reason);
             }
             SwarmEvent::ListenerError { error, .. } => {
-                warn!(target: "cluster", "listener: {error}")
+                warn!(target: "cluster", "listener: {error}");
             }
             _ => {}
         }

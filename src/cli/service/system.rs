@@ -148,7 +148,7 @@ fn parse_value(text: &str) -> (String, &str) {
             '\\' if quote != Some('\'') => match chars.next() {
                 None | Some('\n') => {}
                 Some(other) if quote.is_some() && !"\"\\`$".contains(other) => {
-                    value.extend(['\\', other])
+                    value.extend(['\\', other]);
                 }
                 Some(escaped) => value.push(escaped),
             },

@@ -64,7 +64,7 @@ impl Client {
         tasks.spawn_until_stopped("autonat dial-backs", async move {
             let streams = futures::stream::poll_fn(|cx| streams.poll_recv(cx));
             let respond = async |(_, stream)| {
-                drop(timeout(DIAL_BACK_TIMEOUT, dial_back(stream, &expected)).await)
+                drop(timeout(DIAL_BACK_TIMEOUT, dial_back(stream, &expected)).await);
             };
             streams.for_each_concurrent(MAX_DIAL_BACKS, respond).await;
         });

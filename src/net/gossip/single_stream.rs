@@ -99,11 +99,11 @@ impl NetworkBehaviour for Gossip {
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
             FromSwarm::ConnectionEstablished(new) => {
-                self.update(new.peer_id, |all| all.push(new.connection_id))
+                self.update(new.peer_id, |all| all.push(new.connection_id));
             }
             FromSwarm::ConnectionClosed(closed) => {
                 self.update(closed.peer_id, |all| {
-                    all.retain(|id| *id != closed.connection_id)
+                    all.retain(|id| *id != closed.connection_id);
                 });
             }
             _ => {}

@@ -237,8 +237,8 @@ impl Mdns {
     }
 }
 
-/// Returns the interval that follows `previous`. The factor itself is random, so the intervals of
-/// peers that started together drift apart, which a backoff with jitter would not achieve.
+/// Returns the interval that follows `previous`. The factor itself is random and compounds, so the
+/// shared backoff cannot produce these intervals.
 fn next_query_interval(previous: Duration) -> Duration {
     let factor = rand::rng().random_range(1.5..2.5);
     previous.mul_f64(factor).min(MAX_QUERY_INTERVAL)

@@ -176,7 +176,7 @@ impl Server {
 
         let all = async {
             while let Some(ended) = calls.join_next().await {
-                on_end(ended)
+                on_end(ended);
             }
         };
         let _ = tokio::time::timeout(SHUTDOWN_GRACE, all).await;

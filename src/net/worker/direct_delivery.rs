@@ -146,9 +146,9 @@ mod tests {
 
     fn peer_among(local: PeerId, subscribers: &[PeerId], now: Instant) -> DirectDelivery {
         let mut peer = DirectDelivery::new(local);
-        subscribers
-            .iter()
-            .for_each(|subscriber| peer.on_joined(*subscriber, now));
+        for subscriber in subscribers {
+            peer.on_joined(*subscriber, now);
+        }
         peer.set_ping_lifetime(LIFETIME);
         peer
     }

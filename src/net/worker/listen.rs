@@ -67,7 +67,7 @@ impl Worker {
             match addrs::listen_kind(addr)? {
                 addrs::Listen::Tcp => usable.push(addr),
                 addrs::Listen::SecureWebSocket if self.config.options.certificate.is_some() => {
-                    usable.push(addr)
+                    usable.push(addr);
                 }
                 addrs::Listen::SecureWebSocket if self.has_contacts => {
                     let reason = "a secure WebSocket needs ssl_cert_file and ssl_key_file in \

@@ -199,7 +199,7 @@ impl Worker {
             }
             upnp::Event::GatewayNotFound => debug!(target: "nat", "no gateway to open ports on"),
             upnp::Event::NonRoutableGateway => {
-                debug!(target: "nat", "the gateway has no public address")
+                debug!(target: "nat", "the gateway has no public address");
             }
         }
     }
@@ -218,7 +218,7 @@ impl Worker {
     pub(super) fn on_hole_punched(&self, event: dcutr::Event) {
         match event.result {
             Ok(_) => {
-                debug!(target: "p2p-holepunch", peer = %event.remote_peer_id, "direct connection")
+                debug!(target: "p2p-holepunch", peer = %event.remote_peer_id, "direct connection");
             }
             Err(e) => {
                 debug!(

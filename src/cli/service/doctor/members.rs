@@ -196,7 +196,7 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
                 format!("it is not ready for requests: {cause}"),
                 "Start a trusted member that has the pinset. If there is none, run \
              \"ipfs-cluster-ctl health assume-synced\".",
-            )])
+            )]);
         }
         Err(cause) if cause.code == 503 => report.add([Finding::failure(
             "peer",
