@@ -66,6 +66,7 @@ pub use self::in_process::{InProcessBody, InProcessDaemon};
 pub use self::local::LocalContent;
 use self::local::LookupBreaker;
 pub use self::lower::UNOBSERVED;
+pub use self::ls::PinState;
 pub use self::pin::{PIN_UNCONFIRMED, Progress};
 use self::request::{Daemon, Limit};
 use self::temp_pin::TempPins;

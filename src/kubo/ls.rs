@@ -43,7 +43,34 @@ json::object! {
     }
 }
 
+/// What the daemon says about one CID.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PinState {
+    /// The daemon's pin status.
+    pub status: IpfsPinStatus,
+    /// Whether a lower Go cluster lists the pin, but its content has not been read there.
+    pub is_unobserved: bool,
+    /// Why the pin of a lower cluster has failed or does not count. Otherwise empty.
+    pub message: String,
+}
+
 impl LsLine<'_> {
+    fn into_state(self, client: &Inner, cid: &Cid) -> PinState {
+        let status = self.pin_status(client, cid);
+        let is_unobserved = self.status.0.is_empty() && matches!(status, IpfsPinStatus::Below(_));
+        let message = if is_unobserved {
+            UNOBSERVED.into()
+        } else {
+            self.error.0.into_owned()
+        };
+
+        PinState {
+            status,
+            is_unobserved,
+            message,
+        }
+    }
+
     fn pin_status(&self, client: &Inner, cid: &Cid) -> IpfsPinStatus {
         let is_cluster = client.daemon.is_cluster.load(Ordering::Relaxed);
         match &*self.status.0 {
@@ -59,22 +86,28 @@ impl LsLine<'_> {
 impl Client {
     /// Returns the daemon's pin status of `cid`, querying only the pin type that matches `depth`.
     pub async fn pin_ls_cid(&self, cid: &Cid, depth: i64) -> Result<IpfsPinStatus, Error> {
-        Ok(self.pin_state(cid, depth).await?.0)
+        Ok(self.look_up_pin(cid, depth).await?.status)
     }
 
     /// Like [`Client::pin_ls_cid`], but if the daemon is the IPFS proxy of another cluster, also
     /// returns that cluster's error message for the pin.
     pub async fn pin_state(&self, cid: &Cid, depth: i64) -> Result<(IpfsPinStatus, String), Error> {
+        let state = self.look_up_pin(cid, depth).await?;
+        Ok((state.status, state.message))
+    }
+
+    /// Like [`Client::pin_ls_cid`], but returns all that the daemon says about the pin.
+    pub async fn look_up_pin(&self, cid: &Cid, depth: i64) -> Result<PinState, Error> {
         self.query_pin(cid, depth, "").await
     }
 
-    /// Like [`Client::pin_state`], with further options for the query.
+    /// Like [`Client::look_up_pin`], with further options for the query.
     pub(super) async fn query_pin(
         &self,
         cid: &Cid,
         depth: i64,
         options: &str,
-    ) -> Result<(IpfsPinStatus, String), Error> {
+    ) -> Result<PinState, Error> {
         let kind = match depth {
             0 => "direct",
             // A shard has the depth 1 or 2.
@@ -88,7 +121,11 @@ impl Client {
         let reply = self.inner.list(&path, self.request_limit()).await;
         let mut reply = match reply {
             Err(Error::Daemon { message, .. }) if message.ends_with(NOT_PINNED) => {
-                return Ok((IpfsPinStatus::Unpinned, String::new()));
+                return Ok(PinState {
+                    status: IpfsPinStatus::Unpinned,
+                    is_unobserved: false,
+                    message: String::new(),
+                });
             }
             reply => reply?,
         };
@@ -97,26 +134,18 @@ impl Client {
         while let Some(chunk) = reply.chunk().await? {
             let mut failure = None;
             let read = documents.feed(&chunk, |lines| {
-                if let Some(line) = lines.next::<LsLine<'_>>()? {
-                    if line.message.0.is_empty() {
-                        if !line.cid.0.is_empty() {
-                            parse_cid(&line.cid.0)?;
-                        }
-                        let status = line.pin_status(&self.inner, cid);
-                        let is_unobserved =
-                            line.status.0.is_empty() && matches!(status, IpfsPinStatus::Below(_));
-                        found = Some((
-                            status,
-                            if is_unobserved {
-                                UNOBSERVED.into()
-                            } else {
-                                line.error.0.into_owned()
-                            },
-                        ));
-                    } else {
-                        failure = Some(line.message.0.into_owned());
-                    }
+                let Some(line) = lines.next::<LsLine<'_>>()? else {
+                    return Ok(());
+                };
+                if !line.message.0.is_empty() {
+                    failure = Some(line.message.0.into_owned());
+                    return Ok(());
                 }
+
+                if !line.cid.0.is_empty() {
+                    parse_cid(&line.cid.0)?;
+                }
+                found = Some(line.into_state(&self.inner, cid));
                 Ok(())
             });
             if let Err(text) = read {

@@ -95,17 +95,20 @@ impl Client {
         } else {
             ""
         };
-        match self.query_pin(&pin.cid, depth, options).await? {
-            (IpfsPinStatus::Unpinned, _) => Ok(Verified::NotPinned),
+
+        let state = self.query_pin(&pin.cid, depth, options).await?;
+        match state.status {
+            IpfsPinStatus::Unpinned => Ok(Verified::NotPinned),
             _ if self.is_go_cluster() => self.observe(pin).await,
-            (IpfsPinStatus::Below(TrackerStatus::PINNED), _) => Ok(Verified::Whole),
-            (IpfsPinStatus::Below(TrackerStatus::UNEXPECTEDLY_UNPINNED), reason) => {
-                Ok(Verified::Damaged(reason))
+            IpfsPinStatus::Below(TrackerStatus::PINNED) => Ok(Verified::Whole),
+            IpfsPinStatus::Below(TrackerStatus::UNEXPECTEDLY_UNPINNED) => {
+                Ok(Verified::Damaged(state.message))
             }
-            (IpfsPinStatus::Below(status), reason) => Err(Error::Reply(format!(
-                "the lower cluster reports {status}; {reason}"
+            IpfsPinStatus::Below(status) => Err(Error::Reply(format!(
+                "the lower cluster reports {status}; {}",
+                state.message
             ))),
-            (status, _) if status.is_pinned(depth) => self.read_offline(pin).await,
+            status if status.is_pinned(depth) => self.read_offline(pin).await,
             _ => Ok(Verified::NotPinned),
         }
     }

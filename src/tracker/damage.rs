@@ -16,6 +16,7 @@ use cluster_compat::types::Cid;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
+use wire::replicas::Reason;
 
 use super::operation::Resumed;
 use super::retry::{Cause, Failure};
@@ -25,19 +26,21 @@ use super::{Shared, Tracker};
 /// a disk.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 
+// Outbox rows and pin statuses carry only these messages, so `Reason::from_message` must know them.
 const BEING_FETCHED: &str = "the node is fetching them again";
-/// The reason why the replica of a peer whose daemon is a lower cluster is lost.
-pub const LOST_BELOW: &str = "the lower cluster has no available replica";
+const LOST_BELOW: &str = "the lower cluster has no available replica";
 
 /// Returns the failure of a pin that is on the list.
 pub(super) fn failure(ipfs: &kubo::Client) -> Failure {
-    let text = if ipfs.is_cluster() {
-        LOST_BELOW
+    let (reason, text) = if ipfs.is_cluster() {
+        (Reason::LostBelow, LOST_BELOW)
     } else {
-        BEING_FETCHED
+        (Reason::BeingFetched, BEING_FETCHED)
     };
+
     Failure {
         cause: Cause::Damaged,
+        reason,
         text: text.to_owned(),
     }
 }
@@ -45,9 +48,10 @@ pub(super) fn failure(ipfs: &kubo::Client) -> Failure {
 /// Returns whether a pin was on the list before a restart. It is retried at once, because its disk
 /// may be back.
 pub(super) fn was_listed(row: &Resumed) -> bool {
-    [BEING_FETCHED, LOST_BELOW]
-        .iter()
-        .any(|text| row.retry_state.reason.contains(text))
+    matches!(
+        row.retry_state.reason,
+        Reason::BeingFetched | Reason::LostBelow
+    )
 }
 
 impl Tracker {
@@ -115,7 +119,48 @@ impl Shared {
         // delete it later.
         self.sync_within(cid, None, usize::MAX);
         if !self.lock().ops.mark_damaged(cid) {
-            self.on_damaged(*cid, failure(&self.ipfs).text);
+            self.on_damaged(*cid, failure(&self.ipfs));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use store::outbox;
+
+    use super::*;
+
+    fn resume(text: &str) -> Resumed {
+        let failure = outbox::Failure {
+            kind: 0,
+            cause: Cause::Damaged.number(),
+            is_damaged: true,
+            n_attempts: 1,
+            n_failures: 1,
+            since: 0,
+            failed_at: 0,
+            next_at: 0,
+            reason: format!("blocks are missing or damaged in the IPFS daemon: {text}, attempt 1"),
+        };
+        Resumed::new(1, failure)
+    }
+
+    #[test]
+    fn a_stored_row_gets_its_reason_from_its_message() {
+        for (text, reason, is_listed) in [
+            (LOST_BELOW, Reason::LostBelow, true),
+            (BEING_FETCHED, Reason::BeingFetched, true),
+            ("could not find QmX", Reason::Other, false),
+        ] {
+            let row = resume(text);
+
+            assert_eq!(row.retry_state.reason, reason);
+            assert_eq!(was_listed(&row), is_listed);
+        }
+    }
+
+    #[test]
+    fn the_status_of_an_unobserved_pin_gives_its_reason() {
+        assert_eq!(Reason::from_message(kubo::UNOBSERVED), Reason::Unobserved);
     }
 }

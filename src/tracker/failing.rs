@@ -4,6 +4,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, TrackerStatus};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use wire::replicas::Reason;
 
 use super::Tracker;
 use super::operation::{Kind, Operation, RetryState};
@@ -69,7 +70,7 @@ impl Failing {
             failed_at: retry_state.failed_at,
             next_at: retry_state.next_at,
             cause: retry_state.cause,
-            reason: retry_state.reason.clone(),
+            reason: retry_state.message.clone(),
             could_move: operation.kind == Kind::Pin && !operation.pin.is_pin_everywhere(),
         }
     }
@@ -83,6 +84,21 @@ impl Tracker {
         let found = state.ops.failing(mark.0, limit);
         found
             .map(|(operation, retry_state)| Failing::new(operation, retry_state))
+            .collect()
+    }
+
+    /// Like [`Tracker::failing_after`], with the class of each failure's message.
+    pub fn failing_with_reasons(
+        &self,
+        mark: FailureCursor,
+        limit: usize,
+    ) -> Vec<(Failing, Reason)> {
+        let state = self.shared.lock();
+        let found = state.ops.failing(mark.0, limit);
+        found
+            .map(|(operation, retry_state)| {
+                (Failing::new(operation, retry_state), retry_state.reason)
+            })
             .collect()
     }
 

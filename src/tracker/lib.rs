@@ -82,7 +82,6 @@ use tracing::{debug, error, info};
 use wire::pin_pb;
 
 use self::daemon_watch::DaemonWatch;
-pub use self::damage::LOST_BELOW;
 pub use self::failing::{Failing, FailureCursor};
 pub use self::handover::ReplicaCheck;
 use self::handover::RetainedReplicas;

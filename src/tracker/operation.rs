@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Pin, TrackerStatus};
 use store::outbox;
+use wire::replicas::Reason;
 
 use super::queue::Slot;
 use super::retry::Cause;
@@ -63,8 +64,10 @@ pub(super) struct RetryState {
     pub(super) failed_at: Time,
     /// Time of the next retry, or `None` if the operation is not retried automatically.
     pub(super) next_at: Option<Time>,
+    /// The class of `message`.
+    pub(super) reason: Reason,
     /// Why the last attempt failed.
-    pub(super) reason: String,
+    pub(super) message: String,
 }
 
 /// A failed operation as restored from its outbox row.
@@ -127,8 +130,16 @@ impl Operation {
     /// Returns the last error message, or an empty string while the operation is queued or running.
     pub(super) fn error(&self) -> &str {
         match &self.retry_state {
-            Some(retry_state) if self.phase == Phase::Failed => &retry_state.reason,
+            Some(retry_state) if self.phase == Phase::Failed => &retry_state.message,
             _ => "",
+        }
+    }
+
+    /// Returns the class of [`Operation::error`].
+    pub(super) fn reason(&self) -> Reason {
+        match &self.retry_state {
+            Some(retry_state) if self.phase == Phase::Failed => retry_state.reason,
+            _ => Reason::Other,
         }
     }
 
@@ -146,7 +157,7 @@ impl Operation {
                 since: retry_state.since.unix_nanos(),
                 failed_at: retry_state.failed_at.unix_nanos(),
                 next_at: retry_state.next_at.map_or(0, Time::unix_nanos),
-                reason: retry_state.reason.clone(),
+                reason: retry_state.message.clone(),
             });
         outbox::Row {
             noted_by: self.noted_by.unwrap_or(0),
@@ -166,7 +177,9 @@ impl Resumed {
             since: time(failure.since),
             failed_at: time(failure.failed_at),
             next_at: (failure.next_at != 0).then(|| time(failure.next_at)),
-            reason: failure.reason,
+            // A row stores only the message, so that earlier releases can read it.
+            reason: Reason::from_message(&failure.reason),
+            message: failure.reason,
         };
         Self {
             noted_by,

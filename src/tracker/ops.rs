@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Cid, Pin, TrackerStatus};
+use wire::replicas::Reason;
 
 use super::QUEUE_FULL;
 use super::index::{Entry, Index};
@@ -208,6 +209,7 @@ impl Ops {
             Err(_) => {
                 let failure = Failure {
                     cause: Cause::NotTried,
+                    reason: Reason::Other,
                     text: QUEUE_FULL.to_owned(),
                 };
                 self.n_failures += 1;
@@ -258,7 +260,7 @@ impl Ops {
     pub(super) fn damaged(
         &mut self,
         pin: Arc<Pin>,
-        message: String,
+        failure: Failure,
         now: Time,
         jitter: f64,
     ) -> bool {
@@ -268,10 +270,7 @@ impl Ops {
         let mut operation = self.operation(Kind::Pin, pin, 0, None, now);
         operation.noted_by = Some(0);
         operation.is_damaged = true;
-        let failure = Failure {
-            cause: Cause::Damaged,
-            text: message,
-        };
+
         self.n_failures += 1;
         self.limits
             .retry
@@ -723,7 +722,8 @@ impl RetryPolicy {
             since: before.map_or(now, |before| before.since),
             failed_at: now,
             next_at,
-            reason: self.reason(failure, operation.n_attempts, next_at),
+            reason: failure.reason,
+            message: self.message(failure, operation.n_attempts, next_at),
         }));
         operation.phase = Phase::Failed;
         operation.changed_at = now;

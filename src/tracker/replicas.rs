@@ -13,7 +13,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::{Kv, Table, kv, meta};
 use tracing::warn;
 use wire::health::{MAX_UNCONFIRMED, Unconfirmed};
-use wire::replicas::Evidence;
+use wire::replicas::{Evidence, Reason};
 
 use super::operation::{Kind, Operation, Phase};
 use super::retry::Cause;
@@ -81,6 +81,59 @@ struct Lookup {
     question: Question,
     /// The evidence if the daemon lacks the pin, or is not asked.
     otherwise: Evidence,
+}
+
+impl Lookup {
+    /// For an allocated pin that the daemon has confirmed, and has lost if it lacks it now.
+    fn confirmed(pin: &Pin) -> Self {
+        Self {
+            cid: pin.cid,
+            question: Question::Confirmed(pin.max_depth),
+            otherwise: Evidence {
+                error: UNEXPECTEDLY_UNPINNED.into(),
+                ..Evidence::new(Replica::Lost, TrackerStatus::UNEXPECTEDLY_UNPINNED)
+            },
+        }
+    }
+
+    /// For an allocated pin with unfinished work. Without `progress`, it waits in the outbox.
+    fn unconfirmed(pin: &Pin, replica: Replica, progress: Option<Progress>) -> Self {
+        let is_damaged = progress
+            .as_ref()
+            .is_some_and(|progress| progress.is_damaged);
+        let question = if is_damaged {
+            Question::None
+        } else {
+            Question::Unconfirmed(pin.max_depth)
+        };
+
+        let otherwise = match progress {
+            Some(progress) => Evidence {
+                replica,
+                status: progress.status,
+                n_attempts: progress.n_attempts,
+                is_stalled: progress.is_stalled,
+                error: progress.error,
+                reason: progress.reason,
+            },
+            None => Evidence::new(replica, TrackerStatus::PIN_QUEUED),
+        };
+
+        Self {
+            cid: pin.cid,
+            question,
+            otherwise,
+        }
+    }
+}
+
+/// Classifies what the daemon says about a pin. A lower Rust cluster sends only a message.
+fn reason_of(held: &kubo::PinState) -> Reason {
+    if held.is_unobserved {
+        Reason::Unobserved
+    } else {
+        Reason::from_message(&held.message)
+    }
 }
 
 #[derive(PartialEq, Eq)]
@@ -297,100 +350,62 @@ impl Shared {
 
     fn look_up_replica(&self, cid: Cid) -> Result<Lookup, state::Error> {
         let pin = self.pinset.get(&cid)?;
-        let (progress, is_unusable, has_operation) = {
-            let state = self.lock();
-            let is_unusable = state.releasing.contains(&cid) || state.damaged.contains(&cid);
-            (
-                Progress::of(&state, &cid),
-                is_unusable,
-                state.ops.get(&cid).is_some(),
-            )
-        };
+        let state = self.lock();
+        let is_unusable = state.releasing.contains(&cid) || state.damaged.contains(&cid);
+        let progress = Progress::of(&state, &cid);
+        let has_operation = state.ops.get(&cid).is_some();
+        drop(state);
         let row = self.outbox.open_row(&cid)?;
         let is_idle = !has_operation && row.is_none();
-        let (question, otherwise) = match pin {
-            Some(pin) if self.status_by_pin(&pin).is_none() && is_idle => {
-                let lost = Evidence::new(Replica::Lost, TrackerStatus::UNEXPECTEDLY_UNPINNED);
-                (
-                    Question::Confirmed(pin.max_depth),
-                    Evidence {
-                        error: UNEXPECTEDLY_UNPINNED.into(),
-                        ..lost
-                    },
-                )
-            }
+
+        let mut lookup = match pin {
+            Some(pin) if self.status_by_pin(&pin).is_none() && is_idle => Lookup::confirmed(&pin),
             Some(pin) if self.status_by_pin(&pin).is_none() => {
-                let replica =
-                    self.lacking(&pin, row.map_or(0, |row| row.noted_by), progress.as_ref())?;
-                let is_damaged = progress
-                    .as_ref()
-                    .is_some_and(|progress| progress.is_damaged);
-                let evidence = match progress {
-                    Some(Progress {
-                        status,
-                        n_attempts,
-                        is_stalled,
-                        error,
-                        ..
-                    }) => Evidence {
-                        replica,
-                        status,
-                        n_attempts,
-                        is_stalled,
-                        error,
-                    },
-                    None => Evidence::new(replica, TrackerStatus::PIN_QUEUED),
-                };
-                (
-                    if is_damaged {
-                        Question::None
-                    } else {
-                        Question::Unconfirmed(pin.max_depth)
-                    },
-                    evidence,
-                )
+                let noted_by = row.map_or(0, |row| row.noted_by);
+                let replica = self.lacking(&pin, noted_by, progress.as_ref())?;
+                Lookup::unconfirmed(&pin, replica, progress)
             }
-            pin => {
-                let status = pin
-                    .and_then(|pin| self.status_by_pin(&pin))
-                    .unwrap_or(TrackerStatus::UNPINNED);
-                // The daemon does not list uploaded content that only a temporary pin holds, such
-                // as a shard.
-                let is_uploaded = status == TrackerStatus::REMOTE && self.ipfs.is_awaited(&cid);
-                let replica = if is_uploaded {
-                    Replica::Retained
-                } else {
-                    Replica::Unallocated
-                };
-                let question = if is_idle || is_uploaded {
-                    Question::None
-                } else {
-                    Question::Retained
-                };
-                (question, Evidence::new(replica, status))
-            }
+            pin => self.look_up_unallocated(cid, pin.as_ref(), is_idle),
         };
+
         // A pin that the daemon is dropping or that is damaged must not be confirmed, although the
         // daemon may list it.
-        Ok(Lookup {
-            cid,
-            question: if is_unusable {
-                Question::None
-            } else {
-                question
-            },
-            otherwise,
-        })
+        if is_unusable {
+            lookup.question = Question::None;
+        }
+        Ok(lookup)
     }
 
-    async fn ask_daemon(
-        &self,
+    /// Looks up a CID that is not in the pinset, or whose pin needs no replica on this peer.
+    fn look_up_unallocated(&self, cid: Cid, pin: Option<&Pin>, is_idle: bool) -> Lookup {
+        let status = pin
+            .and_then(|pin| self.status_by_pin(pin))
+            .unwrap_or(TrackerStatus::UNPINNED);
+
+        // The daemon does not list uploaded content that only a temporary pin holds, such as a
+        // shard.
+        let is_uploaded = status == TrackerStatus::REMOTE && self.ipfs.is_awaited(&cid);
+        let (question, replica) = if is_uploaded {
+            (Question::None, Replica::Retained)
+        } else if is_idle {
+            (Question::None, Replica::Unallocated)
+        } else {
+            (Question::Retained, Replica::Unallocated)
+        };
+
         Lookup {
             cid,
             question,
+            otherwise: Evidence::new(replica, status),
+        }
+    }
+
+    async fn ask_daemon(&self, lookup: Lookup) -> Result<Evidence, kubo::Error> {
+        let Lookup {
+            cid,
+            question,
             otherwise,
-        }: Lookup,
-    ) -> Result<Evidence, kubo::Error> {
+        } = lookup;
         let depth = match question {
             Question::Retained if self.ipfs.has_pin(&cid).await? => {
                 return Ok(Evidence {
@@ -401,45 +416,44 @@ impl Shared {
             Question::None | Question::Retained => return Ok(otherwise),
             Question::Confirmed(depth) | Question::Unconfirmed(depth) => depth,
         };
-        let (held, error) = self
-            .ipfs
-            .pin_state(&cid, if depth == 0 { 0 } else { -1 })
-            .await?;
-        let is_unobserved = error == kubo::UNOBSERVED
-            || self.ipfs.is_go_cluster()
-                && held.to_tracker_status() == TrackerStatus::PINNED
-                && !self.ipfs.recheck_root(&cid).await?;
-        Ok(match held.to_tracker_status() {
-            _ if is_unobserved => Evidence {
+
+        let pin_type_depth = if depth == 0 { 0 } else { -1 };
+        let held = self.ipfs.look_up_pin(&cid, pin_type_depth).await?;
+        let status = held.status.to_tracker_status();
+        let reason = reason_of(&held);
+
+        let needs_root_check = status == TrackerStatus::PINNED && self.ipfs.is_go_cluster();
+        if reason == Reason::Unobserved || needs_root_check && !self.ipfs.recheck_root(&cid).await?
+        {
+            return Ok(Evidence {
                 error: kubo::UNOBSERVED.into(),
+                reason: Reason::Unobserved,
                 ..Evidence::new(Replica::Unknown, TrackerStatus::PINNING)
-            },
-            TrackerStatus::UNEXPECTEDLY_UNPINNED => Evidence {
-                error,
-                ..Evidence::new(Replica::Lost, TrackerStatus::UNEXPECTEDLY_UNPINNED)
-            },
-            TrackerStatus::PINNED => Evidence::new(Replica::Confirmed, TrackerStatus::PINNED),
-            TrackerStatus::UNPINNED if self.withdraw_confirmation(&cid) => Evidence {
-                replica: Replica::Lost,
-                ..otherwise
-            },
-            _ if question == Question::Unconfirmed(depth) => otherwise,
+            });
+        }
+
+        let (replica, status) = match status {
+            TrackerStatus::PINNED => return Ok(Evidence::new(Replica::Confirmed, status)),
+            TrackerStatus::UNEXPECTEDLY_UNPINNED => (Replica::Lost, status),
+            TrackerStatus::UNPINNED if self.withdraw_confirmation(&cid) => {
+                return Ok(Evidence {
+                    replica: Replica::Lost,
+                    ..otherwise
+                });
+            }
+            _ if question == Question::Unconfirmed(depth) => return Ok(otherwise),
             TrackerStatus::UNPINNED => {
                 self.has_seen_loss.store(true, Ordering::Relaxed);
-                otherwise
+                return Ok(otherwise);
             }
-            status if status.0 & UNFINISHED.0 != 0 => {
-                let replica = if status == TrackerStatus::PIN_ERROR {
-                    Replica::Missing
-                } else {
-                    Replica::Pending
-                };
-                Evidence {
-                    error,
-                    ..Evidence::new(replica, status)
-                }
-            }
-            _ => Evidence::unknown(error),
+            TrackerStatus::PIN_ERROR => (Replica::Missing, status),
+            _ if status.0 & UNFINISHED.0 != 0 => (Replica::Pending, status),
+            _ => (Replica::Unknown, TrackerStatus::CLUSTER_ERROR),
+        };
+        Ok(Evidence {
+            error: held.message,
+            reason,
+            ..Evidence::new(replica, status)
         })
     }
 
@@ -511,6 +525,7 @@ struct Progress {
     status: TrackerStatus,
     n_attempts: u64,
     error: String,
+    reason: Reason,
     is_damaged: bool,
     confirmed_in: Option<u64>,
     has_failed: bool,
@@ -539,6 +554,7 @@ impl Progress {
             status: operation.status(),
             n_attempts: operation.n_attempts,
             error: operation.error().to_owned(),
+            reason: operation.reason(),
             is_damaged: operation.is_damaged,
             confirmed_in: operation.confirmed_in,
             has_failed: operation.retry_state.is_some(),

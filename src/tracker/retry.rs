@@ -2,6 +2,7 @@
 //! users see.
 
 use cluster_compat::go::time::{Duration, Time};
+use wire::replicas::Reason;
 
 /// Backoff after the first failure. It doubles with each further failure, up to
 /// `pin_recover_interval`.
@@ -57,8 +58,25 @@ impl Cause {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
     pub(super) cause: Cause,
+    pub(super) reason: Reason,
     /// The error message of the failed attempt.
     pub(super) text: String,
+}
+
+impl Failure {
+    /// Creates the failure of a pin whose check has ended with this message from the daemon.
+    pub(super) fn damaged(text: String) -> Self {
+        Self::from_daemon(Cause::Damaged, text)
+    }
+
+    /// A daemon that is a lower cluster passes on the messages of its own peers, without a reason.
+    fn from_daemon(cause: Cause, text: String) -> Self {
+        Self {
+            cause,
+            reason: Reason::from_message(&text),
+            text,
+        }
+    }
 }
 
 impl From<kubo::Error> for Failure {
@@ -70,10 +88,8 @@ impl From<kubo::Error> for Failure {
             kubo::Error::UnpinDisabled => Cause::Forbidden,
             _ => Cause::Refused,
         };
-        Self {
-            cause,
-            text: error.to_string(),
-        }
+
+        Self::from_daemon(cause, error.to_string())
     }
 }
 
@@ -113,7 +129,7 @@ impl RetryPolicy {
 
     /// Builds the error message of a failed attempt. An error that the daemon returned is passed on
     /// unchanged.
-    pub(super) fn reason(
+    pub(super) fn message(
         &self,
         failure: Failure,
         n_attempts: u64,
@@ -230,19 +246,20 @@ mod tests {
     fn timeouts_are_explained_and_daemon_errors_are_unchanged() {
         let failure = |cause| Failure {
             cause,
+            reason: Reason::Other,
             text: "context canceled".into(),
         };
         let next_at = Some(NOW.add(Duration::from_mins(1)));
         assert_eq!(
-            retry().reason(failure(Cause::Stalled), 3, next_at),
+            retry().message(failure(Cause::Stalled), 3, next_at),
             "no peer has served a block for 2 min, attempt 3, next at 13:05"
         );
         assert_eq!(
-            retry().reason(failure(Cause::Unanswered), 1, next_at),
+            retry().message(failure(Cause::Unanswered), 1, next_at),
             "the IPFS daemon has not answered in time, attempt 1, next at 13:05"
         );
         assert_eq!(
-            retry().reason(failure(Cause::Refused), 3, next_at),
+            retry().message(failure(Cause::Refused), 3, next_at),
             "context canceled"
         );
         let spans = [500, 1500, 2000, 90_000, 120_000, 7_200_000]

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
 
 use super::Shared;
+use super::retry::Failure;
 
 /// Key in [`Table::Meta`] that stores when the current scrub of the pinset started and how far it
 /// has got.
@@ -232,7 +233,7 @@ impl Shared {
             Verified::Whole => true,
             Verified::NotPinned => false,
             Verified::Damaged(message) => {
-                self.on_damaged(pin.cid, message);
+                self.on_damaged(pin.cid, Failure::damaged(message));
                 false
             }
         })
@@ -240,28 +241,27 @@ impl Shared {
 
     /// Marks an allocated pin as failed and schedules its repair, unless the CID already has an
     /// operation.
-    pub(super) fn on_damaged(&self, cid: Cid, message: String) {
+    pub(super) fn on_damaged(&self, cid: Cid, failure: Failure) {
         let _guard = self.sync_lock();
         // Missing blocks are expected if the pin was removed or allocated to other peers during the
         // check.
-        match self.pinset.get(&cid) {
-            Ok(Some(pin)) if !pin.is_remote(&self.peer) => {
-                error!(target: "pintracker", %cid, "blocks of a pin are missing or damaged: {message}");
-                let jitter = base::task::jitter();
-                let mut state = self.lock();
-                if state
-                    .ops
-                    .damaged(Arc::new(pin), message, Time::now(), jitter)
-                    && let Some(operation) = state.ops.get(&cid)
-                {
-                    self.report(operation);
-                    self.outbox.update(&cid, operation.to_row());
-                }
-                self.on_failure(state);
-            }
-            Ok(_) => {}
-            Err(cause) => error!(target: "pintracker", %cid, "{cause}"),
+        let pin = match self.pinset.get(&cid) {
+            Ok(Some(pin)) if !pin.is_remote(&self.peer) => pin,
+            Ok(_) => return,
+            Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
+        };
+        error!(target: "pintracker", %cid, "blocks of a pin are missing or damaged: {}", failure.text);
+
+        let jitter = base::task::jitter();
+        let mut state = self.lock();
+        let is_new = state
+            .ops
+            .damaged(Arc::new(pin), failure, Time::now(), jitter);
+        if is_new && let Some(operation) = state.ops.get(&cid) {
+            self.report(operation);
+            self.outbox.update(&cid, operation.to_row());
         }
+        self.on_failure(state);
     }
 }
 

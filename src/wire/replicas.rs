@@ -22,6 +22,60 @@ const REPLICAS: [Replica; 7] = [
     Replica::Unallocated,
 ];
 
+/// The reasons, by their number on the wire. New reasons go last.
+const REASONS: [Reason; 4] = [
+    Reason::Other,
+    Reason::LostBelow,
+    Reason::Unobserved,
+    Reason::BeingFetched,
+];
+
+// The messages by which released peers give a reason. These must never change.
+const LOST_BELOW: &str = "the lower cluster has no available replica";
+const BEING_FETCHED: &str = "the node is fetching them again";
+const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon behind its proxy \
+    has not pinned all of the content; if you have checked that another daemon there has, set \
+    pin_tracker.verify.trust_go_cluster on this peer";
+
+/// Why a replica is not confirmed, as far as decisions depend on it. A message gives the details.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reason {
+    /// Nothing has failed, or the failure needs no special treatment.
+    Other,
+    /// The peer's daemon is a lower cluster, which has lost the pin and has tried to repair it.
+    LostBelow,
+    /// The peer's daemon is a lower Go cluster, which lists the pin but has not shown its content.
+    Unobserved,
+    /// The peer's embedded IPFS node lacks blocks of the pin, and is fetching them again.
+    BeingFetched,
+}
+
+impl Reason {
+    /// Classifies a message that comes without a reason: from an older peer, a pin's status, a
+    /// daemon or an outbox row. Only the code that decodes such a message may call this.
+    pub fn from_message(message: &str) -> Self {
+        if message == UNOBSERVED {
+            Self::Unobserved
+        } else if message.contains(LOST_BELOW) {
+            Self::LostBelow
+        } else if message.contains(BEING_FETCHED) {
+            Self::BeingFetched
+        } else {
+            Self::Other
+        }
+    }
+
+    fn number(self) -> u64 {
+        REASONS.iter().position(|known| *known == self).unwrap_or(0) as u64
+    }
+
+    /// Reads a reason. One that only a newer peer knows becomes [`Reason::Other`].
+    fn read(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let number = usize::try_from(reader.uint()?).unwrap_or(usize::MAX);
+        Ok(REASONS.get(number).copied().unwrap_or(Self::Other))
+    }
+}
+
 /// What a peer says about its replica of one pin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Evidence {
@@ -34,6 +88,8 @@ pub struct Evidence {
     pub is_stalled: bool,
     /// Why the last attempt failed, or why the state of the replica is unknown.
     pub error: String,
+    /// The class of `error`. Decisions read this field, and never the message.
+    pub reason: Reason,
 }
 
 impl Evidence {
@@ -44,6 +100,7 @@ impl Evidence {
             n_attempts: 0,
             is_stalled: false,
             error: String::new(),
+            reason: Reason::Other,
         }
     }
 
@@ -62,6 +119,7 @@ impl From<PinInfoShort> for Evidence {
         let evidence = Self::new(Replica::of(&short), short.status);
         Self {
             n_attempts: short.attempt_count,
+            reason: Reason::from_message(&short.error),
             error: short.error,
             ..evidence
         }
@@ -132,41 +190,55 @@ pub fn encode(replicas: &[Evidence]) -> Vec<u8> {
     Writer::one(|out| {
         out.list(replicas.len());
         for evidence in replicas {
-            let mut record = out.record();
-            record.uint("r", number_of(evidence.replica));
-            record.uint("s", evidence.status.0);
-            record.uint("a", evidence.n_attempts);
-            record.bool("x", evidence.is_stalled);
-            record.text(
-                "e",
-                &evidence
-                    .error
-                    .chars()
-                    .take(MAX_ERROR_CHARS)
-                    .collect::<String>(),
-            );
-            record.end();
+            write_evidence(out, evidence);
         }
     })
 }
 
+fn write_evidence(out: &mut Writer, evidence: &Evidence) {
+    let error: String = evidence.error.chars().take(MAX_ERROR_CHARS).collect();
+
+    let mut record = out.record();
+    record.uint("r", number_of(evidence.replica));
+    record.uint("s", evidence.status.0);
+    record.uint("a", evidence.n_attempts);
+    record.bool("x", evidence.is_stalled);
+    record.text("e", &error);
+    // Even 0 is written beside a message, so that the receiver does not classify the message.
+    if !error.is_empty() || evidence.reason != Reason::Other {
+        record.field("c").uint(evidence.reason.number());
+    }
+    record.end();
+}
+
+fn read_evidence(reader: &mut Reader<'_>) -> Result<Evidence, Error> {
+    const KEYS: [&str; 6] = ["r", "s", "a", "x", "e", "c"];
+
+    let mut evidence = Evidence::new(Replica::Unknown, TrackerStatus::UNDEFINED);
+    let mut reason = None;
+    reader.record(&KEYS, |r, index| {
+        match KEYS[index] {
+            "r" => evidence.replica = read_replica(r)?,
+            "s" => evidence.status = TrackerStatus(r.uint()?),
+            "a" => evidence.n_attempts = r.uint()?,
+            "x" => evidence.is_stalled = r.bool()?,
+            "e" => evidence.error = r.text()?,
+            _ => reason = Some(Reason::read(r)?),
+        }
+        Ok(())
+    })?;
+
+    // Older peers send only the message.
+    evidence.reason = reason.unwrap_or_else(|| Reason::from_message(&evidence.error));
+    Ok(evidence)
+}
+
 /// Decodes the reply of `PinTracker.Replicas` to a question about `n_asked` CIDs.
 pub fn decode(data: &[u8], n_asked: usize) -> Result<Vec<Evidence>, Error> {
-    const KEYS: [&str; 5] = ["r", "s", "a", "x", "e"];
     let mut reader = Reader::new(data);
     let mut replicas = Vec::new();
     reader.list(|r| {
-        let mut evidence = Evidence::new(Replica::Unknown, TrackerStatus::UNDEFINED);
-        r.record(&KEYS, |r, index| {
-            match KEYS[index] {
-                "r" => evidence.replica = read_replica(r)?,
-                "s" => evidence.status = TrackerStatus(r.uint()?),
-                "a" => evidence.n_attempts = r.uint()?,
-                "x" => evidence.is_stalled = r.bool()?,
-                _ => evidence.error = r.text()?,
-            }
-            Ok(())
-        })?;
+        let evidence = read_evidence(r)?;
         if replicas.len() <= n_asked {
             replicas.push(evidence);
         }
@@ -239,5 +311,62 @@ mod tests {
         assert!(decode(&two, 1).is_err() && decode(&two, 3).is_err());
         assert!(decode_request(&encode_request(&[node_cid(b"a"); MAX_ASKED])).is_ok());
         assert!(decode_request(&encode_request(&[node_cid(b"a"); MAX_ASKED + 1])).is_err());
+    }
+
+    /// Decodes a reply with one message, and with the reason's number if one is given.
+    fn reason_of(message: &str, number: Option<u64>) -> Reason {
+        let reply = Writer::one(|out| {
+            out.list(1);
+            let mut record = out.record();
+            record.text("e", message);
+            if let Some(number) = number {
+                record.field("c").uint(number);
+            }
+            record.end();
+        });
+        decode(&reply, 1).unwrap()[0].reason
+    }
+
+    #[test]
+    fn every_reason_survives_a_round_trip_whatever_the_message_says() {
+        for message in ["", "no", LOST_BELOW] {
+            let replicas = REASONS.map(|reason| Evidence {
+                reason,
+                ..Evidence::unknown(message)
+            });
+
+            assert_eq!(
+                decode(&encode(&replicas), replicas.len()).unwrap(),
+                replicas
+            );
+        }
+    }
+
+    #[test]
+    fn the_reason_of_an_older_peer_comes_from_its_message() {
+        let damage =
+            |text| format!("blocks are missing or damaged in the IPFS daemon: {text}, attempt 2");
+
+        assert_eq!(reason_of(&damage(LOST_BELOW), None), Reason::LostBelow);
+        assert_eq!(
+            reason_of(&damage(BEING_FETCHED), None),
+            Reason::BeingFetched
+        );
+        assert_eq!(reason_of(UNOBSERVED, None), Reason::Unobserved);
+        assert_eq!(reason_of("merkledag: not found", None), Reason::Other);
+    }
+
+    #[test]
+    fn reasons_keep_their_numbers_and_unknown_ones_are_tolerated() {
+        let reasons = [0, 1, 2, 3, 99].map(|number| reason_of("no", Some(number)));
+
+        let expected = [
+            Reason::Other,
+            Reason::LostBelow,
+            Reason::Unobserved,
+            Reason::BeingFetched,
+            Reason::Other,
+        ];
+        assert_eq!(reasons, expected);
     }
 }

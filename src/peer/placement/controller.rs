@@ -17,13 +17,13 @@ use store::move_requests::Move;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
-use wire::replicas::Evidence;
+use wire::replicas::{Evidence, Reason};
 
 use super::context::Context;
 use super::failed_targets::{AVOIDED_FOR, FailedTargets, LAST_RESORT_AFTER};
 use super::plan::{Health, Obstacle, Replication, Situation, Step, without};
 use super::rate_limit::RateLimit;
-use super::view::PeerView;
+use super::view::{ClusterView, PeerView};
 use super::writer::Writer;
 
 /// Maximum number of pins that are being worked on for each [`Lane`]. Pins that wait for a download
@@ -120,6 +120,26 @@ struct Attempt {
     last_error: String,
 }
 
+/// What the allocated peers have reported about their replicas of one pin.
+#[derive(Default)]
+struct Replicas {
+    healths: HashMap<PeerId, Health>,
+    /// The peers that lack the content, but have had it or cannot tell.
+    lost: Vec<PeerId>,
+    /// Whether the lower cluster of some peer has lost the pin.
+    is_lost_below: bool,
+}
+
+impl Replicas {
+    fn health_of(&self, peer: &PeerId) -> Health {
+        self.healths.get(peer).copied().unwrap_or(Health::Unknown)
+    }
+
+    fn any_is(&self, wanted: Health) -> bool {
+        self.healths.values().any(|health| *health == wanted)
+    }
+}
+
 impl Attempt {
     fn new() -> Self {
         Self {
@@ -148,7 +168,7 @@ impl Attempt {
             _ if evidence.replica.counts() => Health::Pinned,
             _ if is_new => Health::Fetching,
             // A lower cluster has already tried to repair the pin.
-            _ if evidence.error.contains(tracker::LOST_BELOW) => Health::Failed,
+            _ if evidence.reason == Reason::LostBelow => Health::Failed,
             // A drained peer is not waited for, because it would only have to pass the content on.
             _ if view.is_leaving && evidence.is_stalled => Health::Failed,
             // The attempt count includes the running attempt, which has not failed yet.
@@ -160,6 +180,20 @@ impl Attempt {
             _ if view.is_online() && !is_late => Health::Fetching,
             (TrackerStatus::PIN_ERROR, _) => Health::Failed,
             _ => Health::Unknown,
+        }
+    }
+
+    /// Records why a peer is no longer expected to get the content. A bare status does not replace
+    /// an earlier explanation.
+    fn note_failure(&mut self, peer: &PeerId, evidence: &Evidence) {
+        let Evidence { status, error, .. } = evidence;
+
+        if evidence.replica == Replica::Lost {
+            self.failure = Some(format!("{peer} has lost the content"));
+        } else if !error.is_empty() {
+            self.failure = Some(format!("{peer} cannot fetch the content ({error})"));
+        } else if self.failure.is_none() {
+            self.failure = Some(format!("{peer} cannot fetch the content ({status})"));
         }
     }
 
@@ -389,95 +423,48 @@ impl Controller {
         let Some(Replication { peers, .. }) = Replication::of(pin) else {
             return Step::Done;
         };
-        let replicas = {
+
+        let evidence = {
             let _probe = self.probes.acquire().await;
             self.context.replicas_of(&pin.cid, peers).await
         };
         let view = self.context.view();
-        let grace = self.grace();
-        // If a peer that this controller added to the pin is no longer allocated, another member
-        // has given up on that peer. Record the peer as having failed to fetch the pin.
-        without(&attempt.added, peers)
-            .into_iter()
-            .for_each(|peer| self.failed_targets.insert(pin.cid, peer));
-        let mut healths = HashMap::new();
-        let mut lost = Vec::new();
-        let mut is_lost_below = false;
-        for (peer, evidence) in peers.iter().zip(replicas) {
-            let health = attempt.health(peer, &evidence, view.peer(peer), grace);
-            healths.insert(*peer, health);
-            lost.extend(
-                matches!(evidence.replica, Replica::Lost | Replica::Missing).then_some(*peer),
-            );
-            let Evidence {
-                replica,
-                status,
-                error,
-                ..
-            } = evidence;
-            is_lost_below |= error.contains(tracker::LOST_BELOW);
-            if replica != Replica::Unknown && !error.is_empty() {
-                attempt.last_error = format!("; {peer} reported: {error}");
-            }
-            if health == Health::Failed {
-                self.failed_targets.insert(pin.cid, *peer);
-                if replica == Replica::Lost {
-                    attempt.failure = Some(format!("{peer} has lost the content"));
-                } else if !error.is_empty() || attempt.failure.is_none() {
-                    let cause = if error.is_empty() {
-                        status.to_string()
-                    } else {
-                        error
-                    };
-                    attempt.failure = Some(format!("{peer} cannot fetch the content ({cause})"));
-                }
-            }
-        }
-        let has = |wanted: Health| healths.values().any(|health| *health == wanted);
+        let replicas = self.assess(pin.cid, peers, &evidence, &view, attempt);
+
         // Like an offline peer, a lower cluster may have lost only its access to the content, so it
         // is replaced.
-        let is_retained = has(Health::Failed)
-            && !has(Health::Pinned)
-            && (is_lost_below || self.context.is_retained_anywhere(&pin.cid).await);
-        attempt.has_source = is_retained || has(Health::Pinned);
+        let is_pinned = replicas.any_is(Health::Pinned);
+        let is_retained = replicas.any_is(Health::Failed)
+            && !is_pinned
+            && (replicas.is_lost_below || self.context.is_retained_anywhere(&pin.cid).await);
+        attempt.has_source = is_retained || is_pinned;
+
         let step = {
             let situation = Situation {
                 is_retained,
-                lost: &lost,
+                lost: &replicas.lost,
                 pin,
                 view: &view,
-                health: &|peer| healths.get(peer).copied().unwrap_or(Health::Unknown),
+                health: &|peer| replicas.health_of(peer),
                 failed_targets: &self.failed_targets.of(&pin.cid, AVOIDED_FOR),
-                repairs: repairs
-                    && !(pin.awaits_removal_at(Time::now())
-                        && pin.awaits_removal_at(self.context.slowest_clock())),
+                repairs: repairs && !self.has_expired(pin),
             };
-            match move_request.map_or_else(
-                || situation.plan(),
-                |move_request| situation.plan_move(move_request),
-            ) {
-                Step::Blocked(Obstacle::NoCandidate) | Step::Done
-                    if move_request.is_none() && attempt.has_source =>
-                {
-                    Situation {
-                        failed_targets: &self.failed_targets.of(&pin.cid, LAST_RESORT_AFTER),
-                        ..situation
-                    }
-                    .plan()
-                }
-                step => step,
+            match move_request {
+                Some(move_request) => situation.plan_move(move_request),
+                None => self.plan_with_last_resort(&situation, attempt.has_source),
             }
         };
+
         // The handover rule verifies a remaining replica only for an online Rust peer, and a drain
         // must hold for any.
         if let Step::Release(staying) = &step
-            && has(Health::Pinned)
+            && is_pinned
             && without(peers, staying)
                 .iter()
                 .any(|peer| view.peer(peer).is_leaving)
         {
             for peer in staying {
-                if healths.get(peer) == Some(&Health::Pinned)
+                if replicas.health_of(peer) == Health::Pinned
                     && self.context.verifies(*peer, &pin.cid).await
                 {
                     return step;
@@ -485,7 +472,71 @@ impl Controller {
             }
             return Step::Wait;
         }
+
         step
+    }
+
+    /// Judges the replica of each allocated peer by its evidence, and records the peers that have
+    /// failed to get the content.
+    fn assess(
+        &self,
+        cid: Cid,
+        peers: &[PeerId],
+        evidence: &[Evidence],
+        view: &ClusterView,
+        attempt: &mut Attempt,
+    ) -> Replicas {
+        let grace = self.grace();
+
+        // If a peer that this controller added to the pin is no longer allocated, another member
+        // has given up on that peer. Record the peer as having failed to fetch the pin.
+        for peer in without(&attempt.added, peers) {
+            self.failed_targets.insert(cid, peer);
+        }
+
+        let mut replicas = Replicas::default();
+        for (peer, evidence) in peers.iter().zip(evidence) {
+            let health = attempt.health(peer, evidence, view.peer(peer), grace);
+            replicas.healths.insert(*peer, health);
+            if matches!(evidence.replica, Replica::Lost | Replica::Missing) {
+                replicas.lost.push(*peer);
+            }
+            replicas.is_lost_below |= evidence.reason == Reason::LostBelow;
+
+            if evidence.replica != Replica::Unknown && !evidence.error.is_empty() {
+                attempt.last_error = format!("; {peer} reported: {}", evidence.error);
+            }
+            if health == Health::Failed {
+                self.failed_targets.insert(cid, *peer);
+                attempt.note_failure(peer, evidence);
+            }
+        }
+
+        replicas
+    }
+
+    /// Returns whether a pin has expired by the clocks of all members.
+    fn has_expired(&self, pin: &Pin) -> bool {
+        pin.awaits_removal_at(Time::now()) && pin.awaits_removal_at(self.context.slowest_clock())
+    }
+
+    /// Plans the next step. If that adds no peer although the content has a source, plans again
+    /// with the peers whose failures are not recent.
+    fn plan_with_last_resort(&self, situation: &Situation<'_>, has_source: bool) -> Step {
+        let step = situation.plan();
+        let may_lack_target = matches!(step, Step::Blocked(Obstacle::NoCandidate) | Step::Done);
+        if !may_lack_target || !has_source {
+            return step;
+        }
+
+        let recently_failed = self
+            .failed_targets
+            .of(&situation.pin.cid, LAST_RESORT_AFTER);
+        let last_resort = Situation {
+            failed_targets: &recently_failed,
+            ..*situation
+        };
+        last_resort.plan()
     }
 
     /// Returns the result of a replica move if the planned `step` ends the move without a pinset

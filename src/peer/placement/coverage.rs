@@ -13,7 +13,7 @@ use cluster_compat::types::{
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 use tokio::time::Instant;
-use wire::replicas::{Evidence, MAX_ASKED};
+use wire::replicas::{Evidence, MAX_ASKED, Reason};
 
 use super::context::Context;
 use super::{failed, mfs_root};
@@ -144,7 +144,7 @@ pub(super) async fn stranded(
                 .filter(|(_, evidence)| !evidence.replica.counts())
         };
         let is_stuck = |evidence: &Evidence| {
-            evidence.status == TrackerStatus::PIN_ERROR || evidence.error == kubo::UNOBSERVED
+            evidence.status == TrackerStatus::PIN_ERROR || evidence.reason == Reason::Unobserved
         };
         let reason = match lacking().find(|(_, evidence)| is_stuck(evidence)) {
             _ if others.is_empty() => {

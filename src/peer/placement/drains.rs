@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use wire::directives::{Directive, DirectiveKind};
-use wire::replicas::MAX_ASKED;
+use wire::replicas::{MAX_ASKED, Reason};
 
 use super::closest::rank;
 use super::context::Context;
@@ -548,7 +548,7 @@ impl Drains {
             .await
             .into_iter()
             .flatten();
-        let unobserved = replicas.find(|(_, evidence)| evidence.error == kubo::UNOBSERVED);
+        let unobserved = replicas.find(|(_, evidence)| evidence.reason == Reason::Unobserved);
         Ok(unobserved.map(|(target, evidence)| format!("{target} reported: {}", evidence.error)))
     }
 

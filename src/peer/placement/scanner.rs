@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 use tracker::FailureCursor;
+use wire::replicas::Reason;
 
 use super::closest::rank;
 use super::context::Context;
@@ -398,16 +399,22 @@ impl Scanner {
         let context = &self.context;
         let grace = i64::try_from(context.membership.detector().base_grace().as_nanos())
             .unwrap_or(i64::MAX);
-        for failing in context.tracker.failing_after(mark, FAILURES_PER_PING) {
+
+        for (failing, reason) in context
+            .tracker
+            .failing_with_reasons(mark, FAILURES_PER_PING)
+        {
             mark = failing.mark;
+
             let failed_for = Time::now()
                 .unix_nanos()
                 .saturating_sub(failing.since.unix_nanos());
-            let is_hopeless = failing.reason.contains(tracker::LOST_BELOW)
-                || failing.n_failures >= MAX_ATTEMPTS && failed_for >= grace;
+            let keeps_failing = failing.n_failures >= MAX_ATTEMPTS && failed_for >= grace;
+            let is_hopeless = reason == Reason::LostBelow || keeps_failing;
             if !failing.could_move || !is_hopeless {
                 continue;
             }
+
             let Ok(Some(pin)) = context.consensus.pinset().get(&failing.cid) else {
                 continue;
             };

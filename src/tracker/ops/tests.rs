@@ -21,6 +21,7 @@ fn ops(n_queued_max: usize) -> Ops {
 fn failed(text: &str) -> Option<Failure> {
     Some(Failure {
         cause: Cause::Refused,
+        reason: Reason::Other,
         text: text.into(),
     })
 }
@@ -332,6 +333,7 @@ impl Workers {
             } else if ran_for >= Duration::from_mins(2) {
                 let failure = Failure {
                     cause: Cause::Stalled,
+                    reason: Reason::Other,
                     text: "context canceled".into(),
                 };
                 self.ops.finish(job.id, Some(failure), now, 0.5);
@@ -512,7 +514,8 @@ fn resumed_failure_has_its_backoff_capped() {
         since: later(-90),
         failed_at: later(-30),
         next_at: Some(later(86_400)),
-        reason: "no".into(),
+        reason: Reason::Other,
+        message: "no".into(),
     };
     let row = Resumed {
         noted_by: 4,
@@ -536,9 +539,19 @@ fn resumed_failure_has_its_backoff_capped() {
 #[test]
 fn damaged_pin_stays_marked_across_retries() {
     let mut ops = ops(10);
-    assert!(ops.damaged(pin(1), "could not find QmX".into(), NOW, 1.0));
+    assert!(ops.damaged(
+        pin(1),
+        Failure::damaged("could not find QmX".into()),
+        NOW,
+        1.0
+    ));
     assert!(
-        !ops.damaged(pin(1), "could not find QmX".into(), NOW, 1.0),
+        !ops.damaged(
+            pin(1),
+            Failure::damaged("could not find QmX".into()),
+            NOW,
+            1.0
+        ),
         "the CID already has an operation"
     );
     let operation = ops.get(&cid(1)).unwrap();
