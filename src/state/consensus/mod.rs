@@ -10,7 +10,7 @@ use cluster_compat::types::{Cid, PeerId, Pin, RaftHealth};
 use wire::edit::PinVersion;
 
 pub use self::import::Overrides;
-pub use self::operation::operation;
+pub use self::operation::{WriteOutcome, operation};
 use crate::{Pinset, Stored};
 
 /// A change to the pinset. The local tracker receives the events in the order in which the changes
