@@ -23,9 +23,9 @@ impl Client {
         let below_ipfs = format!("/ipfs/{path}");
         let parsed = parse(path)
             .or_else(|_| parse(&below_ipfs))
-            .map_err(|text| {
-                error!(target: "ipfshttp", "could not parse path: {text}");
-                Error::Argument(text)
+            .map_err(|cause| {
+                error!(target: "ipfshttp", "could not parse path: {cause}");
+                Error::Argument(cause.to_string())
             })?;
         if let (Some(root), 2) = (parsed.root, parsed.segments.len()) {
             return Ok(root);
@@ -40,9 +40,9 @@ impl Client {
             error!(target: "ipfshttp", "could not unmarshal response: {text}");
             Error::Reply(text)
         })?;
-        let resolved = parse(&reply.path.0).map_err(|text| {
-            error!(target: "ipfshttp", "invalid path in response: {text}");
-            Error::Reply(text)
+        let resolved = parse(&reply.path.0).map_err(|cause| {
+            error!(target: "ipfshttp", "invalid path in response: {cause}");
+            Error::Reply(cause.to_string())
         })?;
         resolved.root.ok_or_else(|| {
             let text = format!(
@@ -82,8 +82,13 @@ impl Client {
     }
 }
 
-fn parse(text: &str) -> Result<ContentPath<'_, Cid>, String> {
-    ContentPath::parse(text, parse_cid).map_err(|why| format!("invalid path {why}"))
+/// The reason why a text is not an IPFS or IPNS path.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid path {0}")]
+struct InvalidPath(String);
+
+fn parse(text: &str) -> Result<ContentPath<'_, Cid>, InvalidPath> {
+    ContentPath::parse(text, parse_cid).map_err(InvalidPath)
 }
 
 #[cfg(test)]
@@ -116,7 +121,7 @@ mod tests {
                 "invalid path \"/http/a\": unknown namespace: \"http\"",
             ),
         ] {
-            assert_eq!(parse(text).unwrap_err(), expected);
+            assert_eq!(parse(text).unwrap_err().to_string(), expected);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A daemon that is called without HTTP, for simulations.
 
 use std::fmt::Debug;
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,14 +11,14 @@ use futures::stream::BoxStream;
 use super::{Client, Error, Options};
 
 /// The body of a response. An error stands for a broken connection.
-pub type InProcessBody = BoxStream<'static, Result<Bytes, String>>;
+pub type InProcessBody = BoxStream<'static, io::Result<Bytes>>;
 
 /// An implementation of Kubo's RPC API in this process. Dropping a future or a body aborts its
 /// request.
 pub trait InProcessDaemon: Debug + Send + Sync + 'static {
     /// Runs a command, given as the path and query after `/api/v0/`. Request bodies are not passed
     /// on. Returns the HTTP status and the body, or the reason why the daemon cannot be reached.
-    fn run(&self, command: &str) -> BoxFuture<'static, Result<(u16, InProcessBody), String>>;
+    fn run(&self, command: &str) -> BoxFuture<'static, io::Result<(u16, InProcessBody)>>;
 
     /// Returns the headers of its responses, by which the proxy of a cluster is recognised.
     fn headers(&self) -> http::HeaderMap {

@@ -35,6 +35,7 @@ mod json;
 mod local;
 mod lower;
 mod ls;
+mod no_response;
 mod pin;
 mod released;
 mod reply;
@@ -146,19 +147,20 @@ pub enum Error {
 impl Error {
     /// Returns whether a pin was aborted because it made no progress.
     pub fn is_stall(&self) -> bool {
-        self.was_ended_by(Cause::Canceled)
+        self.abort_cause() == Some(Cause::Canceled)
     }
 
     /// Returns whether a call was aborted because its deadline passed.
     pub fn is_late(&self) -> bool {
-        self.was_ended_by(Cause::DeadlineExceeded)
+        self.abort_cause() == Some(Cause::DeadlineExceeded)
     }
 
-    fn was_ended_by(&self, limit: Cause) -> bool {
+    /// Returns why the client aborted the call, if it did.
+    fn abort_cause(&self) -> Option<Cause> {
         match self {
-            Self::Limit(cause) => *cause == limit,
-            Self::Unreachable { cause, .. } => *cause == limit.to_string(),
-            _ => false,
+            Self::Limit(cause) => Some(*cause),
+            Self::Unreachable { cause, .. } => no_response::abort_cause(cause),
+            _ => None,
         }
     }
 }

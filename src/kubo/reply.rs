@@ -41,12 +41,15 @@ pub(super) enum Body {
 }
 
 impl Body {
-    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, String>>> {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         match self {
             Self::Http(body) => Pin::new(body)
                 .poll_frame(cx)
-                .map_err(|cause| cause.to_string()),
-            Self::InProcess(chunks) => chunks.poll_next_unpin(cx).map_ok(Frame::data),
+                .map_err(|cause| Error::Reply(cause.to_string())),
+            Self::InProcess(chunks) => chunks
+                .poll_next_unpin(cx)
+                .map_ok(Frame::data)
+                .map_err(|cause| Error::Reply(cause.to_string())),
         }
     }
 }
@@ -152,34 +155,25 @@ impl Reply {
                         .await?
                 }
             };
-            match frame {
-                Some(Ok(frame)) => match frame.into_data() {
-                    Ok(chunk) if chunk.is_empty() => {}
-                    Ok(chunk) => {
-                        if let Some(traced) = &mut self.traced {
-                            traced.received(chunk.len());
-                        }
-                        return Ok(Some(chunk));
+
+            let Some(frame) = frame else {
+                self.body = None;
+                return match self.trailer_error.take() {
+                    Some(message) if !message.is_empty() => Err(self.failure(message)),
+                    _ => Ok(None),
+                };
+            };
+            let frame = frame.inspect_err(|_| self.body = None)?;
+
+            match frame.into_data() {
+                Ok(chunk) if chunk.is_empty() => {}
+                Ok(chunk) => {
+                    if let Some(traced) = &mut self.traced {
+                        traced.received(chunk.len());
                     }
-                    Err(frame) => {
-                        let trailer = frame
-                            .trailers_ref()
-                            .and_then(|trailers| trailers.get(STREAM_ERROR));
-                        self.trailer_error = trailer
-                            .map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned());
-                    }
-                },
-                Some(Err(cause)) => {
-                    self.body = None;
-                    return Err(Error::Reply(cause));
+                    return Ok(Some(chunk));
                 }
-                None => {
-                    self.body = None;
-                    return match self.trailer_error.take() {
-                        Some(message) if !message.is_empty() => Err(self.failure(message)),
-                        _ => Ok(None),
-                    };
-                }
+                Err(trailers) => self.trailer_error = stream_error(&trailers),
             }
         }
     }
@@ -234,4 +228,10 @@ impl Reply {
             body: String::from_utf8_lossy(&body).into_owned(),
         }
     }
+}
+
+/// Returns the failure that the daemon reports in a frame of trailers.
+fn stream_error(frame: &Frame<Bytes>) -> Option<String> {
+    let text = frame.trailers_ref()?.get(STREAM_ERROR)?;
+    Some(String::from_utf8_lossy(text.as_bytes()).into_owned())
 }

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use tracing::{debug, error};
 
 use super::http_proxy::HttpProxy;
+use super::no_response::{BadRedirect, NoResponse};
 use super::reply::{Body, Reply};
 use super::throttle::{PAUSE, Throttle};
 use super::traced::Traced;
@@ -30,7 +31,7 @@ use super::upload::Outgoing;
 use super::{Cause, Error, InProcessDaemon};
 
 /// Maximum number of redirects to follow. Go: `net/http`, `defaultCheckRedirect`.
-const MAX_REDIRECTS: usize = 10;
+pub(super) const MAX_REDIRECTS: usize = 10;
 
 /// Maximum size of a response that is buffered in memory. The largest real ones are blocks and peer
 /// lists.
@@ -244,10 +245,9 @@ impl Daemon {
     ) -> Result<Reply, Error> {
         debug!(target: "ipfshttp", "posting /{path}");
         if !self.throttle.is_open() {
-            limit
-                .enforce(self.throttle.pass())
-                .await?
-                .map_err(|cause| self.unreachable(path, &*cause))?;
+            let passed = limit.enforce(self.throttle.pass()).await?;
+            passed
+                .map_err(|cause| self.unreachable(path, NoResponse::OtherRequestFailed(cause)))?;
         }
         let mut in_flight = InFlight {
             throttle: &self.throttle,
@@ -277,7 +277,7 @@ impl Daemon {
                 if let Some(traced) = &mut traced {
                     traced.failed(cause);
                 }
-                return Err(self.unreachable(path, cause));
+                return Err(self.unreachable(path, NoResponse::Aborted(cause)));
             }
         };
         drop(in_flight);
@@ -289,13 +289,9 @@ impl Daemon {
         reply.error_for_status().await
     }
 
-    fn unreachable(&self, path: &str, cause: impl ToString) -> Error {
-        let url = format!("{}/api/v0/{path}", self.origin);
-        let failure = Error::Unreachable {
-            method: "Post",
-            url,
-            cause: cause.to_string(),
-        };
+    /// Builds and logs the error of a request for which no redirect is known.
+    fn unreachable(&self, path: &str, cause: NoResponse) -> Error {
+        let failure = cause.into_error(&Method::POST, format!("{}/api/v0/{path}", self.origin));
         error!(target: "ipfshttp", "error posting to IPFS: {failure}");
         failure
     }
@@ -312,7 +308,7 @@ impl Daemon {
             let (status, body) = daemon
                 .run(path)
                 .await
-                .map_err(|cause| self.unreachable(path, cause))?;
+                .map_err(|cause| self.unreachable(path, NoResponse::InProcess(cause)))?;
             in_flight.has_response = true;
             self.throttle.on_response();
             self.note_kind(path, &daemon.headers(), status == 200);
@@ -340,12 +336,15 @@ impl Daemon {
                 .map_err(|cause| self.failed(&target, cause))?;
             in_flight.has_response = true;
             self.throttle.on_response();
-            match self.redirect(&target, &response, is_streamed) {
-                Some(next) => target = next.map_err(|cause| self.failed(&target, cause))?,
+
+            let next = target.redirect(&response, is_streamed);
+            match next.map_err(|cause| self.failed(&target, NoResponse::Redirect(cause)))? {
+                Some(next) => target = next,
                 None => return Ok(self.reply(path, response)),
             }
         }
-        Err(self.failed(&target, format!("stopped after {MAX_REDIRECTS} redirects")))
+
+        Err(self.failed(&target, NoResponse::Redirect(BadRedirect::TooMany)))
     }
 
     /// Learns from the headers of a `pin/ls` response whether the daemon is the proxy of a cluster,
@@ -412,14 +411,14 @@ impl Daemon {
             .headers_mut()
             .insert(EXPECT, HeaderValue::from_static("100-continue"));
         let opened = limit.enforce(self.server.connect()).await?;
-        let link = opened.map_err(|cause| self.failed(&target, cause))?;
+        let link = opened.map_err(|cause| self.failed(&target, NoResponse::Http(cause)))?;
         let has_received = link.has_received();
         let daemon = Arc::clone(self);
         let path = path.to_owned();
         let exchange = Box::pin(async move {
             match link.send(request).await {
                 Ok(response) => Ok(daemon.reply(&path, response)),
-                Err(cause) => Err(daemon.failed(&target, cause)),
+                Err(cause) => Err(daemon.failed(&target, NoResponse::Http(cause))),
             }
         });
         Ok(Deferred {
@@ -428,21 +427,13 @@ impl Daemon {
         })
     }
 
-    fn failed(&self, target: &Target, cause: impl ToString) -> Error {
+    fn failed(&self, target: &Target, cause: NoResponse) -> Error {
         let origin = match &target.other_host {
             None => self.origin.clone(),
             Some(other_host) => format!("http://{}", other_host.authority()),
         };
-        let method = if target.method == Method::GET {
-            "Get"
-        } else {
-            "Post"
-        };
-        Error::Unreachable {
-            method,
-            url: format!("{origin}{}", target.uri),
-            cause: cause.to_string(),
-        }
+
+        cause.into_error(&target.method, format!("{origin}{}", target.uri))
     }
 
     /// Builds a request with the same headers as Go, in the same order, including an empty
@@ -518,74 +509,85 @@ impl Daemon {
         &self,
         target: &Target,
         request: Request<Outgoing>,
-    ) -> Result<RawResponse, String> {
+    ) -> Result<RawResponse, NoResponse> {
         if let Some(other_host) = &target.other_host {
             let server = Client::with_bodies(other_host.clone());
-            return server
-                .send_as_is(request)
-                .await
-                .map_err(|failure| failure.to_string());
+            return server.send_as_is(request).await.map_err(NoResponse::Http);
         }
-        self.server.send_as_is(request).await.map_err(|failure| {
-            let has_connected =
-                !matches!(failure, client::Error::Dial { .. } | client::Error::Tls(_));
-            if has_connected {
-                return failure.to_string();
-            }
-            let before = if self.proxy.is_some() {
-                "proxyconnect tcp: "
-            } else {
-                ""
-            };
-            let cause = format!("{before}{failure}");
-            self.throttle.on_connect_error(&cause);
-            cause
-        })
+
+        self.server
+            .send_as_is(request)
+            .await
+            .map_err(|failure| self.on_send_error(failure))
     }
 
+    /// Classifies a failure to reach the daemon. If it could not connect, the requests that wait
+    /// for the rate limiter fail too.
+    fn on_send_error(&self, failure: client::Error) -> NoResponse {
+        let has_connected = !matches!(failure, client::Error::Dial { .. } | client::Error::Tls(_));
+        if has_connected {
+            return NoResponse::Http(failure);
+        }
+
+        let cause = if self.proxy.is_some() {
+            NoResponse::ProxyConnect(failure)
+        } else {
+            NoResponse::Http(failure)
+        };
+        self.throttle.on_connect_error(&cause.to_string());
+        cause
+    }
+}
+
+impl Target {
     /// Returns the target of a redirect, or `None` if the response is final. Statuses 307 and 308
     /// are not followed for a streamed body, which cannot be sent again.
     fn redirect(
         &self,
-        target: &Target,
         response: &RawResponse,
         is_streamed: bool,
-    ) -> Option<Result<Target, String>> {
+    ) -> Result<Option<Self>, BadRedirect> {
         let method = match response.status().as_u16() {
             301..=303 => Method::GET,
-            307 | 308 if !is_streamed => target.method.clone(),
-            _ => return None,
+            307 | 308 if !is_streamed => self.method.clone(),
+            _ => return Ok(None),
         };
-        let location = response.headers().get(LOCATION)?;
-        let found = location
-            .to_str()
-            .map_err(|_| "failed to parse Location header".to_owned())
-            .and_then(|text| {
-                let bad = || format!("failed to parse Location header {text:?}");
-                // A relative reference is resolved against the directory of the current path.
-                let text = if text.starts_with('/') || text.contains("://") {
-                    text.to_owned()
-                } else {
-                    let path = target.uri.path();
-                    format!("{}/{text}", &path[..path.rfind('/').unwrap_or_default()])
-                };
-                let uri = Uri::try_from(text.as_str()).map_err(|_| bad())?;
-                match uri.scheme_str() {
-                    None | Some("http") => {}
-                    Some(scheme) => return Err(format!("unsupported protocol scheme {scheme:?}")),
-                }
-                let other_host = match uri.authority() {
-                    Some(authority) => Some(Endpoint::of_authority(authority)),
-                    None => target.other_host.clone(),
-                };
-                let path = uri.path_and_query().map_or("/", |path| path.as_str());
-                Ok(Target {
-                    method,
-                    other_host,
-                    uri: Uri::try_from(path).map_err(|_| bad())?,
-                })
-            });
-        Some(found)
+        let Some(location) = response.headers().get(LOCATION) else {
+            return Ok(None);
+        };
+
+        let location = location.to_str().map_err(|_| BadRedirect::NotText)?;
+        self.resolve(method, location).map(Some)
+    }
+
+    /// Resolves the value of a `Location` header against this target.
+    fn resolve(&self, method: Method, location: &str) -> Result<Self, BadRedirect> {
+        let invalid = |_| BadRedirect::Invalid(location.to_owned());
+
+        // A relative reference is resolved against the directory of the current path.
+        let absolute = if location.starts_with('/') || location.contains("://") {
+            location.to_owned()
+        } else {
+            let path = self.uri.path();
+            let directory = &path[..path.rfind('/').unwrap_or_default()];
+            format!("{directory}/{location}")
+        };
+        let uri = Uri::try_from(absolute.as_str()).map_err(invalid)?;
+        match uri.scheme_str() {
+            None | Some("http") => {}
+            Some(scheme) => return Err(BadRedirect::Scheme(scheme.to_owned())),
+        }
+
+        let other_host = match uri.authority() {
+            Some(authority) => Some(Endpoint::of_authority(authority)),
+            None => self.other_host.clone(),
+        };
+        let path = uri.path_and_query().map_or("/", |path| path.as_str());
+        Ok(Self {
+            method,
+            other_host,
+            uri: Uri::try_from(path).map_err(invalid)?,
+        })
     }
 }
 

@@ -59,18 +59,8 @@ impl Client {
             .daemon
             .call("swarm/peers", self.request_limit())
             .await?;
-        let parse = || -> Result<Vec<PeerId>, String> {
-            let reply: SwarmPeersReply<'_> = json::document(&body)?;
-            reply
-                .peers
-                .iter()
-                .map(|peer| parse_peer_id(&peer.peer.0))
-                .collect()
-        };
-        parse().map_err(|text| {
-            error!(target: "ipfshttp", "{text}");
-            Error::Reply(text)
-        })
+
+        parse_peers(&body).inspect_err(|cause| error!(target: "ipfshttp", "{cause}"))
     }
 
     /// Asks the daemon to connect to a peer.
@@ -84,4 +74,13 @@ impl Client {
         debug!(target: "ipfshttp", "ipfs successfully connected to {address}");
         Ok(())
     }
+}
+
+fn parse_peers(body: &[u8]) -> Result<Vec<PeerId>, Error> {
+    let reply: SwarmPeersReply<'_> = json::document(body).map_err(Error::Reply)?;
+    reply
+        .peers
+        .iter()
+        .map(|peer| parse_peer_id(&peer.peer.0).map_err(Error::Reply))
+        .collect()
 }
