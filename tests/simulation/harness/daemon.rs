@@ -32,7 +32,7 @@ const SEARCH_EVERY: Duration = Duration::from_secs(3);
 /// The argument of [`Ipfs::set_refusal`] for a daemon whose disk is full.
 pub(crate) const NO_SPACE: Option<&str> = Some("no space left on device");
 
-pub(super) type Response = Result<(u16, InProcessBody), String>;
+pub(super) type Response = std::io::Result<(u16, InProcessBody)>;
 
 /// A DAG of [`BLOCKS_PER_DAG`] blocks.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -374,7 +374,7 @@ impl InProcessDaemon for Api {
         let has_dag = can_fetch(BLOCKS_PER_DAG);
         let root_block = world.root_blocks.get(dag).cloned().filter(|_| has_root);
         let response = match (name, &mut world.daemons[self.at]) {
-            (_, daemon) if daemon.run.is_cancelled() => Err("connect: connection refused".to_owned()),
+            (_, daemon) if daemon.run.is_cancelled() => Err(std::io::Error::other("connect: connection refused")),
             ("id", daemon) => body(200, format!(r#"{{"ID":"{}","Addresses":[]}}"#, daemon.repo.id)),
             ("swarm/peers", _) => {
                 let peers = world.daemons.iter().map(|daemon| json!({ "Peer": daemon.repo.id.to_string() }));
@@ -468,7 +468,7 @@ impl Download {
             let download = download?;
             let fetched = download.run.run_until_cancelled(download.fetch(n)).await;
             if fetched.is_none() || download.run.is_cancelled() {
-                return Some((Err("unexpected EOF".to_owned()), (None, n)));
+                return Some((Err(std::io::Error::other("unexpected EOF")), (None, n)));
             }
             let is_last = n == BLOCKS_PER_DAG || !download.is_recursive;
             if is_last {

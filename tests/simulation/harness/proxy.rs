@@ -46,7 +46,7 @@ impl fmt::Debug for Proxy {
 impl Proxy {
     async fn handle(self, command: String) -> Response {
         let Some(peer) = self.peer.lock().clone() else {
-            return Err("connect: connection refused".to_owned());
+            return Err(std::io::Error::other("connect: connection refused"));
         };
         let (name, query) = command.split_once('?').unwrap_or((&command, ""));
         let cids: Vec<Cid> = query
