@@ -25,6 +25,7 @@ use super::membership::Membership;
 use super::moves::Moves;
 use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
 use super::reports::Reports;
+use super::sizes::SizeError;
 use super::view::{ClusterView, PeerView};
 use crate::pinset_sync::PinsetSync;
 
@@ -318,7 +319,7 @@ impl Context {
     }
 
     /// Returns the size of a pin's content in bytes, as stated by its root block.
-    pub(super) async fn size_of(&self, pin: &Pin) -> Result<u64, String> {
+    pub(super) async fn size_of(&self, pin: &Pin) -> Result<u64, SizeError> {
         if pin.pin_type == PinType::Shard {
             return Ok(pin.options.shard_size);
         }

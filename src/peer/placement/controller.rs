@@ -12,6 +12,7 @@ use base::task::Tasks;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, PeerId, Pin, Replica, TrackerStatus};
 use parking_lot::Mutex;
+use state::Stored;
 use state::consensus::Replacement;
 use store::move_requests::Move;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -68,6 +69,33 @@ pub(super) enum Lane {
     User,
     /// Pins that are allocated to a drained peer.
     Drain,
+}
+
+/// Why a pin keeps its allocations for now.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReconcileError {
+    #[error("{0}")]
+    Blocked(Obstacle),
+    /// The pin is blocked, and `failure` says why a peer did not get its content.
+    #[error("{obstacle}; {failure}")]
+    BlockedAfterFailure { obstacle: Obstacle, failure: String },
+    /// With the new allocations, the pin would be too large to replicate.
+    #[error("{0}")]
+    TooLarge(String),
+    /// The pin's move could not be read or removed.
+    #[error("{0}")]
+    Moves(#[from] store::Error),
+    #[error("{0}")]
+    Pinset(#[from] state::Error),
+}
+
+/// Why a move is given up without a write to the pinset.
+#[derive(Debug, thiserror::Error)]
+enum MoveError {
+    #[error("{0}")]
+    Blocked(Obstacle),
+    #[error("other writes keep removing the target{last_error}")]
+    TargetRemoved { last_error: String },
 }
 
 /// The capacity that the reconciliation of one pin occupies.
@@ -197,11 +225,11 @@ impl Attempt {
         }
     }
 
-    fn explain(&self, obstacle: Obstacle) -> String {
-        self.failure.as_ref().map_or_else(
-            || obstacle.to_string(),
-            |failure| format!("{obstacle}; {failure}"),
-        )
+    fn explain(&self, obstacle: Obstacle) -> ReconcileError {
+        match self.failure.clone() {
+            Some(failure) => ReconcileError::BlockedAfterFailure { obstacle, failure },
+            None => ReconcileError::Blocked(obstacle),
+        }
     }
 
     async fn pause(&self) {
@@ -282,7 +310,7 @@ impl Controller {
                     debug!(target: "cluster", "{cid} keeps its allocations for now: {reason}");
                     controller.has_blocked_pins.store(true, Ordering::Relaxed);
                     if let Some(blocked) = slot.blocked.take() {
-                        let _ = blocked.send(reason);
+                        let _ = blocked.send(reason.to_string());
                     }
                 }
                 let mut running = controller.running.lock();
@@ -296,7 +324,7 @@ impl Controller {
 
     /// Changes the allocations of a pin step by step until they need no further change. An error
     /// says why the pin cannot be reconciled at present.
-    pub(super) async fn reconcile(&self, cid: Cid) -> Result<(), String> {
+    pub(super) async fn reconcile(&self, cid: Cid) -> Result<(), ReconcileError> {
         self.reconcile_in(cid, &mut Slot::default()).await
     }
 
@@ -319,17 +347,15 @@ impl Controller {
         Ok(())
     }
 
-    async fn reconcile_in(&self, cid: Cid, slot: &mut Slot) -> Result<(), String> {
+    async fn reconcile_in(&self, cid: Cid, slot: &mut Slot) -> Result<(), ReconcileError> {
         let context = &*self.context;
         let repairs = context.is_repair_enabled() && !context.config.repair.dry_run;
         let mut attempt = Attempt::new();
+
         loop {
-            let move_request = context.moves.of(&cid).map_err(|cause| cause.to_string())?;
-            let read = context
-                .consensus
-                .pinset()
-                .stored(&cid)
-                .map_err(|cause| cause.to_string())?;
+            let move_request = context.moves.of(&cid)?;
+            let is_move = move_request.is_some();
+            let read = context.consensus.pinset().stored(&cid)?;
             let step = match &read {
                 // The step is boxed, so that a waiting pin does not keep its memory.
                 Some(read) => {
@@ -343,34 +369,32 @@ impl Controller {
                 }
                 None => Step::Done,
             };
+
             if let Some(move_request) = move_request.clone()
                 && let Some(result) = self.result_of_move(&step, &attempt)
             {
-                context
-                    .moves
-                    .finish(move_request, result.err())
-                    .await
-                    .map_err(|cause| cause.to_string())?;
+                let failure = result.err().map(|cause| cause.to_string());
+                context.moves.finish(move_request, failure).await?;
                 attempt = Attempt::new();
                 continue;
             }
-            let (Some(read), Step::Add(peers) | Step::Release(peers) | Step::Abandon(peers)) =
-                (read, &step)
-            else {
-                match step {
-                    Step::Done => return Ok(()),
-                    Step::Blocked(obstacle) if move_request.is_none() => {
-                        return Err(attempt.explain(obstacle));
-                    }
-                    _ => {}
+
+            let (read, peers) = match (read, &step) {
+                (Some(read), Step::Add(peers) | Step::Release(peers) | Step::Abandon(peers)) => {
+                    (read, peers)
                 }
-                let has_source = attempt.has_source || move_request.is_some();
-                self.begin_waiting(slot, has_source)
-                    .await
-                    .map_err(|obstacle| attempt.explain(obstacle))?;
-                attempt.pause().await;
-                continue;
+                (_, Step::Done) => return Ok(()),
+                (_, Step::Blocked(obstacle)) if !is_move => return Err(attempt.explain(*obstacle)),
+                _ => {
+                    let waiting = self
+                        .begin_waiting(slot, attempt.has_source || is_move)
+                        .await;
+                    waiting.map_err(|obstacle| attempt.explain(obstacle))?;
+                    attempt.pause().await;
+                    continue;
+                }
             };
+
             if matches!(step, Step::Add(_)) && !attempt.is_admitted {
                 attempt.is_admitted = true;
                 if Box::pin(self.wait_for_rate_limit(&read.pin)).await > MIN_PAUSE {
@@ -379,24 +403,19 @@ impl Controller {
                     continue;
                 }
             }
+
             let before = read.pin.allocations.clone().unwrap_or_default();
-            let pin = Pin {
-                allocations: Some(peers.clone()),
-                ..read.pin.clone()
-            };
-            wire::crdt_pb::check_value_size(wire::pin_pb::encode(&pin).len())?;
-            if !self.writer.replace(Replacement { read, pin }).await {
+            if !self.writer.replace(reallocation(read, peers)?).await {
                 attempt.pause().await;
                 continue;
             }
-            self.on_written(&cid, &before, peers, move_request.is_some(), &mut attempt);
-            if let Some(move_request) = move_request.filter(|_| matches!(step, Step::Abandon(_))) {
+            self.on_written(&cid, &before, peers, is_move, &mut attempt);
+
+            if let Some(move_request) = move_request
+                && matches!(step, Step::Abandon(_))
+            {
                 let reason = attempt.failure.take().unwrap_or_default();
-                context
-                    .moves
-                    .finish(move_request, Some(reason))
-                    .await
-                    .map_err(|cause| cause.to_string())?;
+                context.moves.finish(move_request, Some(reason)).await?;
             }
         }
     }
@@ -541,16 +560,16 @@ impl Controller {
 
     /// Returns the result of a replica move if the planned `step` ends the move without a pinset
     /// write. A move that cannot proceed fails after a grace period.
-    fn result_of_move(&self, step: &Step, attempt: &Attempt) -> Option<Result<(), String>> {
+    fn result_of_move(&self, step: &Step, attempt: &Attempt) -> Option<Result<(), MoveError>> {
         match step {
             Step::Done => Some(Ok(())),
             Step::Blocked(obstacle) if attempt.since.elapsed() >= self.grace() => {
-                Some(Err(obstacle.to_string()))
+                Some(Err(MoveError::Blocked(*obstacle)))
             }
-            Step::Add(_) if attempt.n_adds >= MAX_MOVE_ADDS => Some(Err(format!(
-                "other writes keep removing the target{}",
-                attempt.last_error
-            ))),
+            Step::Add(_) if attempt.n_adds >= MAX_MOVE_ADDS => {
+                let last_error = attempt.last_error.clone();
+                Some(Err(MoveError::TargetRemoved { last_error }))
+            }
             _ => None,
         }
     }
@@ -613,6 +632,19 @@ impl Controller {
     fn grace(&self) -> Duration {
         self.context.membership.detector().base_grace()
     }
+}
+
+/// Builds the conditional write that allocates a pin to `peers`.
+fn reallocation(read: Stored, peers: &[PeerId]) -> Result<Replacement, ReconcileError> {
+    let pin = Pin {
+        allocations: Some(peers.to_vec()),
+        ..read.pin.clone()
+    };
+
+    let n_bytes = wire::pin_pb::encode(&pin).len();
+    wire::crdt_pb::check_value_size(n_bytes).map_err(ReconcileError::TooLarge)?;
+
+    Ok(Replacement { read, pin })
 }
 
 fn listed(peers: &[PeerId]) -> String {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
+use cluster_compat::api;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Drain, PeerId, Pin, PinQuery};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
@@ -44,6 +45,16 @@ const COUNT_IDLE_FACTOR: u32 = 10;
 
 /// Maximum length of the reason in a share's report.
 const MAX_REASON_CHARS: usize = 400;
+
+/// Why the pins that need a drained peer could not be counted or verified.
+#[derive(Debug, thiserror::Error)]
+enum CountError {
+    /// This peer could not catch up with the pinset of the other members.
+    #[error("{}", .0.message)]
+    Behind(api::Error),
+    #[error("{0}")]
+    Pinset(#[from] state::Error),
+}
 
 /// This peer's part in a drain (moving all pins off a peer).
 #[derive(Default)]
@@ -391,16 +402,9 @@ impl Drains {
             if directive.is_some_and(|directive| self.mover(&directive) == context.peer) {
                 let pass = async {
                     if left.is_none() {
-                        context
-                            .sync
-                            .catch_up()
-                            .await
-                            .map_err(|cause| cause.message)?;
-                        *drain.n_unverified.lock() = Some(
-                            count_everywhere(context)
-                                .await
-                                .map_err(|cause| cause.to_string())?,
-                        );
+                        context.sync.catch_up().await.map_err(CountError::Behind)?;
+                        let n_everywhere = count_everywhere(context).await?;
+                        *drain.n_unverified.lock() = Some(n_everywhere);
                     }
                     // The count stays above zero until the pass has ended.
                     let on_checked = |is_verified: bool| {
@@ -410,7 +414,7 @@ impl Drains {
                     };
                     verify_everywhere(context, peer, left.clone(), on_checked)
                         .await
-                        .map_err(|cause| cause.to_string())
+                        .map_err(CountError::Pinset)
                 };
                 match pass.await {
                     Ok(unverified) => left = unverified,
@@ -435,25 +439,21 @@ impl Drains {
     /// hold for the latest pinset of the other members too.
     async fn count(&self, peer: PeerId, is_cautious: bool) -> Progress {
         let counted = async {
-            let progress = self
-                .count_once(peer)
-                .await
-                .map_err(|cause| cause.to_string())?;
+            let progress = self.count_once(peer).await?;
             if progress.left != Some(0) || !is_cautious {
                 return Ok(progress);
             }
+
             self.context
                 .sync
                 .catch_up()
                 .await
-                .map_err(|cause| cause.message)?;
+                .map_err(CountError::Behind)?;
             self.context.consensus.refresh().await;
-            self.count_once(peer)
-                .await
-                .map_err(|cause| cause.to_string())
+            self.count_once(peer).await.map_err(CountError::Pinset)
         };
-        let progress = counted.await.unwrap_or_else(|reason| Progress {
-            reason,
+        let progress = counted.await.unwrap_or_else(|cause| Progress {
+            reason: cause.to_string(),
             ..Progress::default()
         });
         if progress.left != Some(0) {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_compat::api::Result;
+use cluster_compat::api::{self, Result};
 use cluster_compat::types::{Cid, PeerId, parse_cid};
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -17,6 +17,20 @@ pub(crate) const MFS_ROOT_QUERY: &str = "mfs/root";
 
 /// Timeout for a member to report its root.
 const ROOT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why the root of a member's MFS is unknown.
+#[derive(Debug, thiserror::Error)]
+enum RootError {
+    #[error("no response within {ROOT_TIMEOUT:?}")]
+    Timeout,
+    /// The member is this peer, and its daemon failed.
+    #[error("{}", .0.message)]
+    OwnDaemon(api::Error),
+    #[error("{0}")]
+    Query(Failure),
+    #[error("{0}")]
+    InvalidCid(String),
+}
 
 /// The output of `files/stat`.
 #[derive(Deserialize)]
@@ -56,27 +70,28 @@ pub(super) async fn of(context: &Context, peer: PeerId) -> Result<Option<Cid>> {
     if !context.membership.is_online(&peer) || !context.consensus.is_trusted(&peer) {
         return Ok(None);
     }
+
     let asked = timeout(ROOT_TIMEOUT, Box::pin(ask(context, peer))).await;
-    asked
-        .unwrap_or_else(|_| Err(format!("no response within {ROOT_TIMEOUT:?}")))
-        .map_err(|cause| {
-            failed(format!(
-                "cannot read the MFS root of {peer}: {cause}; try again later"
-            ))
-        })
+    asked.unwrap_or(Err(RootError::Timeout)).map_err(|cause| {
+        failed(format!(
+            "cannot read the MFS root of {peer}: {cause}; try again later"
+        ))
+    })
 }
 
-async fn ask(context: &Context, peer: PeerId) -> Result<Option<Cid>, String> {
+async fn ask(context: &Context, peer: PeerId) -> Result<Option<Cid>, RootError> {
     if peer == context.peer {
-        return own(context).await.map_err(|cause| cause.message);
+        return own(context).await.map_err(RootError::OwnDaemon);
     }
-    match query_json(context, peer, MFS_ROOT_QUERY).await {
-        Ok(json) => json
-            .get("Hash")
-            .and_then(serde_json::Value::as_str)
-            .map(parse_cid)
-            .transpose(),
-        Err(Failure::Unsupported | Failure::Unreachable(_)) => Ok(None),
-        Err(Failure::Other(cause)) => Err(cause),
-    }
+
+    let response = match query_json(context, peer, MFS_ROOT_QUERY).await {
+        Ok(response) => response,
+        Err(Failure::Unsupported | Failure::Unreachable(_)) => return Ok(None),
+        Err(cause) => return Err(RootError::Query(cause)),
+    };
+
+    let hash = response.get("Hash").and_then(serde_json::Value::as_str);
+    hash.map(parse_cid)
+        .transpose()
+        .map_err(RootError::InvalidCid)
 }

@@ -21,6 +21,7 @@ use super::context::Context;
 use super::failed;
 use super::plan::Replication;
 use super::rebalance_plan::{Load, RebalancePlan};
+use super::sizes::SizeError;
 use super::view::ClusterView;
 
 /// Maximum number of concurrent requests for the size of a pin or a repository.
@@ -43,7 +44,7 @@ pub(super) struct Rebalance {
     sizes: HashMap<Cid, Option<u64>>,
     spread: HashSet<Cid>,
     /// The last error from querying the size of a pin.
-    size_failure: Option<String>,
+    size_failure: Option<SizeError>,
     /// The plan for evening out disk usage. `None` while replicas are still being spread over
     /// failure domains.
     plan: Option<RebalancePlan>,

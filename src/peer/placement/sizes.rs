@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::types::{PeerId, Pin};
+use cluster_compat::types::{Cid, PeerId, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use net::rpc::{self, Call};
 use tokio::time::timeout;
@@ -19,19 +19,52 @@ const HOLDER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum length of a daemon's response, which normally has about 200 bytes.
 const MAX_RESPONSE_BYTES: usize = 4096;
 
+/// Why the size of a pin is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SizeError {
+    #[error("{0} is not a UnixFS file or directory")]
+    NotUnixFs(Cid),
+    #[error("none of its peers is online")]
+    NoHolderOnline,
+    #[error("peer {holder}: {cause}")]
+    Holder { holder: PeerId, cause: Box<Failure> },
+    #[error("peer {0} did not report its size within {HOLDER_TIMEOUT:?}")]
+    HolderTimeout(PeerId),
+    /// This peer's daemon could not download the root block.
+    #[error("{0}")]
+    Download(kubo::Error),
+    #[error("the IPFS daemon did not report its size within {0:?}")]
+    DownloadTimeout(Duration),
+}
+
 /// The reason why a query of a holder's daemon failed.
+#[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     /// The holder does not offer the query to this peer. Its daemon may still send the block.
+    #[error("the peer does not offer the query")]
     Unsupported,
-    Unreachable(String),
-    Other(String),
+    #[error("{0}")]
+    Unreachable(rpc::Error),
+    /// The holder is this peer, and its daemon failed.
+    #[error("{0}")]
+    OwnDaemon(kubo::Error),
+    /// The daemon of another peer responded with this message.
+    #[error("{0}")]
+    Daemon(String),
+    #[error("cannot read the response to {command}: {cause}")]
+    Unreadable {
+        command: String,
+        cause: serde_json::Error,
+    },
+    #[error("the response to {command} has no {key}")]
+    MissingKey { command: String, key: &'static str },
 }
 
 impl From<rpc::Error> for Failure {
     fn from(cause: rpc::Error) -> Self {
         match cause {
             rpc::Error::Dial(_) | rpc::Error::Unknown | rpc::Error::Open(_) => {
-                Self::Unreachable(cause.to_string())
+                Self::Unreachable(cause)
             }
             // Older Rust peers refuse the command, and followers do not authorize it. A Go peer
             // lacks the call, and may close the stream before its error has arrived.
@@ -46,10 +79,11 @@ pub(super) async fn size_of(
     context: &Context,
     pin: &Pin,
     download_timeout: Duration,
-) -> Result<u64, String> {
+) -> Result<u64, SizeError> {
     if ![ipld::RAW, ipld::DAG_PB].contains(&pin.cid.codec()) {
-        return Err(format!("{} is not a UnixFS file or directory", pin.cid));
+        return Err(SizeError::NotUnixFs(pin.cid));
     }
+
     let mut holders = if pin.is_pin_everywhere() {
         context.membership.members()
     } else {
@@ -57,28 +91,29 @@ pub(super) async fn size_of(
     };
     holders.retain(|peer| *peer == context.peer || context.membership.is_online(peer));
     holders.sort_by_key(|peer| *peer != context.peer);
+
     let mut needs_download = false;
-    let mut reason = "none of its peers is online".to_owned();
+    let mut last_error = SizeError::NoHolderOnline;
     for holder in holders {
         match timeout(HOLDER_TIMEOUT, ask(context, holder, pin)).await {
             Ok(Ok(size)) => return Ok(size),
             Ok(Err(Failure::Unsupported)) => needs_download = true,
-            Ok(Err(Failure::Unreachable(cause) | Failure::Other(cause))) => {
-                reason = format!("peer {holder}: {cause}");
+            Ok(Err(cause)) => {
+                last_error = SizeError::Holder {
+                    holder,
+                    cause: Box::new(cause),
+                }
             }
-            Err(_) => {
-                reason = format!("peer {holder} did not report its size within {HOLDER_TIMEOUT:?}")
-            }
+            Err(_) => last_error = SizeError::HolderTimeout(holder),
         }
     }
     if !needs_download {
-        return Err(reason);
+        return Err(last_error);
     }
+
     match timeout(download_timeout, context.ipfs.size_of(&pin.cid)).await {
-        Ok(size) => size.map_err(|cause| cause.to_string()),
-        Err(_) => Err(format!(
-            "the IPFS daemon did not report its size within {download_timeout:?}"
-        )),
+        Ok(size) => size.map_err(SizeError::Download),
+        Err(_) => Err(SizeError::DownloadTimeout(download_timeout)),
     }
 }
 
@@ -89,7 +124,7 @@ async fn ask(context: &Context, holder: PeerId, pin: &Pin) -> Result<u64, Failur
             .ipfs
             .stored_size_of(cid)
             .await
-            .map_err(|cause| Failure::Other(cause.to_string()));
+            .map_err(Failure::OwnDaemon);
     }
     // An untrusted peer could stall all repairs with a false size, if the bytes per second are
     // limited.
@@ -120,13 +155,15 @@ async fn query(
     context: &Context,
     holder: PeerId,
     command: &str,
-    key: &str,
+    key: &'static str,
 ) -> Result<u64, Failure> {
-    let size = query_json(context, holder, command)
-        .await?
-        .get(key)
-        .and_then(serde_json::Value::as_u64);
-    size.ok_or_else(|| Failure::Other(format!("the response to {command} has no {key}")))
+    let response = query_json(context, holder, command).await?;
+
+    let size = response.get(key).and_then(serde_json::Value::as_u64);
+    size.ok_or_else(|| Failure::MissingKey {
+        command: command.to_owned(),
+        key,
+    })
 }
 
 /// Runs a command on the daemon of `holder`, and returns its short response.
@@ -143,13 +180,16 @@ pub(super) async fn query_json(
     let head = replies.try_next().await?.ok_or(Failure::Unsupported)?;
     wire::daemon::decode_head(&head)
         .map_err(rpc::Error::from)?
-        .map_err(Failure::Other)?;
+        .map_err(Failure::Daemon)?;
     let mut body = Vec::new();
     while body.len() <= MAX_RESPONSE_BYTES
         && let Some(reply) = replies.try_next().await?
     {
         body.extend(wire::daemon::decode_bytes(&reply).map_err(rpc::Error::from)?);
     }
-    serde_json::from_slice(&body)
-        .map_err(|cause| Failure::Other(format!("cannot read the response to {command}: {cause}")))
+
+    serde_json::from_slice(&body).map_err(|cause| Failure::Unreadable {
+        command: command.to_owned(),
+        cause,
+    })
 }
