@@ -10,6 +10,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use cluster_compat::backoff::{Backoff, Policy};
 use cluster_compat::types::{Block, Cid};
 use parking_lot::{Mutex, MutexGuard};
 use store::{Kv, Table};
@@ -35,9 +36,8 @@ const REMOTE_PINS_TIMEOUT: Duration = Duration::from_secs(600);
 /// appeared.
 const NEXT_PIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Initial delay between periodic checks of a temporary pin. The delay doubles up to [`MAX_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// The pauses between periodic checks of a temporary pin.
+const CHECK_BACKOFF: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(30));
 
 /// The error with which a cluster's IPFS proxy rejects an unpin of a CID that is not in its pinset.
 const NOT_IN_PINSET: &str = cluster_compat::api::PIN_NOT_FOUND;
@@ -65,7 +65,7 @@ struct TempPin {
     expected_until: Option<Instant>,
     /// When to check next whether this temporary pin can be removed.
     check_at: Instant,
-    pause: Duration,
+    backoff: Backoff,
     /// Whether the request to create the temporary pin got no response. The daemon may then create
     /// the pin late, so the pin must be removed twice.
     is_unconfirmed: bool,
@@ -80,7 +80,7 @@ impl TempPin {
             state,
             expected_until,
             check_at: now,
-            pause: FIRST_PAUSE,
+            backoff: CHECK_BACKOFF.start(),
             is_unconfirmed: state == State::InUse,
         }
     }
@@ -186,7 +186,7 @@ impl TempPins {
             temp_pin.expected_until = temp_pin
                 .expected_until
                 .map(|_| Instant::now() + NEXT_PIN_TIMEOUT);
-            temp_pin.pause = FIRST_PAUSE;
+            temp_pin.backoff.reset();
             if temp_pin.state == State::Waiting {
                 temp_pin.state = State::Due;
                 self.due.notify_one();
@@ -282,19 +282,23 @@ impl Client {
         let mut due = Vec::new();
         let now = Instant::now();
         for (root, temp_pin) in self.inner.temp_pins.lock().iter_mut() {
-            if temp_pin.state == State::Due
-                || temp_pin.state == State::Waiting && (all || temp_pin.check_at <= now)
-            {
-                temp_pin.state = State::Waiting;
-                temp_pin.check_at = now + temp_pin.pause;
-                temp_pin.pause = MAX_PAUSE.min(temp_pin.pause * 2);
-                let is_submitted = temp_pin.expected_until.is_some_and(|until| now < until);
-                due.push(DueTempPin {
-                    root: *root,
-                    pins: temp_pin.pins.clone(),
-                    is_submitted,
-                });
+            let is_due = match temp_pin.state {
+                State::InUse => false,
+                State::Due => true,
+                State::Waiting => all || temp_pin.check_at <= now,
+            };
+            if !is_due {
+                continue;
             }
+
+            temp_pin.state = State::Waiting;
+            temp_pin.check_at = now + temp_pin.backoff.next_delay();
+
+            due.push(DueTempPin {
+                root: *root,
+                pins: temp_pin.pins.clone(),
+                is_submitted: temp_pin.expected_until.is_some_and(|until| now < until),
+            });
         }
         due
     }

@@ -11,19 +11,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::{Cid, PeerId, Pin, Retention, TrackerStatus};
 use tokio::time::Instant;
 
 use super::{Shared, Tracker};
 
-/// Initial delay between checks of whether a replica that is allocated to other peers can be
-/// removed. The delay backs off up to [`MAX_BACKOFF`].
-const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// The pauses between checks of whether a replica that is allocated to other peers can be removed.
+const CHECK_BACKOFF: Policy =
+    Policy::new(Duration::from_millis(250), Duration::from_secs(10)).with_factor(1.5);
 
 /// A replica that is allocated elsewhere is kept until other peers confirm that they have it. At
-/// most this many replicas are checked per [`INITIAL_BACKOFF`], which limits the calls to other
-/// peers.
+/// most this many replicas are checked per first pause of [`CHECK_BACKOFF`], which limits the calls
+/// to other peers.
 const CHECKS_PER_ROUND: usize = 64;
 
 /// Maximum number of replicas awaiting removal that are tracked in memory, at about 400 bytes each.
@@ -55,7 +55,8 @@ pub(super) struct RetainedReplicas {
 struct RetainedReplica {
     retention: Retention,
     check_at: Instant,
-    pause: Duration,
+    /// Number of checks since the replica was first retained.
+    n_rechecks: u32,
 }
 
 impl RetainedReplicas {
@@ -76,28 +77,31 @@ impl RetainedReplicas {
             self.rescan_at.get_or_insert(now + RESCAN_EVERY);
             return false;
         }
-        let pause = before.map_or(INITIAL_BACKOFF, |pause| MAX_BACKOFF.min(pause + pause / 2));
-        self.schedule.insert((now + pause, cid));
+
+        let n_rechecks = before.map_or(0, |n| n.saturating_add(1));
+        let check_at = now + CHECK_BACKOFF.delay(n_rechecks);
+        self.schedule.insert((check_at, cid));
         self.by_cid.insert(
             cid,
             RetainedReplica {
                 retention,
-                check_at: now + pause,
-                pause,
+                check_at,
+                n_rechecks,
             },
         );
+
         before.is_none()
     }
 
-    /// Stops checking periodically whether a replica can be removed. Returns the last delay between
-    /// its checks.
-    pub(super) fn remove(&mut self, cid: &Cid) -> Option<Duration> {
+    /// Stops checking periodically whether a replica can be removed. Returns how often it has been
+    /// checked again, if it was retained.
+    pub(super) fn remove(&mut self, cid: &Cid) -> Option<u32> {
         if self.by_cid.is_empty() {
             return None;
         }
         let replica = self.by_cid.remove(cid)?;
         self.schedule.remove(&(replica.check_at, *cid));
-        Some(replica.pause)
+        Some(replica.n_rechecks)
     }
 
     /// Returns the replicas for which it is time to check again whether they can be removed. They
@@ -112,7 +116,7 @@ impl RetainedReplicas {
         for cid in &due {
             if let Some(replica) = self.by_cid.get_mut(cid) {
                 self.schedule.remove(&(replica.check_at, *cid));
-                replica.check_at = now + MAX_BACKOFF;
+                replica.check_at = now + CHECK_BACKOFF.max();
                 self.schedule.insert((replica.check_at, *cid));
             }
         }
@@ -230,7 +234,7 @@ impl Shared {
             if is_idle {
                 self.replica_retained.notified().await;
             }
-            tokio::time::sleep(INITIAL_BACKOFF).await;
+            tokio::time::sleep(CHECK_BACKOFF.first()).await;
             let now = Instant::now();
             if self
                 .lock()

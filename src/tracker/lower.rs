@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::backoff::Policy;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Pin, TrackerStatus};
 use futures::TryStreamExt as _;
@@ -18,9 +19,10 @@ use super::{Error, Shared};
 
 /// Interval between two checks of all pins.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
-/// First pause while a Go cluster has not got the content of a pin. It doubles up to
-/// [`CHECK_EVERY`].
+/// Shortest pause between two checks.
 const MIN_PAUSE: Duration = Duration::from_millis(200);
+/// The pauses while a Go cluster has not got the content of a pin.
+const BACKOFF: Policy = Policy::new(MIN_PAUSE, CHECK_EVERY);
 /// A check is followed by a pause of at least this multiple of the time that the listing took.
 const IDLE_FACTOR: u32 = 10;
 /// Maximum number of pins that one check reads through a Go cluster's proxy, or marks as lost.
@@ -34,12 +36,16 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
     if let Err(cause) = adopt_earlier_pins(&shared, had_pins.then_some(started_at)).await {
         warn!(target: "pintracker", "recording this peer's pins in the lower cluster: {cause}");
     }
-    let mut pause = MIN_PAUSE;
+
+    // The pauses grow from the last pin that this peer has added to a Go cluster. Once nothing is
+    // awaited, they stay at their maximum until the next one.
+    let mut n_pauses: u32 = 0;
     let mut roots_due_at = Instant::now();
     loop {
         while !shared.ipfs.is_cluster() {
             shared.ipfs.kind_changed().await;
         }
+
         let began = Instant::now();
         let checks_roots = roots_due_at <= Instant::now();
         let unconfirmed = list_unconfirmed(&shared, checks_roots).await;
@@ -47,39 +53,42 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
         if checks_roots {
             roots_due_at = Instant::now() + idle_for.max(CHECK_EVERY);
         }
-        match unconfirmed {
+
+        let awaits_content = match unconfirmed {
             Ok(pins) if shared.ipfs.is_go_cluster() => {
-                for pin in &pins {
-                    let verified = shared.ipfs.verify(pin).await;
-                    debug!(target: "pintracker", cid = %pin.cid, ?verified, "read through the lower cluster");
-                }
-                pause = if pins.is_empty() {
-                    CHECK_EVERY
-                } else {
-                    CHECK_EVERY.min(pause * 2)
-                };
+                read_through_proxy(&shared, &pins).await;
+                !pins.is_empty()
             }
             Ok(pins) => {
-                shared
-                    .set_damaged(pins.iter().map(|pin| pin.cid).collect())
-                    .await;
-                pause = CHECK_EVERY;
+                let lost = pins.iter().map(|pin| pin.cid).collect();
+                shared.set_damaged(lost).await;
+                false
             }
             Err(cause) => {
                 debug!(target: "pintracker", "listing the pins of the lower cluster: {cause}");
-                pause = CHECK_EVERY;
+                false
             }
-        }
+        };
+        n_pauses = if awaits_content {
+            n_pauses.saturating_add(1)
+        } else {
+            u32::MAX
+        };
+
         sleep(idle_for).await;
-        if timeout(
-            pause.saturating_sub(idle_for),
-            shared.pinned_in_go_cluster.notified(),
-        )
-        .await
-        .is_ok()
-        {
-            pause = MIN_PAUSE;
+        let rest = BACKOFF.delay(n_pauses).saturating_sub(idle_for);
+        let new_pin = shared.pinned_in_go_cluster.notified();
+        if timeout(rest, new_pin).await.is_ok() {
+            n_pauses = 0;
         }
+    }
+}
+
+/// Reads pins through the proxy of a Go cluster. The client remembers those that are complete.
+async fn read_through_proxy(shared: &Shared, pins: &[Pin]) {
+    for pin in pins {
+        let verified = shared.ipfs.verify(pin).await;
+        debug!(target: "pintracker", cid = %pin.cid, ?verified, "read through the lower cluster");
     }
 }
 

@@ -1,12 +1,12 @@
 //! The retry policy: failure causes, exponential backoff with jitter, and the error messages that
 //! users see.
 
+use cluster_compat::backoff::Policy;
 use cluster_compat::go::time::{Duration, Time};
 use wire::replicas::Reason;
 
-/// Backoff after the first failure. It doubles with each further failure, up to
-/// `pin_recover_interval`.
-const INITIAL_BACKOFF: Duration = Duration::from_mins(1);
+/// The backoff after a failure. [`RetryPolicy::max_pause`] limits it.
+const BACKOFF: Policy = Policy::new(std::time::Duration::from_mins(1), std::time::Duration::MAX);
 
 /// Fixed backoff if the daemon was unreachable or the queue was full, since those conditions often
 /// pass quickly.
@@ -117,10 +117,8 @@ impl RetryPolicy {
             Cause::Forbidden => return None,
             Cause::NotTried => NOT_TRIED_BACKOFF.0,
             Cause::Stalled | Cause::Unanswered | Cause::Refused | Cause::Damaged => {
-                let n_doublings = u32::try_from(n_failures.saturating_sub(1))
-                    .unwrap_or(u32::MAX)
-                    .min(30);
-                INITIAL_BACKOFF.0.saturating_mul(1 << n_doublings)
+                let n_earlier = u32::try_from(n_failures.saturating_sub(1)).unwrap_or(u32::MAX);
+                i64::try_from(BACKOFF.delay(n_earlier).as_nanos()).unwrap_or(i64::MAX)
             }
         };
         let half = pause.min(self.max_pause.0) / 2;

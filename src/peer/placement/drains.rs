@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_compat::api;
+use cluster_compat::backoff::Policy;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Drain, PeerId, Pin, PinQuery};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
@@ -42,6 +43,8 @@ const FIRST_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 const MIN_COUNT_PAUSE: Duration = Duration::from_millis(250);
 /// After a count, the coordinator pauses for at least this multiple of the time that it took.
 const COUNT_IDLE_FACTOR: u32 = 10;
+/// The pauses between passes that verify the remaining replicas of the pins for every peer.
+const VERIFY_BACKOFF: Policy = Policy::new(MIN_COUNT_PAUSE, MAX_PASS_PAUSE);
 
 /// Maximum length of the reason in a share's report.
 const MAX_REASON_CHARS: usize = 400;
@@ -362,44 +365,56 @@ impl Drains {
     /// counted again every ping interval, because the remaining peers can lose content.
     async fn coordinate(&self, peer: PeerId, drain: &ActiveDrain) {
         let context = &self.context;
-        let max_pause = context.config.monitor_ping_interval.to_std();
-        let mut pause = MIN_COUNT_PAUSE;
+        let backoff = Policy::new(
+            MIN_COUNT_PAUSE,
+            context.config.monitor_ping_interval.to_std(),
+        );
+        let mut n_unchanged: u32 = 0;
+
         loop {
             let started = Instant::now();
             let before = drain.progress.lock().clone();
-            let directive = context.directives.get(&peer, DirectiveKind::Drain);
-            let mut progress = Progress::default();
-            if directive.is_some_and(|directive| self.mover(&directive) == context.peer) {
-                progress = self.count(peer, before.left != Some(0)).await;
-            }
-            if let Some(n_pins) = progress
-                .left
-                .filter(|left| before.left.unwrap_or(0) == 0 && *left > 0)
-            {
+            let progress = if self.is_coordinator_of(&peer) {
+                self.count(peer, before.left != Some(0)).await
+            } else {
+                Progress::default()
+            };
+
+            let n_pins = progress.left.unwrap_or(0);
+            if n_pins > 0 && before.left.unwrap_or(0) == 0 {
                 info!(target: "cluster", "{n_pins} pins are to move out of {peer}");
             }
-            pause = if progress == before {
-                max_pause.min(pause * 2)
+
+            let pause = if progress == before {
+                n_unchanged = n_unchanged.saturating_add(1);
+                backoff.delay(n_unchanged)
             } else {
+                n_unchanged = 0;
                 MIN_COUNT_PAUSE
             };
             *drain.progress.lock() = progress;
+
             sleep((started.elapsed() * COUNT_IDLE_FACTOR).max(MIN_COUNT_PAUSE)).await;
             if timeout(pause, drain.count_due.notified()).await.is_ok() {
-                pause = MIN_COUNT_PAUSE;
+                n_unchanged = 0;
             }
         }
+    }
+
+    /// Returns whether `peer` is drained, and this peer coordinates the drain.
+    fn is_coordinator_of(&self, peer: &PeerId) -> bool {
+        let directive = self.context.directives.get(peer, DirectiveKind::Drain);
+        directive.is_some_and(|directive| self.mover(&directive) == self.context.peer)
     }
 
     /// Verifies a remaining replica of each pin for every peer, once this peer is the coordinator.
     /// Content that a remaining peer fetches later is verified as it arrives.
     async fn verify(&self, peer: PeerId, drain: &ActiveDrain) {
         let context = &self.context;
-        let mut pause = MIN_COUNT_PAUSE;
+        let mut backoff = VERIFY_BACKOFF.start();
         let mut left: Option<Vec<Pin>> = None;
         loop {
-            let directive = context.directives.get(&peer, DirectiveKind::Drain);
-            if directive.is_some_and(|directive| self.mover(&directive) == context.peer) {
+            if self.is_coordinator_of(&peer) {
                 let pass = async {
                     if left.is_none() {
                         context.sync.catch_up().await.map_err(CountError::Behind)?;
@@ -430,8 +445,8 @@ impl Drains {
                     }
                 }
             }
-            sleep(pause).await;
-            pause = MAX_PASS_PAUSE.min(pause * 2);
+
+            sleep(backoff.next_delay()).await;
         }
     }
 

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::PeerId;
 
 /// Time since the start of the process.
@@ -21,9 +22,9 @@ const PINGS_UNTIL_OFFLINE: u32 = 2;
 /// intervals.
 const DEFAULT_GRACE_PINGS: u32 = 4;
 
-/// Maximum number of times that the delay before repair is doubled for a peer that keeps going
-/// offline and coming back.
-const MAX_GRACE_DOUBLINGS: u32 = 6;
+/// The delay before repair of a peer that keeps going offline and coming back is doubled up to this
+/// multiple of the grace period.
+const MAX_GRACE_FACTOR: u32 = 64;
 
 /// The liveness state of one peer.
 #[derive(Debug, Default)]
@@ -247,17 +248,18 @@ impl FailureDetector {
     /// Returns how long a peer may be offline before its pins are repaired. For a flapping trusted
     /// member, the time doubles whenever it comes back.
     fn grace(&self, peer: &PeerId) -> Duration {
-        let grace = self.grace;
-        match self.peers.get(peer) {
-            Some(liveness)
-                if liveness.is_member
-                    && self.ticked_at.saturating_sub(liveness.returned_at)
-                        <= flap_window(self.ping_every) =>
-            {
-                grace * 2_u32.pow(liveness.n_returns.min(MAX_GRACE_DOUBLINGS))
-            }
-            _ => grace,
+        let Some(liveness) = self.peers.get(peer) else {
+            return self.grace;
+        };
+
+        let since_return = self.ticked_at.saturating_sub(liveness.returned_at);
+        let is_flapping = liveness.n_returns > 0 && since_return <= flap_window(self.ping_every);
+        if !liveness.is_member || !is_flapping {
+            return self.grace;
         }
+
+        let max_grace = self.grace.saturating_mul(MAX_GRACE_FACTOR);
+        Policy::new(self.grace, max_grace).delay(liveness.n_returns)
     }
 
     /// Returns the time from which pins with too few allocations may get additional peers: two

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::observe::metrics;
+use cluster_compat::backoff::Policy;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, PeerId, Pin};
 use futures::stream::BoxStream;
@@ -140,50 +141,56 @@ impl Scanner {
     pub(super) async fn run_scans(&self, tick: Duration) {
         let context = &self.context;
         let membership = &self.context.membership;
-        let grace = membership.detector().base_grace();
+        let retries = Policy::new(membership.detector().base_grace(), SCAN_EVERY);
+        let mut n_retries: u32 = 0;
         let mut scanned_at = Uptime::ZERO;
         let mut next_at = None;
-        let mut backoff = grace;
-        let mut was_guarded = false;
+        let mut is_guarded = false;
+
         loop {
             sleep(tick).await;
+
             let view = context.view();
-            if view.mass_failure.is_some() != was_guarded && context.is_repair_enabled() {
+            let was_guarded = std::mem::replace(&mut is_guarded, view.mass_failure.is_some());
+            if is_guarded != was_guarded && context.is_repair_enabled() {
                 log_guard(view.mass_failure.as_ref());
             }
-            was_guarded = view.mass_failure.is_some();
-            if was_guarded {
+            if is_guarded {
                 // The scan request stays pending, so a scan runs as soon as a partition is no
                 // longer suspected.
                 self.request_scan();
                 continue;
             }
-            let (due_at, changed_at) = {
+
+            let (due_at, has_peer_changed) = {
                 let detector = membership.detector();
-                (detector.next_due(scanned_at), detector.changed_at())
+                (
+                    detector.next_due(scanned_at),
+                    detector.changed_at() > scanned_at,
+                )
             };
-            if changed_at > scanned_at {
-                backoff = grace;
+            if has_peer_changed {
+                n_retries = 0;
             }
-            let is_retry = self.controller.has_blocked_pins.load(Ordering::Relaxed)
-                && (changed_at > scanned_at || view.now >= scanned_at + backoff);
-            let is_due = [due_at, next_at, Some(scanned_at + SCAN_EVERY)]
-                .into_iter()
-                .flatten()
-                .any(|at| at <= view.now);
-            if !self.is_scan_wanted.swap(false, Ordering::Relaxed) && !is_due && !is_retry {
+
+            let has_blocked_pins = &self.controller.has_blocked_pins;
+            let is_retry = has_blocked_pins.load(Ordering::Relaxed)
+                && (has_peer_changed || view.now >= scanned_at + retries.delay(n_retries));
+            let deadlines = [due_at, next_at, Some(scanned_at + SCAN_EVERY)];
+            let is_due = deadlines.into_iter().flatten().any(|at| at <= view.now);
+            let is_wanted = self.is_scan_wanted.swap(false, Ordering::Relaxed);
+            if !is_wanted && !is_due && !is_retry {
                 continue;
             }
-            let had_blocked_pins = self
-                .controller
-                .has_blocked_pins
-                .swap(false, Ordering::Relaxed);
-            backoff = if had_blocked_pins {
-                SCAN_EVERY.min(backoff * 2)
+
+            let had_blocked_pins = has_blocked_pins.swap(false, Ordering::Relaxed);
+            n_retries = if had_blocked_pins {
+                n_retries.saturating_add(1)
             } else {
-                grace
+                0
             };
             scanned_at = view.now;
+
             let scanned = self.scan(view.now).await;
             self.has_backlog.store(false, Ordering::Relaxed);
             next_at = scanned.unwrap_or_else(|cause| {
