@@ -19,7 +19,7 @@ use tracing::{debug, error, warn};
 
 use super::json::{self, Documents, Text};
 use super::request::Limit;
-use super::upload::{Format, Outgoing, Upload, UploadState};
+use super::upload::{Format, Outgoing, Upload, UploadState, form_content_type};
 use super::{Client, Error};
 
 /// The request that stores a CAR file without pinning it. Unlike one that pins, it does not need
@@ -57,26 +57,34 @@ impl Client {
     /// upload fails if the daemon neither reads nor sends anything for `ipfs_request_timeout`.
     pub async fn block_stream(&self, mut blocks: mpsc::Receiver<Vec<Block>>) -> Result<(), Error> {
         let _event = self.event_at_end();
+
         let first = blocks.recv().await.ok_or(Error::NoBlocks)?;
         let mut n_blocks = first.len();
         let mut n_bytes = size_of_batch(&first);
+
         let (tx, rx) = mpsc::channel(1);
         let feed = async {
             let tx = tx;
             let mut is_probed = false;
             while let Some(batch) = blocks.recv().await {
-                n_blocks = n_blocks + batch.len();
-                n_bytes = n_bytes + size_of_batch(&batch);
+                n_blocks += batch.len();
+                n_bytes += size_of_batch(&batch);
+
                 let is_large = n_blocks > MAX_PUT_BLOCKS || n_bytes > MAX_PUT_BYTES;
-                if is_large && !std::mem::replace(&mut is_probed, true) && self.can_import().await {
-                    return Ok(Some(batch));
+                if is_large && !is_probed {
+                    is_probed = true;
+                    if self.can_import().await {
+                        return Ok(Some(batch));
+                    }
                 }
+
                 if tx.send(batch).await.is_err() {
                     break;
                 }
             }
             Ok(None)
         };
+
         metrics::BLOCKS_PUT.inc();
         let result = match tokio::try_join!(self.upload(Format::Parts, first, rx), feed) {
             Ok(((), Some(next))) => Box::pin(self.import_rest(next, blocks)).await,
@@ -101,6 +109,7 @@ impl Client {
         if self.is_cluster() {
             return false;
         }
+
         let no_blocks = mpsc::channel(1).1;
         let probed = Box::pin(self.upload(Format::Car, Vec::new(), no_blocks)).await;
         probed
@@ -116,13 +125,14 @@ impl Client {
         mut rest: mpsc::Receiver<Vec<Block>>,
     ) -> Result<(), Error> {
         let (tx, rx) = mpsc::channel(1);
+
         let feed = async move {
             let mut next = Some(first);
             while let Some(batch) = next {
-                if batch
+                let has_large_block = batch
                     .iter()
-                    .any(|block| block.data.len() > MAX_IMPORTED_BYTES)
-                {
+                    .any(|block| block.data.len() > MAX_IMPORTED_BYTES);
+                if has_large_block {
                     let no_more = mpsc::channel(1).1;
                     self.upload(Format::Parts, batch, no_more).await?;
                 } else if tx.send(batch).await.is_err() {
@@ -132,6 +142,7 @@ impl Client {
             }
             Ok(())
         };
+
         tokio::try_join!(self.upload(Format::Car, Vec::new(), rx), feed).map(drop)
     }
 
@@ -146,19 +157,20 @@ impl Client {
             Format::Parts => put_path(&first.first().ok_or(Error::NoBlocks)?.cid)?,
             Format::Car => IMPORT_PATH.to_owned(),
         };
+
         let upload = Upload::new(format, rest, first);
-        let boundary = upload.boundary.clone();
+        let content_type = form_content_type(&upload.boundary)?;
         let sent = Arc::clone(&upload.sent);
         let body = Outgoing::Blocks(Box::new(upload));
-        let content_type =
-            HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
-                .map_err(|_| Error::Argument(format!("{boundary} is not a boundary")))?;
+
         let timeout = self.inner.options.ipfs_request_timeout;
         tokio::select! {
             biased;
             result = self.put(&path, content_type, body, &sent) => result,
             () = stalled(&sent, timeout) => Err(Error::Reply(format!(
-                "{}: the daemon took nothing for {} seconds", format.command(), timeout.as_secs_f64()
+                "{}: the daemon took nothing for {} seconds",
+                format.command(),
+                timeout.as_secs_f64()
             ))),
         }
     }
@@ -175,10 +187,12 @@ impl Client {
             .daemon
             .post(path, Some(content_type), body, Limit::NONE)
             .await?;
+
         let mut documents = Documents::default();
         let mut unexpected_cid = None;
         while let Some(chunk) = reply.chunk().await? {
             sent.lock().active_at = Instant::now();
+
             let mut failure = None;
             let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<UploadLine<'_>>()? {
@@ -190,19 +204,15 @@ impl Client {
                         sent.lock().confirm_total(stats.n_blocks);
                         continue;
                     }
+
                     let key = parse_cid(&line.key.0)?;
-                    debug!(target: "ipfshttp", "response block: {key}");
-                    if !sent.lock().confirm(&key) {
-                        let text = format!(
-                            "blockPut response CID ({key}) does not match the multihash of any \
-                             blocks sent"
-                        );
-                        warn!(target: "ipfshttp", "{text}");
-                        unexpected_cid = Some(text);
+                    if let Err(cause) = confirm_block(sent, &key) {
+                        unexpected_cid = Some(cause);
                     }
                 }
                 Ok(())
             });
+
             read.map_err(|text| {
                 error!(target: "ipfshttp", "{text}");
                 Error::Reply(text)
@@ -211,12 +221,26 @@ impl Client {
                 return Err(reply.failure(message));
             }
         }
+
         documents.finish().map_err(Error::Reply)?;
-        if let Some(text) = unexpected_cid {
-            return Err(Error::Reply(text));
+        if let Some(cause) = unexpected_cid {
+            return Err(cause);
         }
         sent.lock().check_complete()
     }
+}
+
+/// Records the daemon's confirmation of one block. Fails if no such block was sent.
+fn confirm_block(sent: &Mutex<UploadState>, key: &Cid) -> Result<(), Error> {
+    debug!(target: "ipfshttp", "response block: {key}");
+    if sent.lock().confirm(key) {
+        return Ok(());
+    }
+
+    let text =
+        format!("blockPut response CID ({key}) does not match the multihash of any blocks sent");
+    warn!(target: "ipfshttp", "{text}");
+    Err(Error::Reply(text))
 }
 
 fn size_of_batch(batch: &[Block]) -> usize {
@@ -229,6 +253,7 @@ async fn stalled(sent: &Mutex<UploadState>, timeout: Duration) {
     if timeout.is_zero() {
         return std::future::pending().await;
     }
+
     loop {
         let ends_at = {
             let mut sent = sent.lock();
@@ -240,6 +265,7 @@ async fn stalled(sent: &Mutex<UploadState>, timeout: Duration) {
         let Some(ends_at) = ends_at else {
             return std::future::pending().await;
         };
+
         if ends_at <= Instant::now() {
             return;
         }
@@ -261,6 +287,7 @@ fn put_path(cid: &Cid) -> Result<String, Error> {
         ))
     })?;
     let length = hash.size();
+
     Ok(format!(
         "block/put?allow-big-block=true&cid-codec={codec}&mhlen={length}&mhtype={kind}&pin=false"
     ))

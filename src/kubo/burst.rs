@@ -32,10 +32,13 @@ impl Client {
     pub fn continues_burst(&self) -> bool {
         let mut burst = self.inner.burst.0.lock();
         let now = Instant::now();
-        let n_earlier = burst
-            .filter(|(_, at)| now - *at <= MAX_GAP)
-            .map_or(0, |(n, _)| n);
+
+        let n_earlier = match *burst {
+            Some((n_uploads, last_at)) if now - last_at <= MAX_GAP => n_uploads,
+            _ => 0,
+        };
         *burst = Some((n_earlier.saturating_add(1), now));
+
         n_earlier >= MIN_UPLOADS && !self.is_cluster()
     }
 }

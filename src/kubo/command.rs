@@ -26,6 +26,7 @@ impl Client {
             .daemon
             .post(command, None, Outgoing::Empty, Limit::NONE)
             .await?;
+
         let headers = std::mem::take(&mut reply.headers);
         let body = stream::try_unfold(reply, |mut reply| async move {
             Ok(reply.chunk().await?.map(|chunk| (chunk, reply)))
@@ -43,7 +44,9 @@ impl Client {
             .daemon
             .call(command, self.request_limit())
             .await?;
-        serde_json::from_slice(if body.is_empty() { b"null" } else { &body }).map_err(|cause| {
+
+        let json: &[u8] = if body.is_empty() { b"null" } else { &body };
+        serde_json::from_slice(json).map_err(|cause| {
             Error::Reply(format!("cannot read the response to {command}: {cause}"))
         })
     }

@@ -27,9 +27,12 @@ impl Client {
                 error!(target: "ipfshttp", "could not parse path: {cause}");
                 Error::Argument(cause.to_string())
             })?;
-        if let (Some(root), 2) = (parsed.root, parsed.segments.len()) {
+        if let Some(root) = parsed.root
+            && parsed.segments.len() == 2
+        {
             return Ok(root);
         }
+
         let request = format!("resolve?arg={}", query_escape(&parsed.to_string()));
         let body = self
             .inner
@@ -40,6 +43,7 @@ impl Client {
             error!(target: "ipfshttp", "could not unmarshal response: {text}");
             Error::Reply(text)
         })?;
+
         let resolved = parse(&reply.path.0).map_err(|cause| {
             error!(target: "ipfshttp", "invalid path in response: {cause}");
             Error::Reply(cause.to_string())
@@ -68,17 +72,21 @@ impl Client {
                 "the daemon's configuration is not an object".into(),
             ));
         };
+
         let missing = || Error::Argument("key not found in configuration".into());
         let (section, rest) = match key.split_once('/') {
             Some((section, rest)) => (section, Some(rest)),
             None => (key, None),
         };
         let value = sections.remove(section).ok_or_else(missing)?;
-        match (value, rest) {
-            (value, None) => Ok(value),
-            (Value::Object(mut keys), Some(rest)) => keys.remove(rest).ok_or_else(missing),
-            (_, Some(_)) => Err(Error::Argument("invalid path".into())),
-        }
+
+        let Some(rest) = rest else {
+            return Ok(value);
+        };
+        let Value::Object(mut keys) = value else {
+            return Err(Error::Argument("invalid path".into()));
+        };
+        keys.remove(rest).ok_or_else(missing)
     }
 }
 

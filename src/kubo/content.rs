@@ -60,12 +60,14 @@ impl Client {
         } else {
             format!("dag/stat?arg={cid}&progress=false{offline}")
         };
+
         let body = self
             .inner
             .daemon
             .call(&command, self.request_limit())
             .await?;
         let reply: StatReply<'_> = json::document(&body).map_err(Error::Reply)?;
+
         let kind = FileKind::parse(&reply.kind.0).unwrap_or(FileKind::Other);
         let dag_size = if is_unixfs {
             reply.cumulative_size
@@ -77,6 +79,7 @@ impl Client {
         } else {
             dag_size
         };
+
         Ok(FileInfo {
             kind: Some(kind),
             size: Some(size),

@@ -31,14 +31,13 @@ impl Client {
     }
 
     async fn put_empty(&self, cid: Cid) {
-        if let Err(cause) = self
-            .put_blocks(vec![Block {
-                cid,
-                data: Bytes::new(),
-                is_spare: false,
-            }])
-            .await
-        {
+        let block = Block {
+            cid,
+            data: Bytes::new(),
+            is_spare: false,
+        };
+
+        if let Err(cause) = self.put_blocks(vec![block]).await {
             debug!(target: "ipfshttp", "cannot store the empty block: {cause}");
         }
     }
@@ -54,6 +53,7 @@ impl Client {
                 break;
             }
         }
+
         self.put_empty(empty).await;
         // A directory may use another hash function than its files.
         if empty != empty_block(Code::Sha2_256) {

@@ -24,7 +24,7 @@ use tracing::{debug, warn};
 use super::json::{self, Documents, Text};
 use super::reply::Reply;
 use super::request::{Deferred, EarlyResponse, Limit};
-use super::upload::Outgoing;
+use super::upload::{Outgoing, form_content_type, form_end};
 use super::{Client, Error};
 
 /// Lowest expected speed, in bytes per second, at which a daemon traverses a local DAG. Used to
@@ -86,10 +86,10 @@ impl Client {
     /// Acquires the daemon's GC lock, waiting at most `timeout`. On failure, the returned guard
     /// holds no lock but can still pin.
     pub async fn lock_gc(&self, timeout: Duration) -> GcLock {
-        let import = match self
+        let opened = self
             .signal_contention(self.open_import(timeout), || false)
-            .await
-        {
+            .await;
+        let import = match opened {
             Ok(import) => import,
             Err(failure) => {
                 debug!(target: "ipfshttp", "blocks are added without a lock: {failure}");
@@ -98,6 +98,7 @@ impl Client {
                 }
             }
         };
+
         GcLock {
             client: self.clone(),
             import,
@@ -143,12 +144,13 @@ impl Client {
     /// GC lock. `n_bytes` is the approximate size of the DAG, and scales the timeout.
     pub async fn has_all(&self, root: &Cid, n_bytes: u64) -> bool {
         let path = format!("dag/stat?arg={root}&progress=false&offline=true");
-        match self
+        let walked = self
             .inner
             .daemon
             .call(&path, self.walk_limit(n_bytes))
-            .await
-        {
+            .await;
+
+        match walked {
             Ok(_) => true,
             Err(failure) => {
                 debug!(target: "ipfshttp", "not all of {root} is there: {failure}");
@@ -163,6 +165,7 @@ impl Client {
         if span.is_zero() {
             return Limit::NONE;
         }
+
         Limit::after(span.saturating_add(Duration::from_secs(n_bytes / MIN_WALK_BYTES_PER_SEC)))
     }
 
@@ -172,6 +175,7 @@ impl Client {
         if !blocks.is_empty() {
             self.put_blocks(blocks.to_vec()).await?;
         }
+
         for root in roots {
             self.pin_offline(root, -1).await?;
         }
@@ -182,17 +186,20 @@ impl Client {
         let (body, later) = oneshot::channel();
         let (boundary, content_type) = new_boundary()?;
         let limit = Limit::after(timeout);
+
         let mut deferred = self
             .inner
             .daemon
             .post_deferred(PIN_PATH, content_type, Outgoing::Deferred(later), limit)
             .await?;
+
         let state = match limit.enforce(deferred.early_response()).await?? {
             EarlyResponse::Continue => State::Waiting(deferred),
             EarlyResponse::Final(reply) => {
                 State::Responding(Box::new(reply.error_for_status().await?))
             }
         };
+
         Ok(Import::Open {
             body,
             boundary,
@@ -210,6 +217,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<Reply, Error> {
         let _event = self.event_at_end();
+
         for block in &mut content {
             // The daemon stores a block under its multihash. The raw codec spares it from decoding
             // the block.
@@ -218,6 +226,7 @@ impl Client {
             metrics::BLOCKS_ADDED_SIZE.add(block.data.len() as u64);
         }
         content.extend_from_slice(nodes);
+
         self.post_import(roots, &content, timeout)
             .await
             .inspect_err(|_| self.inner.burst.end())
@@ -232,6 +241,7 @@ impl Client {
     ) -> Result<Reply, Error> {
         let (boundary, content_type) = new_boundary()?;
         let body = Outgoing::Buffer(form(&boundary, roots, blocks));
+
         let request =
             self.inner
                 .daemon
@@ -272,20 +282,20 @@ impl GcLock {
         let limit = self.client.walk_limit(n_bytes);
         // Kubo searches the network for a block that was collected, so without the lock each root
         // gets a short timeout.
-        let root_timeout = if let Import::Postponed { timeout, .. } = self.import {
-            Some(timeout)
-        } else {
-            None
+        let root_timeout = match self.import {
+            Import::Postponed { timeout, .. } => Some(timeout),
+            Import::Open { .. } | Import::Failed { .. } => None,
         };
+
         let reply = match self.import {
             Import::Failed { .. } => return self.client.pin_without_import(roots, blocks).await,
             Import::Postponed {
                 blocks: content,
                 timeout,
-            } if !content.is_empty() => Ok(self
-                .client
-                .import_content(roots, content, blocks, timeout)
-                .await?),
+            } if !content.is_empty() => {
+                let import = self.client.import_content(roots, content, blocks, timeout);
+                Ok(import.await?)
+            }
             Import::Postponed { timeout, .. } => {
                 self.client.post_import(roots, blocks, timeout).await
             }
@@ -300,15 +310,13 @@ impl GcLock {
                 match state {
                     State::Responding(reply) => Ok(*reply),
                     State::Waiting(deferred) => {
-                        limit
-                            .enforce(deferred.reply())
-                            .await??
-                            .error_for_status()
-                            .await
+                        let reply = limit.enforce(deferred.reply()).await??;
+                        reply.error_for_status().await
                     }
                 }
             }
         };
+
         let mut reply = match reply {
             Err(refusal) if is_unsupported(&refusal) => {
                 debug!(target: "ipfshttp", "blocks were added without a lock: {refusal}");
@@ -316,40 +324,55 @@ impl GcLock {
             }
             reply => reply?,
         };
-        reply.limit = root_timeout.map_or(limit, Limit::after);
-        let mut documents = Documents::default();
-        let mut n_pinned = 0;
-        let mut failure = None;
-        while let Some(chunk) = reply.chunk().await? {
-            let read = documents.feed(&chunk, |lines| {
-                while let Some(line) = lines.next::<ImportLine<'_>>()? {
-                    match line.root {
-                        Some(root) if root.pin_error.0.is_empty() => n_pinned += 1,
-                        Some(root) => failure = Some(root.pin_error.0.into_owned()),
-                        None if !line.message.0.is_empty() => {
-                            failure = Some(line.message.0.into_owned())
-                        }
-                        None => {}
-                    }
-                }
-                Ok(())
-            });
-            read.map_err(Error::Reply)?;
-            reply.limit = root_timeout.map_or(limit, Limit::after);
-        }
-        documents.finish().map_err(Error::Reply)?;
-        if let Some(message) = failure {
-            return Err(reply.failure(message));
-        }
-        if n_pinned < roots.len() {
-            warn!(target: "ipfshttp", "the daemon pinned {n_pinned} of {} roots", roots.len());
+
+        let n_pinned = count_pinned_roots(&mut reply, limit, root_timeout).await?;
+        let n_roots = roots.len();
+        if n_pinned < n_roots {
+            warn!(target: "ipfshttp", "the daemon pinned {n_pinned} of {n_roots} roots");
             return Err(Error::Reply(format!(
-                "dag/import: {n_pinned} of {} roots were pinned",
-                roots.len()
+                "dag/import: {n_pinned} of {n_roots} roots were pinned"
             )));
         }
+
         metrics::IPFS_PINS.add(i64::try_from(n_pinned).unwrap_or_default());
         Ok(())
+    }
+}
+
+/// Reads a `dag/import` response to its end, and fails if it reports an error. `root_timeout`
+/// replaces `limit`, and starts again with each chunk.
+async fn count_pinned_roots(
+    reply: &mut Reply,
+    limit: Limit,
+    root_timeout: Option<Duration>,
+) -> Result<usize, Error> {
+    let mut documents = Documents::default();
+    let mut n_pinned = 0;
+    let mut failure = None;
+
+    reply.limit = root_timeout.map_or(limit, Limit::after);
+    while let Some(chunk) = reply.chunk().await? {
+        let read = documents.feed(&chunk, |lines| {
+            while let Some(line) = lines.next::<ImportLine<'_>>()? {
+                match line.root {
+                    Some(root) if root.pin_error.0.is_empty() => n_pinned += 1,
+                    Some(root) => failure = Some(root.pin_error.0.into_owned()),
+                    None if !line.message.0.is_empty() => {
+                        failure = Some(line.message.0.into_owned());
+                    }
+                    None => {}
+                }
+            }
+            Ok(())
+        });
+        read.map_err(Error::Reply)?;
+        reply.limit = root_timeout.map_or(limit, Limit::after);
+    }
+
+    documents.finish().map_err(Error::Reply)?;
+    match failure {
+        Some(message) => Err(reply.failure(message)),
+        None => Ok(n_pinned),
     }
 }
 
@@ -366,8 +389,7 @@ fn is_unsupported(failure: &Error) -> bool {
 /// because the body contains bytes that the user chose.
 fn new_boundary() -> Result<(String, HeaderValue), Error> {
     let boundary = format!("{:032x}-{ROOTS_BOUNDARY}", rand::random::<u128>());
-    let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
-        .map_err(|_| Error::Argument(format!("{boundary} is not a boundary")))?;
+    let content_type = form_content_type(&boundary)?;
     Ok((boundary, content_type))
 }
 
@@ -378,10 +400,12 @@ fn form(boundary: &str, roots: &[Cid], blocks: &[Block]) -> Bytes {
          Content-Type: application/octet-stream\r\n\r\n"
     )
     .into_bytes();
+
     put_section(&mut body, &header(roots), &[]);
     for block in blocks {
         put_section(&mut body, &block.cid.to_bytes(), &block.data);
     }
-    body.extend_from_slice(format!("\r\n--{boundary}--\r\n").as_bytes());
+
+    body.extend_from_slice(form_end(boundary).as_bytes());
     body.into()
 }

@@ -25,6 +25,7 @@ impl HttpProxy {
         if matches!(daemon, Endpoint::Unix(_)) {
             return None;
         }
+
         let authority: Authority = daemon.authority().parse().ok()?;
         let host = authority
             .host()
@@ -34,17 +35,14 @@ impl HttpProxy {
         if is_loopback || host.eq_ignore_ascii_case("localhost") {
             return None;
         }
-        let either = |upper: &str, lower: &str| {
-            env(upper)
-                .filter(|text| !text.is_empty())
-                .or_else(|| env(lower))
-        };
-        let proxy = either("HTTP_PROXY", "http_proxy").filter(|text| !text.is_empty())?;
-        let excluded = either("NO_PROXY", "no_proxy").unwrap_or_default();
-        let excluded = excluded
+
+        let proxy = variable(&env, "HTTP_PROXY", "http_proxy")?;
+        let no_proxy = variable(&env, "NO_PROXY", "no_proxy").unwrap_or_default();
+        let excluded: Vec<&str> = no_proxy
             .split(',')
-            .filter_map(|entry| to_curl_syntax(entry, host, authority.port_u16()));
-        let excluded = excluded.collect::<Vec<_>>().join(",");
+            .filter_map(|entry| to_curl_syntax(entry, host, authority.port_u16()))
+            .collect();
+
         let target = Uri::builder()
             .scheme("http")
             .authority(authority.clone())
@@ -53,28 +51,39 @@ impl HttpProxy {
             .ok()?;
         let found = Matcher::builder().http(&proxy).build().intercept(&target);
         let Some(parsed) = found.as_ref().and_then(Self::from_intercept) else {
-            warn!(target: "ipfshttp", "HTTP_PROXY is not the URL of an HTTP proxy; the IPFS daemon is asked directly");
+            warn!(
+                target: "ipfshttp",
+                "HTTP_PROXY is not the URL of an HTTP proxy; the IPFS daemon is asked directly"
+            );
             return None;
         };
-        Matcher::builder()
+
+        let with_exclusions = Matcher::builder()
             .http(proxy)
-            .no(excluded)
-            .build()
-            .intercept(&target)
-            .map(|_| parsed)
+            .no(excluded.join(","))
+            .build();
+        with_exclusions.intercept(&target).map(|_| parsed)
     }
 
     fn from_intercept(found: &Intercept) -> Option<Self> {
         let uri = found.uri();
-        let endpoint = Endpoint::of_authority(
-            uri.authority()
-                .filter(|_| uri.scheme_str() == Some("http"))?,
-        );
+        if uri.scheme_str() != Some("http") {
+            return None;
+        }
+
         Some(Self {
-            endpoint,
+            endpoint: Endpoint::of_authority(uri.authority()?),
             authorization: found.basic_auth().cloned(),
         })
     }
+}
+
+/// Returns the first of two environment variables that is set and not empty.
+fn variable(env: &dyn Fn(&str) -> Option<String>, upper: &str, lower: &str) -> Option<String> {
+    [upper, lower]
+        .into_iter()
+        .filter_map(env)
+        .find(|text| !text.is_empty())
 }
 
 /// Translates a `NO_PROXY` entry from Go's syntax to curl's, which the matcher implements. Returns
@@ -84,19 +93,24 @@ fn to_curl_syntax<'a>(entry: &'a str, host: &str, port: Option<u16>) -> Option<&
     let entry = entry.trim();
     let name = match entry.rsplit_once(':') {
         Some((name, digits)) if !name.contains(':') || name.ends_with(']') => {
-            let is_other = digits
+            let is_other_port = digits
                 .parse()
                 .is_ok_and(|its_port: u16| Some(its_port) != port);
-            Some(name).filter(|_| !is_other)?
+            if is_other_port {
+                return None;
+            }
+            name
         }
         _ => entry,
     };
+
     let name = name.trim_matches(['[', ']']);
     let name = if name == "*" {
         name
     } else {
         name.trim_start_matches('*')
     };
+
     let is_domain = name
         .strip_prefix('.')
         .is_some_and(|domain| domain.eq_ignore_ascii_case(host));

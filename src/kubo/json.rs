@@ -117,6 +117,7 @@ impl Documents {
         if self.buffer.len() > EAGER_BYTES && !self.end.has_end(&self.buffer) {
             return self.check_size();
         }
+
         let mut reader = Reader {
             bytes: &self.buffer,
             at: 0,
@@ -125,6 +126,7 @@ impl Documents {
         let at = reader.at;
         self.buffer.drain(..at);
         self.end = EndScanner::default();
+
         result?;
         self.check_size()
     }
@@ -171,6 +173,7 @@ impl EndScanner {
                 b' ' | b'\t' | b'\r' | b'\n' => continue,
                 _ => {}
             }
+
             if self.depth == 0 && !self.is_in_string {
                 return true;
             }
@@ -191,6 +194,7 @@ impl<'a> Reader<'a> {
     pub(super) fn next<T: Deserialize<'a>>(&mut self) -> Result<Option<T>, String> {
         let rest = &self.bytes[self.at..];
         let mut documents = serde_json::Deserializer::from_slice(rest).into_iter::<T>();
+
         match documents.next() {
             None => {
                 self.at = self.bytes.len();

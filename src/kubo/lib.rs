@@ -310,6 +310,7 @@ impl Client {
             })?;
             options.api_auth = ApiAuth::new(text);
         }
+
         Self::with_options(options)
     }
 
@@ -320,6 +321,7 @@ impl Client {
             endpoint(&parse_multiaddr(address).map_err(Error::Argument)?).map_err(|_| {
                 Error::Argument(format!("{address} is not an address that can be dialled"))
             })?;
+
         let proxy = HttpProxy::of(&address, http_proxy::process);
         Self::with_endpoint(address, proxy, options)
     }
@@ -330,13 +332,12 @@ impl Client {
         options: Options,
     ) -> Result<Self, Error> {
         let daemon = Arc::new(Daemon::new(address, proxy, &options.api_auth)?);
-        let events = AtomicU64::new(0);
-        let temp_pins = TempPins::default();
+
         let inner = Inner {
             options,
             daemon,
-            events,
-            temp_pins,
+            events: AtomicU64::new(0),
+            temp_pins: TempPins::default(),
             burst: burst::Burst::default(),
             go_cluster: lower::GoCluster::default(),
             lookup_breaker: LookupBreaker::default(),
@@ -375,10 +376,15 @@ impl Client {
             if response.is_ok() {
                 return true;
             }
+
             n_tries += 1;
             if n_tries.is_multiple_of(TRIES_PER_WARNING) {
-                warn!(target: "ipfshttp", "ipfs does not seem to be available after {n_tries} retries");
+                warn!(
+                    target: "ipfshttp",
+                    "ipfs does not seem to be available after {n_tries} retries"
+                );
             }
+
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return false,
@@ -407,7 +413,12 @@ impl Client {
 
     fn count_event(&self) {
         let interval = self.inner.options.informer_trigger_interval;
-        if interval > 0 && self.inner.events.fetch_add(1, Ordering::Relaxed) + 1 >= interval {
+        if interval == 0 {
+            return;
+        }
+
+        let n_events = self.inner.events.fetch_add(1, Ordering::Relaxed) + 1;
+        if n_events >= interval {
             self.inner.events.store(0, Ordering::Relaxed);
             self.inner.trigger.notify_one();
         }

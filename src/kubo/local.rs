@@ -73,14 +73,15 @@ impl Client {
     /// Pins the content of `pin` if the daemon has all of it. An existing pin is left alone,
     /// because Kubo would drop it and recreate it without its name.
     pub async fn pin_local(&self, pin: &Pin) -> Result<LocalContent, Error> {
-        match self.inner.lookup_breaker.result() {
-            Some(result) => result,
-            // A request must not wait for the rate limit of a daemon that is down.
-            None if !self.is_responding() => {
-                Err(Error::Reply("the IPFS daemon does not respond".into()))
-            }
-            None => Box::pin(self.look_up_and_pin(pin)).await,
+        if let Some(result) = self.inner.lookup_breaker.result() {
+            return result;
         }
+        // A request must not wait for the rate limit of a daemon that is down.
+        if !self.is_responding() {
+            return Err(Error::Reply("the IPFS daemon does not respond".into()));
+        }
+
+        Box::pin(self.look_up_and_pin(pin)).await
     }
 
     async fn look_up_and_pin(&self, pin: &Pin) -> Result<LocalContent, Error> {
@@ -93,21 +94,27 @@ impl Client {
                 status: 401 | 403, ..
             }) => {}
             Err(Error::Refused { status: 404, .. }) => {
-                warn!(target: "ipfshttp", "the IPFS daemon has no block/stat command: content is \
-                    not protected until its pin is processed");
+                warn!(
+                    target: "ipfshttp",
+                    "the IPFS daemon has no block/stat command: content is not protected until \
+                     its pin is processed"
+                );
                 return breaker.open(SKIP_IF_UNSUPPORTED, Ok(LocalContent::Unsupported));
             }
             Err(cause) if cause.is_late() => return breaker.open(SKIP_AFTER_TIMEOUT, Err(cause)),
             Err(cause) => return Err(cause),
         }
+
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
         if self.pin_ls_cid(&pin.cid, depth).await?.is_pinned(depth) {
             return Ok(LocalContent::WasPinned);
         }
+
         self.before_pin(&pin.cid).await?;
         if depth < 0 && self.update_offline(pin).await {
             return Ok(LocalContent::Pinned);
         }
+
         match self.pin_offline(&pin.cid, depth).await {
             Ok(()) => {
                 info!(target: "ipfshttp", "IPFS Pin request succeeded: {}", pin.cid);
@@ -136,10 +143,12 @@ impl Client {
         );
         let progress = Progress::default();
         let has_lock = || progress.has_begun.load(Ordering::Relaxed);
+
         metrics::PIN_ADD.inc();
+        let pinning = self.follow_pin(&path, LOCAL_TIMEOUT, &progress, None);
         let pinned = tokio::select! {
             biased;
-            pinned = self.signal_contention(self.follow_pin(&path, LOCAL_TIMEOUT, &progress, None), has_lock) => pinned,
+            pinned = self.signal_contention(pinning, has_lock) => pinned,
             missing = self.missing_block(cid), if depth != 0 => Err(missing),
         };
         match pinned {
@@ -148,6 +157,7 @@ impl Client {
             }
             pinned => pinned?,
         }
+
         metrics::IPFS_PINS.add(1);
         self.count_event();
         Ok(())
@@ -190,12 +200,13 @@ impl Client {
     /// Returns whether the daemon has a block, without fetching it.
     pub async fn has_block(&self, cid: &Cid) -> Result<bool, Error> {
         let path = format!("block/stat?arg={cid}&offline=true");
-        match self
+        let stat = self
             .inner
             .daemon
             .call(&path, Limit::after(LOCAL_TIMEOUT))
-            .await
-        {
+            .await;
+
+        match stat {
             Ok(_) => Ok(true),
             Err(Error::Daemon { status: 500, .. }) => Ok(false),
             Err(cause) => Err(cause),
@@ -208,6 +219,7 @@ impl Client {
         let Some(from) = pin.options.pin_update else {
             return false;
         };
+
         let path = format!(
             "pin/update?arg={from}&arg={}&unpin=false&offline=true",
             pin.cid
@@ -216,11 +228,15 @@ impl Client {
             period: LOCAL_TIMEOUT,
             start: Instant::now(),
         };
+
         let updated = self
             .inner
             .daemon
             .call(&path, stall.limit(stall.start))
             .await;
-        updated.inspect(|_| metrics::IPFS_PINS.add(1)).is_ok()
+        if updated.is_ok() {
+            metrics::IPFS_PINS.add(1);
+        }
+        updated.is_ok()
     }
 }

@@ -83,11 +83,12 @@ impl GoCluster {
     pub(super) fn set_observed(&self, cid: &Cid, is_whole: bool) {
         let mut observed = self.observed.lock();
         let hash = self.hasher.hash_one(cid);
+
         if is_whole {
-            observed.insert(hash)
+            observed.insert(hash);
         } else {
-            observed.remove(&hash)
-        };
+            observed.remove(&hash);
+        }
     }
 
     async fn write(
@@ -97,6 +98,7 @@ impl GoCluster {
         let Some(db) = self.ledger.get().cloned() else {
             return Ok(());
         };
+
         let written = base::task::spawn_blocking(move || kv::write(&*db, job)).await;
         written.map_err(ledger_error)?.map_err(ledger_error)
     }
@@ -166,19 +168,18 @@ impl Client {
         {
             return Ok(pins.hashes.contains(&hash));
         }
+
         let pins = self.list_pins_behind_proxy().await?;
-        Ok(go_cluster
-            .daemon_pins
-            .lock()
-            .insert(pins)
-            .hashes
-            .contains(&hash))
+        let is_pinned = pins.hashes.contains(&hash);
+        *go_cluster.daemon_pins.lock() = Some(pins);
+        Ok(is_pinned)
     }
 
     /// The proxy answers `pin/ls` itself. `pin/verify` is the only command with which its daemon
     /// names its pins.
     async fn list_pins_behind_proxy(&self) -> Result<DaemonPins, Error> {
         let began = Instant::now();
+
         let mut hashes = HashSet::new();
         let mut documents = Documents::default();
         let limit = Limit::after(LISTING_TIMEOUT);
@@ -187,6 +188,7 @@ impl Client {
             .daemon
             .post("pin/verify?verbose=true", None, Outgoing::Empty, limit)
             .await?;
+
         while let Some(chunk) = reply.chunk().await? {
             let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<VerifyLine<'_>>()? {
@@ -198,6 +200,7 @@ impl Client {
             read.map_err(Error::Reply)?;
             reply.limit = Limit::after(LISTING_TIMEOUT);
         }
+
         documents.finish().map_err(Error::Reply)?;
         Ok(DaemonPins {
             hashes,
@@ -221,6 +224,7 @@ impl Client {
         if !self.is_go_cluster() {
             return Ok(true);
         }
+
         let marker = marker_of(me)?;
         let go_cluster = &self.inner.go_cluster;
         if self.pin_ls_cid(&marker, -1).await? == IpfsPinStatus::Unpinned {
@@ -231,6 +235,7 @@ impl Client {
                 .await?;
             return Ok(false);
         }
+
         let unmarked_at = *go_cluster.unmarked_at.lock();
         Ok(unmarked_at.is_none_or(|at| at.elapsed() >= MARKER_DELAY))
     }
@@ -241,6 +246,7 @@ impl Client {
         if !self.is_go_cluster() {
             return Ok(false);
         }
+
         for peer in pin.allocations.as_deref().unwrap_or_default() {
             let marker = marker_of(peer)?;
             if self.pin_ls_cid(&marker, -1).await? != IpfsPinStatus::Unpinned {
@@ -261,15 +267,13 @@ impl Client {
 
     /// Returns whether the daemon is a lower Go cluster in which this peer has not pinned the CID.
     pub fn is_foreign_pin(&self, cid: &Cid) -> Result<bool, Error> {
-        let Some(db) = self
-            .inner
-            .go_cluster
-            .ledger
-            .get()
-            .filter(|_| self.is_go_cluster())
-        else {
+        let Some(db) = self.inner.go_cluster.ledger.get() else {
             return Ok(false);
         };
+        if !self.is_go_cluster() {
+            return Ok(false);
+        }
+
         let is_own = kv::read(&**db, |view| {
             Ok::<_, store::Error>(view.get(Table::Meta, &row_of(cid))?.is_some())
         });
@@ -292,6 +296,7 @@ impl Client {
         if !self.is_go_cluster() {
             return Ok(());
         }
+
         self.inner.go_cluster.set_observed(cid, false);
         let row = row_of(cid);
         self.inner

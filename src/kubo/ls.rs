@@ -117,6 +117,7 @@ impl Client {
                 "recursive"
             }
         };
+
         let path = format!("pin/ls?stream=true&arg={cid}&type={kind}{options}");
         let reply = self.inner.list(&path, self.request_limit()).await;
         let mut reply = match reply {
@@ -129,6 +130,7 @@ impl Client {
             }
             reply => reply?,
         };
+
         let mut documents = Documents::default();
         let mut found = None;
         while let Some(chunk) = reply.chunk().await? {
@@ -148,6 +150,7 @@ impl Client {
                 found = Some(line.into_state(&self.inner, cid));
                 Ok(())
             });
+
             if let Err(text) = read {
                 error!(target: "ipfshttp", "error parsing pin/ls?arg=cid response");
                 return Err(Error::Reply(text));
@@ -161,6 +164,7 @@ impl Client {
                 return Ok(state);
             }
         }
+
         error!(target: "ipfshttp", "error parsing pin/ls?arg=cid response");
         documents.finish().map_err(Error::Reply)?;
         Err(Error::Reply("EOF".into()))
@@ -172,6 +176,7 @@ impl Client {
         if cids.is_empty() {
             return Ok(true);
         }
+
         let kind = if depth == 0 { "direct" } else { "recursive" };
         let args: String = cids.iter().map(|cid| format!("&arg={cid}")).collect();
         let path = format!("pin/ls?stream=true&type={kind}{args}");
@@ -195,6 +200,7 @@ impl Client {
             cids.retain(|cid| !pinned.contains(cid));
             return cids;
         }
+
         let queries = stream::iter(cids)
             .map(|cid| async move { (self.has_pin(&cid).await != Ok(true)).then_some(cid) });
         queries
@@ -209,6 +215,7 @@ impl Client {
     async fn all_pins(&self, max: usize) -> Option<HashSet<Cid>> {
         let mut listing = self.pin_ls(&["recursive", "direct"]);
         let mut pinned = HashSet::new();
+
         for _ in 0..=max {
             let Some(listed) = listing.next().await else {
                 return Some(pinned);
@@ -223,6 +230,7 @@ impl Client {
         let mut documents = Documents::default();
         let mut n_held = 0;
         let mut failure = None;
+
         while let Some(chunk) = reply.chunk().await? {
             let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<LsLine<'_>>()? {
@@ -235,6 +243,7 @@ impl Client {
             });
             read.map_err(Error::Reply)?;
         }
+
         failure.map_or(Ok(n_held), |message| Err(reply.failure(message)))
     }
 
@@ -256,6 +265,7 @@ impl Client {
             n_listed: 0,
             has_all_types: types != ["recursive"],
         });
+
         stream::unfold(listing, |mut listing| async move {
             let item = listing.next().await?;
             if item.is_err() {
@@ -280,14 +290,9 @@ impl Inner {
                 return Ok(reply);
             }
         }
-        self.daemon
-            .post(
-                &format!("{path}{WITH_STATUSES}"),
-                None,
-                Outgoing::Empty,
-                limit,
-            )
-            .await
+
+        let path = format!("{path}{WITH_STATUSES}");
+        self.daemon.post(&path, None, Outgoing::Empty, limit).await
     }
 }
 
@@ -326,36 +331,24 @@ impl Listing {
     /// Reads the next chunk, requests the next pin type, or marks the listing as finished.
     async fn advance(&mut self) -> Result<(), Error> {
         let Some(reply) = self.reply.as_mut() else {
-            let Some((kind, rest)) = self.types.split_first() else {
-                self.is_finished = true;
-                if self.has_all_types {
-                    metrics::IPFS_PINS.set(self.n_listed);
-                }
-                return Ok(());
-            };
-            self.types = rest;
-            self.reply = Some(
-                self.client
-                    .list(&format!("pin/ls?stream=true&type={kind}"), self.limit)
-                    .await?,
-            );
-            return Ok(());
+            return self.request_next_type().await;
         };
+
         let chunk = reply.chunk().await.map_err(|failure| match failure {
             Error::Limit(Cause::DeadlineExceeded) => {
                 let text = format!("aborting pin/ls operation: {}", Cause::DeadlineExceeded);
                 error!(target: "ipfshttp", "{text}");
                 Error::Reply(text)
             }
-            Error::Reply(text) => Error::Reply(format!("error decoding ipfs pin: {text}")),
+            Error::Reply(text) => undecodable(text),
             failure => failure,
         })?;
-        let undecodable = |text: String| Error::Reply(format!("error decoding ipfs pin: {text}"));
         let Some(chunk) = chunk else {
             self.documents.finish().map_err(undecodable)?;
             self.reply = None;
             return Ok(());
         };
+
         let client = &self.client;
         let ready = &mut self.ready;
         let n_listed = &mut self.n_listed;
@@ -371,10 +364,31 @@ impl Listing {
             }
             Ok(())
         });
+
         if let Err(text) = read {
             // The error is queued last, so that the valid lines before it are delivered first.
             self.ready.push_back(Err(undecodable(text)));
         }
         Ok(())
     }
+
+    /// Requests the pins of the next type, or marks the listing as finished if none is left.
+    async fn request_next_type(&mut self) -> Result<(), Error> {
+        let Some((kind, rest)) = self.types.split_first() else {
+            self.is_finished = true;
+            if self.has_all_types {
+                metrics::IPFS_PINS.set(self.n_listed);
+            }
+            return Ok(());
+        };
+
+        self.types = rest;
+        let path = format!("pin/ls?stream=true&type={kind}");
+        self.reply = Some(self.client.list(&path, self.limit).await?);
+        Ok(())
+    }
+}
+
+fn undecodable(text: String) -> Error {
+    Error::Reply(format!("error decoding ipfs pin: {text}"))
 }

@@ -75,6 +75,7 @@ impl Client {
                 .await?
                 .is_pinned(pin.max_depth),
         };
+
         // A lower cluster learns the pin's name, and that this peer needs the pin, only from a
         // `pin/add` request.
         if is_pinned && !self.merges_pins() {
@@ -83,6 +84,7 @@ impl Client {
             self.before_pin(&pin.cid).await?;
             self.connect_and_fetch(pin, progress).await?;
         }
+
         self.inner.temp_pins.on_pinned(&pin.cid);
         Ok(())
     }
@@ -90,6 +92,7 @@ impl Client {
     async fn connect_and_fetch(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         self.count_event();
         let _event = self.event_at_end();
+
         let origins = pin.options.origins.as_deref().unwrap_or_default();
         let mut connecting: FuturesUnordered<_> = origins
             .iter()
@@ -99,6 +102,7 @@ impl Client {
         let work = self.fetch(pin, progress);
         let empty_block = Box::pin(self.put_empty_block_for(&pin.cid, progress)).fuse();
         tokio::pin!(work, empty_block);
+
         loop {
             // Attempts to connect to the pin's origins are cancelled if they are still pending when
             // the pin ends.
@@ -115,38 +119,50 @@ impl Client {
 
     async fn fetch(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         if let Some(from) = &pin.options.pin_update {
-            let depth = match pin.options.mode {
-                PinMode::Recursive => -1,
-                PinMode::Direct => 0,
-            };
-            // This pin is an update of an older pin. If the older pin's status cannot be queried,
-            // it is treated as absent.
-            if self
-                .pin_ls_cid(from, depth)
-                .await
-                .is_ok_and(|status| status.is_pinned(-1))
-            {
-                self.fetch_root(&pin.cid).await?;
-                // A failed update falls back to `pin/add`. The old pin may just have been removed,
-                // or the update may have timed out, since `pin/update` reports no progress. Blocks
-                // that were already fetched are reused.
-                progress.has_begun.store(true, Ordering::Relaxed);
-                progress.n_blocks.store(1, Ordering::Relaxed);
-                match self.pin_update(from, &pin.cid).await {
-                    Ok(()) if self.merges_pins() => {}
-                    Ok(()) => return Ok(()),
-                    Err(failure) => {
-                        info!(target: "ipfshttp", "IPFS Pin Update request failed, pinning anew: {failure}");
-                    }
-                }
+            let is_updated = self.try_update(from, pin, progress).await?;
+            // A lower cluster learns the pin's name only from a `pin/add` request.
+            if is_updated && !self.merges_pins() {
+                return Ok(());
             }
         }
+
         metrics::PIN_ADD.inc();
         let added = self.pin_add(pin, progress).await;
         added.inspect_err(|_| metrics::PIN_ADD_ERRORS.inc())?;
+
         metrics::IPFS_PINS.add(1);
         info!(target: "ipfshttp", "IPFS Pin request succeeded: {}", pin.cid);
         Ok(())
+    }
+
+    /// Pins with `pin/update` if the daemon has the older pin `from`, and returns whether that
+    /// succeeded. Fails only if the root block does not arrive.
+    async fn try_update(&self, from: &Cid, pin: &Pin, progress: &Progress) -> Result<bool, Error> {
+        let depth = match pin.options.mode {
+            PinMode::Recursive => -1,
+            PinMode::Direct => 0,
+        };
+        // If the older pin's status cannot be queried, it is treated as absent.
+        let has_older_pin = self
+            .pin_ls_cid(from, depth)
+            .await
+            .is_ok_and(|status| status.is_pinned(-1));
+        if !has_older_pin {
+            return Ok(false);
+        }
+
+        self.fetch_root(&pin.cid).await?;
+        progress.has_begun.store(true, Ordering::Relaxed);
+        progress.n_blocks.store(1, Ordering::Relaxed);
+
+        // A failed update falls back to `pin/add`. The old pin may just have been removed, or the
+        // update may have timed out, since `pin/update` reports no progress. Blocks that were
+        // already fetched are reused.
+        if let Err(failure) = self.pin_update(from, &pin.cid).await {
+            info!(target: "ipfshttp", "IPFS Pin Update request failed, pinning anew: {failure}");
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     /// Waits until the daemon has the root block of a pin. Fails only if the block does not arrive
@@ -160,10 +176,12 @@ impl Client {
             period: self.inner.options.pin_timeout,
             start: Instant::now(),
         };
+        let path = format!("block/stat?arg={root}");
+
         match self
             .inner
             .daemon
-            .call(&format!("block/stat?arg={root}"), stall.limit(stall.start))
+            .call(&path, stall.limit(stall.start))
             .await
         {
             Err(failure) if failure.is_stall() => Err(failure),
@@ -185,8 +203,12 @@ impl Client {
             .daemon
             .call(&path, stall.limit(stall.start))
             .await?;
+
         metrics::IPFS_PINS.add(1);
-        info!(target: "ipfshttp", "IPFS Pin Update request succeeded. {from} -> {to} (unpin=false)");
+        info!(
+            target: "ipfshttp",
+            "IPFS Pin Update request succeeded. {from} -> {to} (unpin=false)"
+        );
         Ok(())
     }
 
@@ -200,11 +222,10 @@ impl Client {
             1.. => format!("pin/add?arg={cid}&max-depth={depth}&recursive=true&progress=true"),
         };
         if self.merges_pins() && !name.is_empty() {
-            path = format!(
-                "{path}&name={}",
-                escape(&name[..name.floor_char_boundary(MAX_PIN_NAME_BYTES)])
-            );
+            let name = &name[..name.floor_char_boundary(MAX_PIN_NAME_BYTES)];
+            path = format!("{path}&name={}", escape(name));
         }
+
         let fetched = FetchedEntry(&self.inner.fetched, pin.cid);
         self.follow_pin(
             &path,
@@ -238,11 +259,13 @@ impl Client {
             period: first_timeout,
             ..stall
         };
+
         let mut reply = self
             .inner
             .daemon
             .post(path, None, Outgoing::Empty, first.limit(first.start))
             .await?;
+
         let mut documents = Documents::default();
         let mut highest = 0;
         let mut is_confirmed = false;
@@ -256,19 +279,24 @@ impl Client {
                         break;
                     }
                     is_confirmed |= line.pins.is_some();
-                    if line.progress > highest {
-                        highest = line.progress;
-                        progress
-                            .n_blocks
-                            .store(highest.unsigned_abs(), Ordering::Relaxed);
-                        if let Some(fetched) = fetched.filter(|_| line.bytes > 0) {
-                            fetched.set(line.bytes);
-                        }
-                        has_progress = true;
+                    if line.progress <= highest {
+                        continue;
+                    }
+
+                    highest = line.progress;
+                    has_progress = true;
+                    progress
+                        .n_blocks
+                        .store(highest.unsigned_abs(), Ordering::Relaxed);
+                    if let Some(fetched) = fetched
+                        && line.bytes > 0
+                    {
+                        fetched.set(line.bytes);
                     }
                 }
                 Ok(())
             });
+
             read.map_err(Error::Reply)?;
             if let Some(message) = failure {
                 return Err(reply.failure(message));
@@ -278,6 +306,7 @@ impl Client {
                 reply.limit = stall.limit(Instant::now());
             }
         }
+
         documents.finish().map_err(Error::Reply)?;
         if is_confirmed {
             Ok(())
@@ -292,26 +321,29 @@ impl Client {
         if self.inner.options.unpin_disable {
             return Err(Error::UnpinDisabled);
         }
+
         if !self.may_unpin(cid).await? {
-            info!(target: "ipfshttp", "{cid} stays in the lower cluster, because this peer has not pinned it there");
+            info!(
+                target: "ipfshttp",
+                "{cid} stays in the lower cluster, because this peer has not pinned it there"
+            );
             return Ok(());
         }
+
         match self.remove_pin(cid).await {
             // The IPFS proxy of a lower cluster reports a missing pin in its own words.
             Err(Error::Daemon { message, .. }) if message == PIN_NOT_FOUND => {}
             removed => removed?,
         }
+
         self.after_unpin(cid).await
     }
 
     pub(super) async fn remove_pin(&self, cid: &Cid) -> Result<(), Error> {
         let limit = Limit::after(self.inner.options.unpin_timeout);
-        match self
-            .inner
-            .daemon
-            .call(&format!("pin/rm?arg={cid}"), limit)
-            .await
-        {
+        let path = format!("pin/rm?arg={cid}");
+
+        match self.inner.daemon.call(&path, limit).await {
             Ok(_) => {
                 metrics::IPFS_PINS.add(-1);
                 info!(target: "ipfshttp", "IPFS Unpin request succeeded: {cid}");
@@ -347,11 +379,9 @@ impl StallTimer {
                 cause: Cause::Canceled,
             };
         }
-        let n_checks = progress_at
-            .duration_since(self.start)
-            .as_nanos()
-            .div_ceil(period)
-            + 1;
+
+        let elapsed = progress_at.duration_since(self.start);
+        let n_checks = elapsed.as_nanos().div_ceil(period) + 1;
         let at = u32::try_from(n_checks)
             .ok()
             .and_then(|n| self.period.checked_mul(n));

@@ -85,6 +85,7 @@ impl Reply {
         let is_compressed = headers
             .get(CONTENT_ENCODING)
             .is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));
+
         Self {
             path: path.to_owned(),
             status,
@@ -114,12 +115,14 @@ impl Reply {
         let Some(mut inflate) = self.inflate.take() else {
             return self.frame().await;
         };
+
         loop {
             let chunk = inflate.decode().map_err(Error::Reply)?;
             if !chunk.is_empty() {
                 self.inflate = Some(inflate);
                 return Ok(Some(chunk));
             }
+
             match self.frame().await? {
                 Some(compressed) => inflate.feed(compressed),
                 None => {
@@ -214,6 +217,7 @@ impl Reply {
                 break false;
             }
         };
+
         let Self { path, status, .. } = self;
         if is_complete && let Ok(reply) = json::document::<ErrorReply<'_>>(&body) {
             return Error::Daemon {

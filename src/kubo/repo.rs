@@ -34,6 +34,7 @@ impl GcResult {
         } else {
             (&mut self.n_errors, MAX_LISTED_ERRORS)
         };
+
         *count += 1;
         if *count <= max {
             self.keys.push(key);
@@ -45,8 +46,12 @@ impl GcResult {
     fn into_keys(mut self) -> Vec<RepoGcKey> {
         if self.n_removed > MAX_LISTED_BLOCKS {
             let n = self.n_removed;
-            warn!(target: "ipfshttp", "garbage collection removed {n} blocks; only {MAX_LISTED_BLOCKS} are listed");
+            warn!(
+                target: "ipfshttp",
+                "garbage collection removed {n} blocks; only {MAX_LISTED_BLOCKS} are listed"
+            );
         }
+
         if self.n_errors > MAX_LISTED_ERRORS {
             let error = format!(
                 "{} more errors are not listed",
@@ -97,10 +102,12 @@ impl Client {
             .daemon
             .call("repo/stat?size-only=true", self.request_limit())
             .await?;
+
         let reply: RepoStatReply<'_> = json::document(&body).map_err(|text| {
             error!(target: "ipfshttp", "{text}");
             Error::Reply(text)
         })?;
+
         Ok(IpfsRepoStat {
             repo_size: reply.repo_size,
             storage_max: reply.storage_max,
@@ -152,6 +159,7 @@ impl Client {
         let request = self.inner.daemon.post(path, None, Outgoing::Empty, limit);
         let mut reply = self.signal_contention(request, || false).await?;
         let _event = self.event_at_end();
+
         let mut documents = Documents::default();
         loop {
             let chunk = match reply.chunk().await {
@@ -160,6 +168,7 @@ impl Client {
                 Err(Error::Daemon { message, .. }) if is_summary(&message, keys) => break,
                 Err(failure) => return Err(failure),
             };
+
             let mut failure = None;
             let read = documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<GcLine<'_>>()? {
@@ -167,6 +176,7 @@ impl Client {
                         failure = Some(line.message.0.into_owned());
                         return Ok(());
                     }
+
                     let key = match &*line.key.cid.0 {
                         "" => None,
                         text => Some(parse_cid(text)?),
@@ -178,6 +188,7 @@ impl Client {
                 }
                 Ok(())
             });
+
             read.map_err(|text| {
                 error!(target: "ipfshttp", "{text}");
                 Error::Reply(text)
@@ -188,6 +199,7 @@ impl Client {
                 None => {}
             }
         }
+
         documents.finish().map_err(Error::Reply)
     }
 

@@ -141,6 +141,20 @@ struct Target {
     uri: Uri,
 }
 
+impl Target {
+    /// Returns the first target of a request. `path` is the part of the URL after `/api/v0/`.
+    fn of_command(path: &str) -> Result<Self, Error> {
+        let uri = Uri::try_from(format!("/api/v0/{path}"))
+            .map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
+
+        Ok(Self {
+            method: Method::POST,
+            other_host: None,
+            uri,
+        })
+    }
+}
+
 impl Daemon {
     pub(super) fn new(
         address: Endpoint,
@@ -156,6 +170,7 @@ impl Daemon {
         let origin = format!("{}://{host}", if is_unix { "http+unix" } else { "http" });
         let host = HeaderValue::try_from(&host)
             .map_err(|_| Error::Reply(format!("{host} is not a host name")))?;
+
         let mut authorization = auth
             .header()
             .map(HeaderValue::try_from)
@@ -167,27 +182,24 @@ impl Daemon {
         if let Some(value) = &mut authorization {
             value.set_sensitive(true);
         }
-        let server = Client::with_bodies(
-            proxy
-                .as_ref()
-                .map_or(address, |proxy| proxy.endpoint.clone()),
-        );
-        let throttle = Throttle::new(PAUSE);
-        let [is_cluster, merges_pins] = [false; 2].map(AtomicBool::new);
-        let in_process = OnceLock::new();
+
+        let endpoint = match &proxy {
+            Some(proxy) => proxy.endpoint.clone(),
+            None => address,
+        };
         Ok(Self {
-            server,
+            server: Client::with_bodies(endpoint),
             proxy,
-            in_process,
+            in_process: OnceLock::new(),
             is_unix,
             origin,
             host,
             authorization,
-            throttle,
-            is_cluster,
+            throttle: Throttle::new(PAUSE),
+            is_cluster: AtomicBool::new(false),
             is_kind_known: AtomicBool::new(false),
             kind_changed: tokio::sync::Notify::new(),
-            merges_pins,
+            merges_pins: AtomicBool::new(false),
             is_kubo: AtomicBool::new(false),
             identity: OnceLock::new(),
         })
@@ -208,6 +220,7 @@ impl Daemon {
         let Some(second) = reply.chunk().await? else {
             return Ok(first);
         };
+
         let mut buffer = BytesMut::from(first);
         let mut next = Some(second);
         while let Some(chunk) = next {
@@ -219,6 +232,7 @@ impl Daemon {
             buffer.extend_from_slice(&chunk);
             next = reply.chunk().await?;
         }
+
         Ok(buffer.freeze())
     }
 
@@ -244,26 +258,25 @@ impl Daemon {
         limit: Limit,
     ) -> Result<Reply, Error> {
         debug!(target: "ipfshttp", "posting /{path}");
+
         if !self.throttle.is_open() {
             let passed = limit.enforce(self.throttle.pass()).await?;
             passed
                 .map_err(|cause| self.unreachable(path, NoResponse::OtherRequestFailed(cause)))?;
         }
+
         let mut in_flight = InFlight {
             throttle: &self.throttle,
             has_response: false,
         };
         let mut traced = Traced::begin(path, body.n_sent());
         let traceparent = traced.as_ref().and_then(|traced| traced.traceparent());
-        let exchange = self.exchange(
-            path,
-            ExtraHeaders {
-                content_type,
-                traceparent,
-            },
-            body,
-            &mut in_flight,
-        );
+        let extra = ExtraHeaders {
+            content_type,
+            traceparent,
+        };
+
+        let exchange = self.exchange(path, extra, body, &mut in_flight);
         let mut reply = match limit.enforce(exchange).await {
             Ok(Ok(reply)) => reply,
             Ok(Err(failure)) => {
@@ -280,6 +293,7 @@ impl Daemon {
                 return Err(self.unreachable(path, NoResponse::Aborted(cause)));
             }
         };
+
         drop(in_flight);
         if let Some(traced) = &mut traced {
             traced.on_response(reply.status);
@@ -309,6 +323,7 @@ impl Daemon {
                 .run(path)
                 .await
                 .map_err(|cause| self.unreachable(path, NoResponse::InProcess(cause)))?;
+
             in_flight.has_response = true;
             self.throttle.on_response();
             self.note_kind(path, &daemon.headers(), status == 200);
@@ -319,14 +334,9 @@ impl Daemon {
                 Body::InProcess(body),
             ));
         }
-        let uri = format!("/api/v0/{path}");
-        let uri = Uri::try_from(uri)
-            .map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
-        let mut target = Target {
-            method: Method::POST,
-            other_host: None,
-            uri,
-        };
+
+        let mut target = Target::of_command(path)?;
+
         for _ in 0..=MAX_REDIRECTS {
             let is_streamed = !matches!(body, Outgoing::Empty);
             let request = self.request(&target, extra.clone(), std::mem::take(&mut body));
@@ -334,6 +344,7 @@ impl Daemon {
                 .send(&target, request)
                 .await
                 .map_err(|cause| self.failed(&target, cause))?;
+
             in_flight.has_response = true;
             self.throttle.on_response();
 
@@ -353,6 +364,7 @@ impl Daemon {
         if !path.starts_with("pin/ls?stream=true") {
             return;
         }
+
         let is_cluster = headers
             .get(SERVER)
             .is_some_and(|name| name.as_bytes().starts_with(PROXY));
@@ -362,6 +374,7 @@ impl Daemon {
             self.merges_pins
                 .store(headers.contains_key(MERGES_PINS), Ordering::Relaxed);
         }
+
         self.is_kubo
             .store(!is_cluster && is_success, Ordering::Relaxed);
         let has_changed = self.is_cluster.swap(is_cluster, Ordering::Relaxed) != is_cluster;
@@ -395,13 +408,9 @@ impl Daemon {
                 body: "no request bodies in this process".into(),
             });
         }
-        let uri = Uri::try_from(format!("/api/v0/{path}"))
-            .map_err(|e| Error::Reply(format!("{path} is not part of a URL: {e}")))?;
-        let target = Target {
-            method: Method::POST,
-            other_host: None,
-            uri,
-        };
+
+        let target = Target::of_command(path)?;
+
         let extra = ExtraHeaders {
             content_type: Some(content_type),
             traceparent: None,
@@ -410,11 +419,13 @@ impl Daemon {
         request
             .headers_mut()
             .insert(EXPECT, HeaderValue::from_static("100-continue"));
+
         let opened = limit.enforce(self.server.connect()).await?;
         let link = opened.map_err(|cause| self.failed(&target, NoResponse::Http(cause)))?;
         let has_received = link.has_received();
         let daemon = Arc::clone(self);
         let path = path.to_owned();
+
         let exchange = Box::pin(async move {
             match link.send(request).await {
                 Ok(response) => Ok(daemon.reply(&path, response)),
@@ -438,23 +449,17 @@ impl Daemon {
 
     /// Builds a request with the same headers as Go, in the same order, including an empty
     /// `Content-Type`.
-    fn request(
-        &self,
-        target: &Target,
-        ExtraHeaders {
-            content_type,
-            traceparent,
-        }: ExtraHeaders,
-        body: Outgoing,
-    ) -> Request<Outgoing> {
+    fn request(&self, target: &Target, extra: ExtraHeaders, body: Outgoing) -> Request<Outgoing> {
         let is_streamed = !matches!(body, Outgoing::Empty);
         // Go's proxy discards a part of an unfinished upload when the response starts, unless the
         // connection will close.
         let must_close =
             matches!(body, Outgoing::Blocks(_)) && self.is_cluster.load(Ordering::Relaxed);
+
         let mut request = Request::new(body);
         *request.method_mut() = target.method.clone();
         *request.uri_mut() = target.uri.clone();
+
         let headers = request.headers_mut();
         headers.reserve(5);
         let host = match &target.other_host {
@@ -470,31 +475,35 @@ impl Daemon {
         } else if target.method == Method::POST {
             headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
-        headers.extend(
-            must_close.then_some((http::header::CONNECTION, HeaderValue::from_static("close"))),
-        );
+        if must_close {
+            headers.insert(http::header::CONNECTION, HeaderValue::from_static("close"));
+        }
+
         headers.insert(
             CONTENT_TYPE,
-            content_type.unwrap_or_else(|| HeaderValue::from_static("")),
+            extra
+                .content_type
+                .unwrap_or_else(|| HeaderValue::from_static("")),
         );
-        if let Some(traceparent) = traceparent {
+        if let Some(traceparent) = extra.traceparent {
             headers.insert(TRACEPARENT, traceparent);
         }
-        if let Some(identity) = self
-            .identity
-            .get()
-            .filter(|_| !self.is_kubo.load(Ordering::Relaxed))
+        if let Some(identity) = self.identity.get()
+            && !self.is_kubo.load(Ordering::Relaxed)
         {
             headers.insert(FROM_CLUSTER, identity.clone());
         }
+
         // Credentials are sent only to the daemon, never to a host that a redirect names.
-        if let (Some(authorization), None) = (&self.authorization, &target.other_host) {
+        let is_for_daemon = target.other_host.is_none();
+        if is_for_daemon && let Some(authorization) = &self.authorization {
             headers.insert(AUTHORIZATION, authorization.clone());
         }
-        if !self.is_unix || target.other_host.is_some() {
+        if !self.is_unix || !is_for_daemon {
             headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        if let (Some(proxy), None) = (&self.proxy, &target.other_host) {
+
+        if is_for_daemon && let Some(proxy) = &self.proxy {
             if let Some(authorization) = &proxy.authorization {
                 headers.insert(PROXY_AUTHORIZATION, authorization.clone());
             }
@@ -502,6 +511,7 @@ impl Daemon {
                 *request.uri_mut() = uri;
             }
         }
+
         request
     }
 

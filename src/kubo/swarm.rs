@@ -36,15 +36,21 @@ impl Client {
         let body = self.inner.daemon.call("id", self.request_limit()).await?;
         let reply: IdReply<'_> = json::document(&body).map_err(Error::Reply)?;
         let id = parse_peer_id(&reply.id.0).map_err(Error::Reply)?;
+
         let mut addresses = Vec::with_capacity(reply.addresses.len());
         for text in &reply.addresses {
             match parse_multiaddr(&text.0) {
                 Ok(address) => addresses.push(address),
                 Err(failure) => {
-                    warn!(target: "ipfshttp", "cannot parse IPFS multiaddress: {} ({failure})... ignoring", text.0);
+                    warn!(
+                        target: "ipfshttp",
+                        "cannot parse IPFS multiaddress: {} ({failure})... ignoring",
+                        text.0
+                    );
                 }
             }
         }
+
         Ok(IpfsId {
             id: Some(id),
             addresses: Some(addresses),

@@ -102,12 +102,14 @@ impl AwaitedPins<'_> {
     }
 
     fn to_row(self, root: &Cid) -> Vec<u8> {
-        self.is_remote
-            .then_some(root)
-            .into_iter()
-            .chain(self.last())
-            .flat_map(Cid::to_bytes)
-            .collect()
+        let mut row = Vec::new();
+        if self.is_remote {
+            row.extend(root.to_bytes());
+        }
+        for cid in self.last() {
+            row.extend(cid.to_bytes());
+        }
+        row
     }
 }
 
@@ -172,20 +174,22 @@ impl TempPins {
     /// protection.
     pub(super) fn on_pinned(&self, pin: &Cid) {
         self.change(pin, |temp_pin| {
-            temp_pin.pins.retain(|awaited| awaited != pin)
+            temp_pin.pins.retain(|awaited| awaited != pin);
         });
     }
 
     fn change(&self, pin: &Cid, change: impl Fn(&mut TempPin)) {
-        for temp_pin in self
-            .lock()
+        let mut by_root = self.lock();
+        let waiting = by_root
             .values_mut()
-            .filter(|temp_pin| temp_pin.pins.contains(pin))
-        {
+            .filter(|temp_pin| temp_pin.pins.contains(pin));
+
+        for temp_pin in waiting {
             change(temp_pin);
-            temp_pin.expected_until = temp_pin
-                .expected_until
-                .map(|_| Instant::now() + NEXT_PIN_TIMEOUT);
+            if temp_pin.expected_until.is_some() {
+                temp_pin.expected_until = Some(Instant::now() + NEXT_PIN_TIMEOUT);
+            }
+
             temp_pin.backoff.reset();
             if temp_pin.state == State::Waiting {
                 temp_pin.state = State::Due;
@@ -199,6 +203,7 @@ impl TempPins {
         let Some(db) = self.db.get().cloned() else {
             return Ok(());
         };
+
         let written = base::task::spawn_blocking(move || {
             store::kv::write(&*db, |rows| {
                 values.iter().try_for_each(|(root, value)| {
@@ -210,6 +215,7 @@ impl TempPins {
                 })
             })
         });
+
         let written = written
             .await
             .map_err(|cause| Error::Journal(cause.to_string()))?;
@@ -255,10 +261,12 @@ impl Client {
                 })?;
             let is_remote = pins.first() == Some(&root);
             pins.retain(|pin| *pin != root);
+
             temp_pins
                 .lock()
                 .insert(root, TempPin::new(pins, State::Due, is_remote));
         }
+
         let _ = temp_pins.db.set(db);
         temp_pins.due.notify_one();
         Ok(())
@@ -270,6 +278,7 @@ impl Client {
         let check_at =
             |temp_pin: &TempPin| (temp_pin.state == State::Waiting).then_some(temp_pin.check_at);
         let next_at = temp_pins.lock().values().filter_map(check_at).min();
+
         match next_at {
             Some(at) => drop(tokio::time::timeout_at(at, temp_pins.due.notified()).await),
             None => temp_pins.due.notified().await,
@@ -281,6 +290,7 @@ impl Client {
     pub fn take_due_temp_pins(&self, all: bool) -> Vec<DueTempPin> {
         let mut due = Vec::new();
         let now = Instant::now();
+
         for (root, temp_pin) in self.inner.temp_pins.lock().iter_mut() {
             let is_due = match temp_pin.state {
                 State::InUse => false,
@@ -300,6 +310,7 @@ impl Client {
                 is_submitted: temp_pin.expected_until.is_some_and(|until| now < until),
             });
         }
+
         due
     }
 
@@ -354,6 +365,7 @@ impl Client {
             .collect();
         rows.push((last.root, Some(pins.to_row(&last.root))));
         temp_pins.write(rows).await?;
+
         let mut by_root = temp_pins.lock();
         for guard in earlier {
             by_root
@@ -380,13 +392,11 @@ impl Client {
             // The daemon is the IPFS proxy of another cluster, which unpins only CIDs in its own
             // pinset. A pin from `dag/import` is not in that pinset, so pin the root there first
             // and then unpin it.
-            result = async {
-                self.pin_offline(root, -1)
-                    .await
-                    .and(self.remove_pin(root).await)
-            }
-            .await;
+            let pinned = self.pin_offline(root, -1).await;
+            let removed = self.remove_pin(root).await;
+            result = pinned.and(removed);
         }
+
         if result.is_ok() {
             if let Some(temp_pin) = temp_pins.lock().get_mut(root)
                 && std::mem::take(&mut temp_pin.is_unconfirmed)
@@ -395,13 +405,17 @@ impl Client {
             }
             result = temp_pins.write(vec![(*root, None)]).await;
         }
+
         match result {
             Ok(()) => {
                 temp_pins.lock().remove(root);
                 temp_pins.change(root, |_| {});
             }
             Err(cause) => {
-                warn!(target: "ipfshttp", "{root}, which kept added blocks, stays pinned for now: {cause}")
+                warn!(
+                    target: "ipfshttp",
+                    "{root}, which kept added blocks, stays pinned for now: {cause}"
+                );
             }
         }
     }
@@ -416,15 +430,11 @@ impl GcLock {
         pins: &[Cid],
         n_bytes: u64,
     ) -> Result<TempPinGuard, Error> {
-        self.pin_temporarily_for(
-            nodes,
-            AwaitedPins {
-                cids: pins,
-                is_remote: false,
-            },
-            n_bytes,
-        )
-        .await
+        let pins = AwaitedPins {
+            cids: pins,
+            is_remote: false,
+        };
+        self.pin_temporarily_for(nodes, pins, n_bytes).await
     }
 
     /// Like [`GcLock::pin_temporarily`], but the temporary pin waits for cluster pins that another
@@ -438,6 +448,7 @@ impl GcLock {
         let root = nodes.first().ok_or(Error::NoBlocks)?.cid;
         let client = self.client.clone();
         let temp_pins = &client.inner.temp_pins;
+
         temp_pins
             .write(vec![(root, Some(pins.to_row(&root)))])
             .await?;
@@ -449,6 +460,7 @@ impl GcLock {
             client: client.clone(),
             root,
         };
+
         self.finish(&[root], &nodes, n_bytes).await?;
         if let Some(temp_pin) = temp_pins.lock().get_mut(&root) {
             temp_pin.is_unconfirmed = false;

@@ -72,6 +72,7 @@ impl Throttle {
         if self.is_open() {
             return Ok(());
         }
+
         let mut connect_error = self.connect_error.subscribe();
         tokio::select! {
             biased;
@@ -94,7 +95,8 @@ impl Throttle {
         if let Some(ready_at) = ready_at {
             tokio::time::sleep_until(ready_at).await;
         }
-        let next = if self.failed.load(Ordering::Relaxed) > FREE_FAILURES {
+
+        let next = if self.is_delaying() {
             if !self.is_limiting.swap(true, Ordering::Relaxed) {
                 warn!(target: "ipfshttp", "Rate-limiting requests to 1req/s");
             }
@@ -110,6 +112,7 @@ impl Throttle {
         if self.is_open() {
             return;
         }
+
         self.failed.store(0, Ordering::Relaxed);
         *self.next_at.lock() = None;
         if self.is_limiting.swap(false, Ordering::Relaxed) {

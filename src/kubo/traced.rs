@@ -26,20 +26,23 @@ pub(super) struct Traced {
 impl Traced {
     /// Starts a span if tracing is enabled. `path` is the part of the URL after `/api/v0/`.
     pub(super) fn begin(path: &str, sent: Option<Arc<AtomicU64>>) -> Option<Box<Self>> {
-        trace::is_on().then(|| {
-            let (endpoint, query) = path.split_once('?').unwrap_or((path, ""));
-            let mut span = trace::span(Kind::Client, format!("POST /api/v0/{endpoint}"), None);
-            span.set("http.request.method", || Value::Text("POST".to_owned()));
-            span.set("url.path", || Value::Text(format!("/api/v0/{endpoint}")));
-            span.set("url.query", || Value::Text(query.to_owned()));
-            Box::new(Self {
-                began: Instant::now(),
-                sent,
-                received: 0,
-                status: NO_RESPONSE_STATUS,
-                span,
-            })
-        })
+        if !trace::is_on() {
+            return None;
+        }
+
+        let (endpoint, query) = path.split_once('?').unwrap_or((path, ""));
+        let mut span = trace::span(Kind::Client, format!("POST /api/v0/{endpoint}"), None);
+        span.set("http.request.method", || Value::Text("POST".to_owned()));
+        span.set("url.path", || Value::Text(format!("/api/v0/{endpoint}")));
+        span.set("url.query", || Value::Text(query.to_owned()));
+
+        Some(Box::new(Self {
+            began: Instant::now(),
+            sent,
+            received: 0,
+            status: NO_RESPONSE_STATUS,
+            span,
+        }))
     }
 
     /// Returns the `traceparent` header, which links the daemon's spans to this trace.
@@ -72,6 +75,7 @@ impl Drop for Traced {
             .as_ref()
             .map_or(0, |sent| sent.load(Ordering::Relaxed));
         metrics::daemon_request(self.status, sent, self.received, self.began.elapsed());
+
         if self.status >= 400 {
             let status = self.status;
             self.span.fail(|| format!("status {status}"));

@@ -11,6 +11,7 @@ use std::task::{Context, Poll, ready};
 use base::observe::metrics;
 use bytes::{Bytes, BytesMut};
 use cluster_compat::types::{Block, Cid, cid_text};
+use http::HeaderValue;
 use hyper::body::{Body, Frame, SizeHint};
 use ipld::{RAW, car};
 use multihash::Multihash;
@@ -28,6 +29,17 @@ const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Blocks up to this size are copied into the send buffer. Larger blocks are sent without copying.
 const MAX_COPIED_BYTES: usize = 16 * 1024;
+
+/// Returns the `Content-Type` of a multipart body.
+pub(super) fn form_content_type(boundary: &str) -> Result<HeaderValue, Error> {
+    HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
+        .map_err(|_| Error::Argument(format!("{boundary} is not a boundary")))
+}
+
+/// Returns the delimiter that ends a multipart body.
+pub(super) fn form_end(boundary: &str) -> String {
+    format!("\r\n--{boundary}--\r\n")
+}
 
 /// The body of a request.
 #[derive(Debug, Default)]
@@ -108,6 +120,7 @@ impl Upload {
             n_bytes: Arc::default(),
             sent: Arc::new(Mutex::new(UploadState::new(format))),
         };
+
         if format == Format::Car {
             upload.write_part_header("blocks");
             car::put_section(&mut upload.buffer, &car::header(&[]), &[]);
@@ -129,6 +142,7 @@ impl Upload {
         if sent.is_complete {
             return None;
         }
+
         let received = self.blocks.poll_recv(cx);
         sent.is_starved = received.is_pending();
         sent.is_complete = matches!(received, Poll::Ready(None));
@@ -150,10 +164,12 @@ impl Upload {
                     car::put_section_head(&mut self.buffer, &cid.to_bytes(), block.data.len());
                 }
             }
+
             let n_bytes = block.data.len() as u64;
             self.n_bytes.fetch_add(n_bytes, Ordering::Relaxed);
             metrics::BLOCKS_ADDED.inc();
             metrics::BLOCKS_ADDED_SIZE.add(n_bytes);
+
             if block.data.len() <= MAX_COPIED_BYTES {
                 self.buffer.extend_from_slice(&block.data);
             } else {
@@ -171,10 +187,38 @@ impl Upload {
             name.as_bytes(),
             b"\"\r\nContent-Type: application/octet-stream\r\n\r\n",
         ];
+
         for chunk in pieces {
             self.buffer.extend_from_slice(chunk);
         }
         self.n_parts += 1;
+    }
+
+    /// Polls for the next chunk of the body, or `None` at its end. A partial chunk is sent if no
+    /// further block is ready.
+    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        loop {
+            self.fill();
+            let has_chunk = self.content.is_some() || self.buffer.len() >= CHUNK_BYTES;
+            if has_chunk {
+                break;
+            }
+
+            match self.receive(cx) {
+                Some(Poll::Ready(Some(batch))) => self.begin(batch),
+                Some(Poll::Ready(None)) => {
+                    let end = form_end(&self.boundary);
+                    self.buffer.extend_from_slice(end.as_bytes());
+                }
+                Some(Poll::Pending) if self.buffer.is_empty() => return Poll::Pending,
+                Some(Poll::Pending) | None => break,
+            }
+        }
+
+        if self.buffer.is_empty() {
+            return Poll::Ready(self.content.take());
+        }
+        Poll::Ready(Some(self.buffer.split().freeze()))
     }
 }
 
@@ -186,41 +230,22 @@ impl Body for Outgoing {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let upload = match &mut *self {
-            Self::Empty => return Poll::Ready(None),
-            Self::Blocks(upload) => upload,
+        let chunk = match &mut *self {
+            Self::Empty => None,
+            Self::Blocks(upload) => ready!(upload.poll_chunk(cx)),
             Self::Buffer(chunk) => {
                 let chunk = std::mem::take(chunk);
                 *self = Self::Empty;
-                return Poll::Ready(Some(Ok(Frame::data(chunk))));
+                Some(chunk)
             }
             Self::Deferred(chunk) => {
                 let chunk = ready!(Pin::new(chunk).poll(cx)).ok();
                 *self = Self::Empty;
-                return Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))));
+                chunk
             }
         };
-        loop {
-            upload.fill();
-            let has_chunk = upload.content.is_some() || upload.buffer.len() >= CHUNK_BYTES;
-            let received = if has_chunk { None } else { upload.receive(cx) };
-            match received {
-                Some(Poll::Ready(Some(batch))) => upload.begin(batch),
-                Some(Poll::Ready(None)) => {
-                    let end = format!("\r\n--{}--\r\n", upload.boundary);
-                    upload.buffer.extend_from_slice(end.as_bytes());
-                }
-                Some(Poll::Pending) if upload.buffer.is_empty() => return Poll::Pending,
-                Some(Poll::Pending) | None => {
-                    let chunk = if upload.buffer.is_empty() {
-                        upload.content.take()
-                    } else {
-                        Some(upload.buffer.split().freeze())
-                    };
-                    return Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))));
-                }
-            }
-        }
+
+        Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -250,8 +275,10 @@ pub(super) struct UploadState {
     /// is optional.
     spare: HashMap<Multihash<64>, usize>,
     format: Format,
-    /// Number of blocks sent as a CAR file, and the number that the daemon has reported at the end.
-    n_imported: (u64, Option<u64>),
+    /// Number of blocks sent as a CAR file.
+    n_in_car: u64,
+    /// Number of blocks that the daemon has reported at the end of a CAR file.
+    n_imported: Option<u64>,
     /// Whether the last block has been sent.
     is_complete: bool,
 }
@@ -260,7 +287,8 @@ impl UploadState {
     pub(super) fn new(format: Format) -> Self {
         Self {
             format,
-            n_imported: (0, None),
+            n_in_car: 0,
+            n_imported: None,
             active_at: Instant::now(),
             is_starved: false,
             unconfirmed: HashMap::new(),
@@ -273,9 +301,10 @@ impl UploadState {
     /// Registers blocks that are about to be sent.
     fn begin(&mut self, batch: &[Block]) {
         if self.format == Format::Car {
-            self.n_imported.0 += batch.len() as u64;
+            self.n_in_car += batch.len() as u64;
             return;
         }
+
         for block in batch {
             let hash = *block.cid.hash();
             if block.is_spare {
@@ -296,7 +325,7 @@ impl UploadState {
     }
 
     pub(super) fn confirm_total(&mut self, n_blocks: u64) {
-        self.n_imported.1 = Some(n_blocks);
+        self.n_imported = Some(n_blocks);
     }
 
     pub(super) fn check_complete(&self) -> Result<(), Error> {
@@ -306,12 +335,14 @@ impl UploadState {
                 "{command}: the daemon ended its reply before all blocks were sent"
             )));
         }
-        let (n_sent, n_confirmed) = self.n_imported;
-        if self.format == Format::Car && n_confirmed != Some(n_sent) {
+
+        let n_sent = self.n_in_car;
+        if self.format == Format::Car && self.n_imported != Some(n_sent) {
             return Err(Error::Reply(format!(
                 "dag/import: the daemon did not confirm the {n_sent} blocks sent"
             )));
         }
+
         if self.n_unconfirmed > 0 {
             let text = format!(
                 "block/put: the daemon did not confirm {} of the blocks sent",
@@ -328,6 +359,7 @@ fn take(counts: &mut HashMap<Multihash<64>, usize>, hash: &Multihash<64>) -> boo
     let Some(n) = counts.get_mut(hash) else {
         return false;
     };
+
     *n -= 1;
     if *n == 0 {
         counts.remove(hash);

@@ -81,8 +81,47 @@ fn has_bytes(cid: &Cid) -> Option<bool> {
     if hash.code() == IDENTITY {
         return Some(!hash.digest().is_empty());
     }
+
     let empty_hash = Code::try_from(hash.code()).ok()?.digest(b"");
     Some(!empty_hash.digest().starts_with(hash.digest()))
+}
+
+/// Returns whether a successful response to the check of a pin means that no bytes were read.
+fn shows_no_bytes(pin: &Pin, body: &[u8]) -> bool {
+    match pin.max_depth {
+        0 => body.trim_ascii_end().ends_with(br#""Size":0}"#),
+        // Kubo reports `NO_BYTES` only in the trailer of an empty response, and a reverse proxy may
+        // drop that.
+        _ => body.is_empty(),
+    }
+}
+
+/// Decides what a failed read says about the blocks of a pin. Returns the failure if it says
+/// nothing.
+fn judge_failed_read(root: &Cid, failure: Error) -> Result<Verified, Error> {
+    let Error::Daemon {
+        message, status, ..
+    } = &failure
+    else {
+        return Err(failure);
+    };
+
+    if message.ends_with(NO_BYTES) {
+        return match has_bytes(root) {
+            Some(false) => Ok(Verified::Whole),
+            Some(true) => Ok(Verified::Damaged(format!("block {root} is empty"))),
+            None => Err(failure),
+        };
+    }
+
+    // A status other than 200 or 500 rejects the request and says nothing about the blocks.
+    let is_rejected = !matches!(status, 200 | 500);
+    let is_transient = TRANSIENT_ERRORS.iter().any(|text| message.contains(text));
+    if is_rejected || is_transient {
+        return Err(failure);
+    }
+
+    Ok(Verified::Damaged(message.clone()))
 }
 
 impl Client {
@@ -121,6 +160,7 @@ impl Client {
                 && self.is_pinned_behind_proxy(&pin.cid).await?
                 && self.read_offline(pin).await? == Verified::Whole;
         self.inner.go_cluster.set_observed(&pin.cid, is_whole);
+
         if is_whole {
             Ok(Verified::Whole)
         } else {
@@ -135,47 +175,23 @@ impl Client {
             // has a depth limit.
             _ => format!("dag/stat?arg={}&progress=false&offline=true", pin.cid),
         };
-        let found_no_bytes = |body: &[u8]| match pin.max_depth {
-            0 => body.trim_ascii_end().ends_with(br#""Size":0}"#),
-            // Kubo reports `NO_BYTES` only in the trailer of an empty response, and a reverse proxy
-            // may drop that.
-            _ => body.is_empty(),
-        };
-        let result = match self
+
+        let response = self
             .inner
             .daemon
             .call(&path, Limit::after(VERIFY_TIMEOUT))
-            .await
-        {
-            Ok(body) if found_no_bytes(&body) => Err(Error::Daemon {
+            .await;
+        let failure = match response {
+            Ok(body) if shows_no_bytes(pin, &body) => Error::Daemon {
                 path,
                 status: 200,
                 message: NO_BYTES.to_owned(),
-            }),
-            result => result,
+            },
+            Ok(_) => return Ok(Verified::Whole),
+            Err(failure) => failure,
         };
-        match result {
-            Ok(_) => Ok(Verified::Whole),
-            Err(failure @ Error::Daemon { .. }) if failure.to_string().ends_with(NO_BYTES) => {
-                match has_bytes(&pin.cid) {
-                    Some(false) => Ok(Verified::Whole),
-                    Some(true) => Ok(Verified::Damaged(format!("block {} is empty", pin.cid))),
-                    None => Err(failure),
-                }
-            }
-            // A status other than 200 or 500 rejects the request and says nothing about the blocks.
-            Err(Error::Daemon {
-                message,
-                status: 200 | 500,
-                ..
-            }) if !TRANSIENT_ERRORS
-                .into_iter()
-                .any(|text| message.contains(text)) =>
-            {
-                Ok(Verified::Damaged(message))
-            }
-            Err(failure) => Err(failure),
-        }
+
+        judge_failed_read(&pin.cid, failure)
     }
 
     /// Makes the daemon fetch the missing blocks of a damaged pin. `pin/add` alone would find the
@@ -185,16 +201,15 @@ impl Client {
         if self.is_cluster() {
             return self.pin_counting(pin, progress).await;
         }
-        if pin.max_depth != 0 {
-            self.read_dag(&pin.cid, "").await?;
-        } else {
+
+        if pin.max_depth == 0 {
             self.fetch_root(&pin.cid).await?;
+        } else {
+            self.read_dag(&pin.cid, "").await?;
         }
-        if self
-            .pin_ls_cid(&pin.cid, pin.max_depth)
-            .await?
-            .is_pinned(pin.max_depth)
-        {
+
+        let status = self.pin_ls_cid(&pin.cid, pin.max_depth).await?;
+        if status.is_pinned(pin.max_depth) {
             // Pinning again would remove the existing pin first, and the pin would be lost if a
             // block is still unreadable.
             return match self.verify(pin).await? {
@@ -202,6 +217,7 @@ impl Client {
                 Verified::Whole | Verified::NotPinned => Ok(()),
             };
         }
+
         self.pin_add(pin, progress).await
     }
 
@@ -212,11 +228,13 @@ impl Client {
             period: self.pin_timeout(),
             start: Instant::now(),
         };
+
         let mut reply = self
             .inner
             .daemon
             .post(&path, None, Outgoing::Empty, stall.limit(stall.start))
             .await?;
+
         let mut documents = Documents::default();
         while let Some(chunk) = reply.chunk().await? {
             let mut failure = None;
@@ -229,12 +247,14 @@ impl Client {
                 }
                 Ok(())
             });
+
             read.map_err(Error::Reply)?;
             if let Some(message) = failure {
                 return Err(reply.failure(message));
             }
             reply.limit = stall.limit(Instant::now());
         }
+
         documents.finish().map_err(Error::Reply)
     }
 }
