@@ -18,6 +18,7 @@ pub const MAX_FETCHING: usize = 1024;
 pub fn encode(activity: &Activity) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
+
         let shown = &activity.fetching[..activity.fetching.len().min(MAX_FETCHING)];
         let list = record.field("f");
         list.list(shown.len());
@@ -31,6 +32,7 @@ pub fn encode(activity: &Activity) -> Vec<u8> {
             one.field("v").float(pin.blocks_per_second);
             one.end();
         }
+
         let Waiting {
             new,
             retries,
@@ -60,6 +62,7 @@ pub fn decode(data: &[u8], from: PeerId, peername: String) -> Result<Activity, E
         }
         Ok(())
     })?;
+
     activity.fetching.truncate(MAX_FETCHING);
     Ok(activity)
 }
@@ -71,6 +74,7 @@ fn read_pin(reader: &mut Reader<'_>) -> Result<FetchedPin, Error> {
     let mut attempt = 0;
     let mut blocks = 0;
     let mut rate = 0.0;
+
     reader.record(&PIN_KEYS, |r, index| {
         match PIN_KEYS[index] {
             "c" => cid = r.cid()?,
@@ -82,6 +86,7 @@ fn read_pin(reader: &mut Reader<'_>) -> Result<FetchedPin, Error> {
         }
         Ok(())
     })?;
+
     let cid = cid.ok_or(Error::RowWithoutCid)?;
     Ok(FetchedPin {
         cid,

@@ -22,6 +22,7 @@ pub fn encode(block: &Block) -> Vec<u8> {
 pub fn decode(message: &Bytes) -> Result<Block, Error> {
     let mut data = Bytes::new();
     let mut cid = None;
+
     Reader::new(message).record(&KEYS, |r, index| {
         match index {
             0 => {
@@ -36,6 +37,7 @@ pub fn decode(message: &Bytes) -> Result<Block, Error> {
         }
         Ok(())
     })?;
+
     Ok(Block {
         cid: cid.ok_or(Error::BlockWithoutCid)?,
         data,

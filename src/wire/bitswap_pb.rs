@@ -91,32 +91,39 @@ impl<'a> Message<'a> {
             is_full: false,
             pending_bytes: 0,
         };
+
         let mut fields = Fields::new(bytes);
         while let Some(field) = fields.next()? {
             match field {
-                (1, Value::Bytes(wantlist)) => {
-                    let mut lines = Fields::new(wantlist);
-                    while let Some(line) = lines.next()? {
-                        match line {
-                            (1, Value::Bytes(entry)) => drop(decode_entry(entry)?),
-                            (2, Value::Varint(full)) => message.is_full = full != 0,
-                            _ => {}
-                        }
-                    }
-                }
+                (1, Value::Bytes(wantlist)) => message.read_wantlist(wantlist)?,
                 (3, Value::Bytes(block)) => drop(decode_block(block)?),
                 (4, Value::Bytes(presence)) => drop(decode_presence(presence)?),
                 (5, Value::Varint(pending)) => message.pending_bytes = pending as i32,
                 _ => {}
             }
         }
+
         Ok(message)
+    }
+
+    /// Validates the entries of a wantlist, and notes whether it is a full one.
+    fn read_wantlist(&mut self, wantlist: &[u8]) -> Result<(), Error> {
+        let mut fields = Fields::new(wantlist);
+        while let Some(field) = fields.next()? {
+            match field {
+                (1, Value::Bytes(entry)) => drop(decode_entry(entry)?),
+                (2, Value::Varint(full)) => self.is_full = full != 0,
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Iterates over the parts of the message in wire order.
     pub fn parts(&self) -> impl Iterator<Item = Part<'a>> + use<'a> {
         let mut fields = Fields::new(self.bytes);
         let mut wantlist = Fields::new(&[]);
+
         // `decode` has validated the bytes, so parsing cannot fail here.
         std::iter::from_fn(move || {
             loop {
@@ -125,6 +132,7 @@ impl<'a> Message<'a> {
                         return decode_entry(entry).ok();
                     }
                 }
+
                 match fields.next().ok()?? {
                     (1, Value::Bytes(lines)) => wantlist = Fields::new(lines),
                     (2, Value::Bytes(block)) => return Some(Part::OldBlock(block)),
@@ -145,6 +153,7 @@ fn decode_entry(message: &[u8]) -> Result<Part<'_>, Error> {
         want: Want::Block,
         wants_dont_have: false,
     };
+
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -152,12 +161,13 @@ fn decode_entry(message: &[u8]) -> Result<Part<'_>, Error> {
             (2, Value::Varint(priority)) => entry.priority = priority as i32,
             (3, Value::Varint(cancelled)) => entry.is_cancelled = cancelled != 0,
             (4, Value::Varint(want)) => {
-                entry.want = if want == 0 { Want::Block } else { Want::Have }
+                entry.want = if want == 0 { Want::Block } else { Want::Have };
             }
             (5, Value::Varint(wants)) => entry.wants_dont_have = wants != 0,
             _ => {}
         }
     }
+
     check_cid(entry.cid)?;
     Ok(Part::Entry(entry))
 }
@@ -165,6 +175,7 @@ fn decode_entry(message: &[u8]) -> Result<Part<'_>, Error> {
 fn decode_block(message: &[u8]) -> Result<Part<'_>, Error> {
     let mut prefix: &[u8] = &[];
     let mut data: &[u8] = &[];
+
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -173,6 +184,7 @@ fn decode_block(message: &[u8]) -> Result<Part<'_>, Error> {
             _ => {}
         }
     }
+
     if prefix.is_empty() {
         return Err(malformed(
             "bitswap: a block without the prefix of its CID".into(),
@@ -184,6 +196,7 @@ fn decode_block(message: &[u8]) -> Result<Part<'_>, Error> {
 fn decode_presence(message: &[u8]) -> Result<Part<'_>, Error> {
     let mut cid: &[u8] = &[];
     let mut has: bool = true;
+
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -192,6 +205,7 @@ fn decode_presence(message: &[u8]) -> Result<Part<'_>, Error> {
             _ => {}
         }
     }
+
     check_cid(cid)?;
     Ok(Part::Presence { cid, has })
 }
@@ -204,6 +218,15 @@ fn check_cid(cid: &[u8]) -> Result<(), Error> {
         )));
     }
     Ok(())
+}
+
+/// Returns the encoded size of a number field, which is omitted if it is zero.
+fn number_field_len(number: u64) -> usize {
+    if number == 0 {
+        0
+    } else {
+        1 + varint_len(number)
+    }
 }
 
 /// Builds a bitswap message. Parts can be added in any order.
@@ -222,14 +245,11 @@ impl Builder {
     pub fn entry(&mut self, entry: &Entry<'_>) {
         let priority = i64::from(entry.priority) as u64;
         let mut length = bytes_field_len(entry.cid.len());
-        length += if priority == 0 {
-            0
-        } else {
-            1 + varint_len(priority)
-        };
+        length += number_field_len(priority);
         length += 2 * usize::from(entry.is_cancelled);
         length += 2 * usize::from(entry.want == Want::Have);
         length += 2 * usize::from(entry.wants_dont_have);
+
         let out = &mut self.wantlist;
         put_bytes_head(out, 1, length);
         put_bytes(out, 1, entry.cid);
@@ -290,11 +310,8 @@ impl Builder {
             + self.old_blocks.len()
             + self.blocks.len()
             + self.presences.len()
-            + if pending == 0 {
-                0
-            } else {
-                1 + varint_len(pending)
-            };
+            + number_field_len(pending);
+
         let mut out = Vec::with_capacity(varint_len(length as u64) + length);
         put_varint(&mut out, length as u64);
         // The Go implementation writes the wantlist field even if it is empty.
@@ -317,6 +334,7 @@ impl From<&Message<'_>> for Builder {
             builder.full();
         }
         builder.pending_bytes(message.pending_bytes);
+
         for part in message.parts() {
             match part {
                 Part::Entry(entry) => builder.entry(&entry),

@@ -23,6 +23,7 @@ pub fn check_value_size(n_bytes: usize) -> Result<(), String> {
     if n_bytes <= MAX_VALUE_BYTES {
         return Ok(());
     }
+
     Err(format!(
         "the pin takes {n_bytes} bytes, and peers can replicate at most {MAX_VALUE_BYTES}: pin \
          it again with less metadata"
@@ -104,6 +105,7 @@ impl<'a> Delta<'a> {
         } else {
             1 + varint_len(self.priority)
         };
+
         parts.map(Element::encoded_len).sum::<usize>() + priority
     }
 
@@ -145,6 +147,7 @@ pub struct Node<'a> {
 pub fn encode_node(links: &[Cid], delta: &Delta<'_>) -> Vec<u8> {
     let delta_len = delta.encoded_len();
     let mut out = Vec::with_capacity(links.len() * 48 + bytes_field_len(delta_len));
+
     for link in links {
         let hash = link.to_bytes();
         // Each link has a Hash, an empty Name and a zero Tsize, because the Go implementation
@@ -153,6 +156,7 @@ pub fn encode_node(links: &[Cid], delta: &Delta<'_>) -> Vec<u8> {
         put_bytes(&mut out, 1, &hash);
         out.extend_from_slice(&[0x12, 0, 0x18, 0]);
     }
+
     if delta_len > 0 {
         put_bytes_head(&mut out, 1, delta_len);
         delta.encode(&mut out);
@@ -170,6 +174,7 @@ pub fn node_cid(block: &[u8]) -> Cid {
     multihash[0] = SHA2_256 as u8;
     multihash[1] = 32;
     multihash[2..].copy_from_slice(&Sha256::digest(block));
+
     match cid::multihash::Multihash::from_bytes(&multihash) {
         Ok(multihash) => Cid::new_v1(DAG_PB, multihash),
         Err(_) => unreachable!("34 bytes that announce a digest of 32 are a multihash"),
@@ -189,6 +194,7 @@ pub fn decode_node(block: &[u8]) -> Result<Node<'_>, Error> {
     let mut links = Vec::new();
     let mut data = None;
     let mut links_are_closed = false;
+
     let mut fields = Fields::new(block);
     while let Some(field) = fields.next()? {
         match field {
@@ -210,6 +216,7 @@ pub fn decode_node(block: &[u8]) -> Result<Node<'_>, Error> {
             }
         }
     }
+
     Ok(Node {
         links,
         delta: Delta::decode(data.unwrap_or_default())?,
@@ -219,6 +226,7 @@ pub fn decode_node(block: &[u8]) -> Result<Node<'_>, Error> {
 fn decode_link(message: &[u8]) -> Result<Cid, Error> {
     let mut cid = None;
     let mut last = 0;
+
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
@@ -243,6 +251,7 @@ fn decode_link(message: &[u8]) -> Result<Cid, Error> {
         }
         last = field.0;
     }
+
     cid.ok_or_else(|| malformed("dag-pb: a link without Hash".into()))
 }
 
@@ -272,6 +281,7 @@ fn decode_heads_message(message: &[u8]) -> Result<Vec<Cid>, Error> {
         let (1, Value::Bytes(head)) = field else {
             continue;
         };
+
         let mut head_fields = Fields::new(head);
         let mut cid: &[u8] = &[];
         while let Some(field) = head_fields.next()? {
@@ -279,11 +289,14 @@ fn decode_heads_message(message: &[u8]) -> Result<Vec<Cid>, Error> {
                 cid = bytes;
             }
         }
-        let parsed = parse_cid(cid);
-        heads.push(
-            parsed
-                .ok_or_else(|| malformed(format!("invalid CID {} of a head", hex::encode(cid))))?,
-        );
+
+        let Some(head) = parse_cid(cid) else {
+            return Err(malformed(format!(
+                "invalid CID {} of a head",
+                hex::encode(cid)
+            )));
+        };
+        heads.push(head);
     }
     Ok(heads)
 }

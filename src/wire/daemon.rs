@@ -100,20 +100,23 @@ pub fn decode_fetch(data: &[u8]) -> Result<FetchRequest, Error> {
     let mut wanted = None;
     let mut party = Party::users();
     let mut limits = FetchLimits::default();
+
     let mut reader = Reader::new(data);
     reader.record(&FETCH_KEYS, |r, index| {
         match FETCH_KEYS[index] {
             "p" => wanted = Some(pin::decode(&r.bytes()?)?),
-            "u" => r
-                .peer()?
-                .into_iter()
-                .for_each(|peer| party = Party::upper_cluster(peer)),
+            "u" => {
+                if let Some(peer) = r.peer()? {
+                    party = Party::upper_cluster(peer);
+                }
+            }
             "c" => party = Party::from(r.text()?),
             "o" => limits.is_offline = r.bool()?,
             _ => limits.timeout = Some(Duration::from_millis(r.uint()?)),
         }
         Ok(())
     })?;
+
     let pin = wanted.ok_or_else(|| reader.invalid("a fetch request lacks its pin".into()))?;
     Ok(FetchRequest { pin, party, limits })
 }

@@ -65,10 +65,9 @@ pub fn encode_exchange(exchange: &Exchange) -> Vec<u8> {
         let mut record = out.record();
         let list = record.field("d");
         list.list(exchange.directives.len());
-        exchange
-            .directives
-            .iter()
-            .for_each(|directive| write(list, directive));
+        for directive in &exchange.directives {
+            write(list, directive);
+        }
         record.bool("w", exchange.can_write);
         record.end();
     })
@@ -109,6 +108,7 @@ fn read(reader: &mut Reader<'_>) -> Result<Directive, Error> {
     let mut version = 0;
     let mut is_active = false;
     let mut since = 0;
+
     reader.record(&KEYS, |r, index| {
         match KEYS[index] {
             "p" => peer = r.peer()?,
@@ -122,6 +122,7 @@ fn read(reader: &mut Reader<'_>) -> Result<Directive, Error> {
         }
         Ok(())
     })?;
+
     let kind = match kind {
         0 => DirectiveKind::Drain,
         1 => DirectiveKind::Maintenance,
@@ -130,6 +131,7 @@ fn read(reader: &mut Reader<'_>) -> Result<Directive, Error> {
     let (Some(peer), Some(author), Some(mover)) = (peer, author, mover) else {
         return Err(reader.invalid("a directive lacks a peer".into()));
     };
+
     Ok(Directive {
         peer,
         kind,

@@ -86,6 +86,7 @@ pub fn decode_request(data: &[u8]) -> Result<EditRequest, Error> {
     let mut cid = None;
     let mut query = String::new();
     let mut version = PinVersion::default();
+
     let mut reader = Reader::new(data);
     reader.record(&REQUEST_KEYS, |r, index| {
         match REQUEST_KEYS[index] {
@@ -95,6 +96,7 @@ pub fn decode_request(data: &[u8]) -> Result<EditRequest, Error> {
         }
         Ok(())
     })?;
+
     let cid = cid.ok_or_else(|| reader.invalid("an edit lacks its CID".into()))?;
     let edit = PinEdit::from_query(&Query::parse(&query)).map_err(|cause| reader.invalid(cause))?;
     Ok(EditRequest { cid, edit, version })
@@ -118,6 +120,7 @@ pub fn decode_upper(data: &[u8]) -> Result<UpperRequest, Error> {
     let mut through = None;
     let mut is_release = false;
     let mut version = PinVersion::default();
+
     let mut reader = Reader::new(data);
     reader.record(&UPPER_KEYS, |r, index| {
         match UPPER_KEYS[index] {
@@ -128,6 +131,7 @@ pub fn decode_upper(data: &[u8]) -> Result<UpperRequest, Error> {
         }
         Ok(())
     })?;
+
     let (pin, through) = wanted
         .zip(through)
         .ok_or_else(|| reader.invalid("an upper cluster's request lacks its pin or peer".into()))?;
@@ -156,6 +160,7 @@ pub fn encode_response(edited: Option<&Edited>) -> Vec<u8> {
 pub fn decode_response(data: &[u8]) -> Result<Option<Edited>, Error> {
     let mut edited = None;
     let mut version = PinVersion::default();
+
     Reader::new(data).record(&RESPONSE_KEYS, |r, index| {
         match RESPONSE_KEYS[index] {
             "p" => edited = Some(pin::decode(&r.bytes()?)?),
@@ -163,6 +168,7 @@ pub fn decode_response(data: &[u8]) -> Result<Option<Edited>, Error> {
         }
         Ok(())
     })?;
+
     Ok(edited.map(|edited| (edited, version)))
 }
 

@@ -43,6 +43,7 @@ impl FileRecord {
         self.size = self.size.or(other.size);
         self.dag_size = self.dag_size.or(other.dag_size);
         self.names_since = self.names_since.max(other.names_since);
+
         self.names.extend(other.names.iter().cloned());
         self.normalize();
     }
@@ -70,6 +71,7 @@ impl FileRecord {
     fn normalize(&mut self) {
         let mut names = std::mem::take(&mut self.names);
         names.sort_unstable();
+
         for (at, mut name) in names {
             name.truncate(name.floor_char_boundary(MAX_FILE_NAME_BYTES));
             let is_new = !name.is_empty() && self.names.iter().all(|(_, known)| *known != name);
@@ -107,6 +109,7 @@ impl FileRecord {
         if cid.is_some() {
             record.cid("c", cid);
         }
+
         record.text("k", self.kind.map_or("", FileKind::as_str));
         // A size of 0 is known, so it is not omitted.
         for (key, size) in [("s", self.size), ("d", self.dag_size)] {
@@ -114,6 +117,7 @@ impl FileRecord {
                 record.field(key).uint(size);
             }
         }
+
         record.int("t", self.names_since);
         if !self.names.is_empty() {
             let list = record.field("n");
@@ -132,6 +136,7 @@ fn read(reader: &mut Reader<'_>) -> Result<(Option<Cid>, FileRecord), Error> {
     const KEYS: [&str; 6] = ["c", "k", "s", "d", "t", "n"];
     let mut cid = None;
     let mut record = FileRecord::default();
+
     reader.record(&KEYS, |r, index| {
         match KEYS[index] {
             "c" => cid = r.cid()?,
@@ -143,6 +148,7 @@ fn read(reader: &mut Reader<'_>) -> Result<(Option<Cid>, FileRecord), Error> {
         }
         Ok(())
     })?;
+
     record.normalize();
     Ok((cid, record))
 }
@@ -163,9 +169,9 @@ fn read_name(reader: &mut Reader<'_>) -> Result<(i64, String), Error> {
 pub fn encode(records: &[(Cid, FileRecord)]) -> Vec<u8> {
     Writer::one(|out| {
         out.list(records.len());
-        records
-            .iter()
-            .for_each(|(cid, record)| record.write(out, Some(cid)));
+        for (cid, record) in records {
+            record.write(out, Some(cid));
+        }
     })
 }
 
@@ -174,14 +180,15 @@ pub fn decode(data: &[u8]) -> Result<Vec<(Cid, FileRecord)>, Error> {
     let mut n_records = 0;
     let records = Reader::new(data).list(|r| {
         n_records += 1;
-        match read(r)? {
-            _ if n_records > MAX_RECORDS => {
-                Err(r.invalid(format!("more than {MAX_RECORDS} records")))
-            }
-            (Some(cid), record) => Ok((cid, record)),
-            (None, _) => Err(r.invalid("a record has no CID".into())),
+        let (cid, record) = read(r)?;
+        if n_records > MAX_RECORDS {
+            return Err(r.invalid(format!("more than {MAX_RECORDS} records")));
         }
+
+        let cid = cid.ok_or_else(|| r.invalid("a record has no CID".into()))?;
+        Ok((cid, record))
     })?;
+
     Ok(records.unwrap_or_default())
 }
 

@@ -18,6 +18,7 @@ pub fn encode(gc: &RepoGc) -> Vec<u8> {
     let mut record = out.record();
     record.peer("p", Some(&gc.peer));
     record.text("pn", &gc.peername);
+
     let keys = record.field("k");
     match &gc.keys {
         None => keys.nil(),
@@ -31,6 +32,7 @@ pub fn encode(gc: &RepoGc) -> Vec<u8> {
             }
         }
     }
+
     record.text("e", &gc.error);
     record.end();
     out.into_bytes()
@@ -45,22 +47,12 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
         keys: None,
         error: String::new(),
     };
+
     Reader::new(data).record(&KEYS, |r, index| {
         match index {
             0 => drop(r.peer()?),
             1 => gc.peername = r.text()?,
-            2 => {
-                let mut n = 0;
-                gc.keys = r.list(|r| {
-                    n += 1;
-                    if n > MAX_KEYS {
-                        return Err(r.invalid(format!(
-                            "more than {MAX_KEYS} steps of a garbage collection"
-                        )));
-                    }
-                    read_key(r)
-                })?;
-            }
+            2 => gc.keys = read_keys(r)?,
             _ => gc.error = r.text()?,
         }
         Ok(())
@@ -68,11 +60,25 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<RepoGc, Error> {
     Ok(gc)
 }
 
+fn read_keys(reader: &mut Reader<'_>) -> Result<Option<Vec<RepoGcKey>>, Error> {
+    let mut n_keys = 0;
+    reader.list(|r| {
+        n_keys += 1;
+        if n_keys > MAX_KEYS {
+            return Err(r.invalid(format!(
+                "more than {MAX_KEYS} steps of a garbage collection"
+            )));
+        }
+        read_key(r)
+    })
+}
+
 fn read_key(reader: &mut Reader<'_>) -> Result<RepoGcKey, Error> {
     let mut item = RepoGcKey {
         key: None,
         error: String::new(),
     };
+
     reader.record(&["k", "e"], |r, index| {
         match index {
             0 => item.key = r.cid()?,
@@ -80,6 +86,7 @@ fn read_key(reader: &mut Reader<'_>) -> Result<RepoGcKey, Error> {
         }
         Ok(())
     })?;
+
     if item.key.is_none() && item.error.is_empty() {
         return Err(reader.invalid("a step of a garbage collection without key or error".into()));
     }

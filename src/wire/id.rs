@@ -20,6 +20,7 @@ pub fn encode(id: &Id) -> Vec<u8> {
     record.text("c", &id.commit);
     record.text("rv", &id.rpc_protocol_version);
     record.text("e", &id.error);
+
     let ipfs = &id.ipfs;
     if ipfs.id.is_some() || ipfs.addresses.is_some() || !ipfs.error.is_empty() {
         let mut inner = record.field("ip").record();
@@ -28,6 +29,7 @@ pub fn encode(id: &Id) -> Vec<u8> {
         inner.text("e", &ipfs.error);
         inner.end();
     }
+
     record.text("pn", &id.peername);
     record.end();
     out.into_bytes()

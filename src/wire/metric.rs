@@ -50,6 +50,7 @@ pub fn read(reader: &mut Reader<'_>) -> Result<Metric, Error> {
         partitionable: false,
         received_at: 0,
     };
+
     reader.record(&KEYS, |r, index| {
         match KEYS[index] {
             "n" => metric.name = r.text()?,

@@ -38,6 +38,7 @@ pub fn decode_order(data: &[u8]) -> Result<DrainOrder, Error> {
     let mut to = None;
     let mut is_end = false;
     let mut since = 0;
+
     let mut reader = Reader::new(data);
     reader.record(&DRAIN_KEYS, |r, index| {
         match index {
@@ -48,6 +49,7 @@ pub fn decode_order(data: &[u8]) -> Result<DrainOrder, Error> {
         }
         Ok(())
     })?;
+
     let peer = peer.ok_or_else(|| reader.invalid("an order to drain without a peer".into()))?;
     Ok(DrainOrder {
         peer,

@@ -63,6 +63,7 @@ pub fn decode(data: &[u8], from: PeerId, peername: &str) -> Result<Orphan, Error
         from_cluster: false,
         error: String::new(),
     };
+
     Reader::new(data).record(&KEYS, |r, index| {
         match index {
             0 => orphan.cid = r.cid()?,
@@ -72,6 +73,7 @@ pub fn decode(data: &[u8], from: PeerId, peername: &str) -> Result<Orphan, Error
         }
         Ok(())
     })?;
+
     if orphan.cid.is_none() {
         return Err(Error::RowWithoutCid);
     }

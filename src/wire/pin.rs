@@ -20,23 +20,23 @@ pub fn encode(pin: &Pin) -> Vec<u8> {
 /// Appends a pin to a msgpack writer.
 pub fn write(out: &mut Writer, pin: &Pin) {
     let options = &pin.options;
+    let mode = match options.mode {
+        PinMode::Recursive => 0,
+        PinMode::Direct => 1,
+    };
+
     let mut record = out.record();
     record.int("rn", options.replication_factor_min);
     record.int("rx", options.replication_factor_max);
     record.text("n", &options.name);
-    record.int(
-        "o",
-        match options.mode {
-            PinMode::Recursive => 0,
-            PinMode::Direct => 1,
-        },
-    );
+    record.int("o", mode);
     record.uint("s", options.shard_size);
     record.peers("ua", options.user_allocations.as_deref());
     record.time("e", options.expire_at);
     record.texts("m", options.metadata.as_ref());
     record.cid("pu", options.pin_update.as_ref());
     record.addrs("g", options.origins.as_deref());
+
     record.cid("c", Some(&pin.cid));
     record.uint("t", type_bit(pin.pin_type));
     record.peers("a", pin.allocations.as_deref());
@@ -60,6 +60,7 @@ pub fn read(reader: &mut Reader<'_>) -> Result<Pin, Error> {
     let mut max_depth = 0;
     let mut reference = None;
     let mut timestamp = Default::default();
+
     reader.record(&KEYS, |r, index| {
         match KEYS[index] {
             "rn" => options.replication_factor_min = r.int()?,
@@ -88,6 +89,7 @@ pub fn read(reader: &mut Reader<'_>) -> Result<Pin, Error> {
         }
         Ok(())
     })?;
+
     let cid = cid.ok_or(Error::PinWithoutCid)?;
     Ok(Pin {
         options,

@@ -68,6 +68,7 @@ pub fn claim_versions(value: &[u8]) -> Result<Vec<ClaimVersion>, Error> {
         let (15, Value::Bytes(entry)) = field else {
             continue;
         };
+
         let mut entry = Fields::new(entry);
         let mut found = ClaimVersion {
             key: String::new(),
@@ -80,6 +81,7 @@ pub fn claim_versions(value: &[u8]) -> Result<Vec<ClaimVersion>, Error> {
                 _ => {}
             }
         }
+
         versions.push(found);
     }
     Ok(versions)
@@ -115,6 +117,7 @@ fn encode_options(options: &PinOptions) -> Vec<u8> {
     for origin in options.origins.iter().flatten() {
         put_bytes(&mut out, 9, origin.as_ref());
     }
+
     for (key, value) in options.metadata.iter().flatten() {
         let mut entry = Vec::with_capacity(4 + key.len() + value.len());
         put_bytes_if_any(&mut entry, 1, key.as_bytes());
@@ -153,6 +156,7 @@ pub fn decode(value: &[u8]) -> Result<Pin, Error> {
             cid = parse_cid(bytes);
         }
     }
+
     let cid = cid.ok_or_else(|| malformed("the pin has no CID that can be read".into()))?;
     decode_as(cid, value)
 }
@@ -173,25 +177,26 @@ pub fn decode_as(cid: Cid, value: &[u8]) -> Result<Pin, Error> {
     };
     let mut allocations = Vec::new();
     let mut sorted_metadata = BTreeMap::new();
+
     let mut fields = Fields::new(value);
     while let Some(field) = fields.next()? {
         match field {
             (2, Value::Varint(number)) => pin.pin_type = parse_type(number),
             (3, Value::Bytes(bytes)) => {
-                let peer = PeerId::from_bytes(bytes);
-                allocations.push(
-                    peer.map_err(|e| malformed(format!("allocation {}: {e}", hex::encode(bytes))))?,
-                );
+                let peer = PeerId::from_bytes(bytes)
+                    .map_err(|e| malformed(format!("allocation {}: {e}", hex::encode(bytes))))?;
+                allocations.push(peer);
             }
             (4, Value::Varint(number)) => pin.max_depth = sint32(number),
             (5, Value::Bytes(bytes)) => pin.reference = parse_cid(bytes),
             (6, Value::Bytes(bytes)) => {
-                decode_options(&mut pin.options, &mut sorted_metadata, bytes)?
+                decode_options(&mut pin.options, &mut sorted_metadata, bytes)?;
             }
             (7, Value::Varint(number)) => pin.timestamp = parse_time(number),
             _ => {}
         }
     }
+
     if !sorted_metadata.is_empty() {
         pin.options
             .metadata

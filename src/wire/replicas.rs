@@ -154,7 +154,9 @@ pub(crate) fn read_replica(reader: &mut Reader<'_>) -> Result<Replica, Error> {
 
 pub(crate) fn write_cids(out: &mut Writer, cids: &[Cid]) {
     out.list(cids.len());
-    cids.iter().for_each(|cid| out.cid(cid));
+    for cid in cids {
+        out.cid(cid);
+    }
 }
 
 /// Reads a list of CIDs, and keeps the first `max`.
@@ -244,6 +246,7 @@ pub fn decode(data: &[u8], n_asked: usize) -> Result<Vec<Evidence>, Error> {
         }
         Ok(())
     })?;
+
     if replicas.len() != n_asked {
         return Err(reader.invalid(format!("the reply does not have {n_asked} replicas")));
     }

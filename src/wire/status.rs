@@ -24,6 +24,7 @@ pub fn write(out: &mut Writer, info: &PinInfo) {
     record.addrs("g", info.origins.as_deref());
     record.time("t", info.created);
     record.texts("md", info.metadata.as_ref());
+
     record.text("pn", &short.peername);
     record.peer("i", short.ipfs_peer_id.as_ref());
     record.addrs(
@@ -35,6 +36,7 @@ pub fn write(out: &mut Writer, info: &PinInfo) {
     record.text("e", &short.error);
     record.int("a", i64::try_from(short.attempt_count).unwrap_or(i64::MAX));
     record.bool("y", short.priority_pin);
+
     if let Some(retained) = &short.retained {
         record.uint("rn", retained.needed);
         record.uint("rc", retained.confirmed);
@@ -65,6 +67,7 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
         priority_pin: false,
         retained: None,
     };
+
     Reader::new(data).record(&KEYS, |r, index| {
         match KEYS[index] {
             "c" => cid = r.cid()?,
@@ -88,23 +91,18 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
         }
         Ok(())
     })?;
+
     short.retained = (retained.needed > 0).then(|| Box::new(retained));
-    let Row {
-        name,
-        allocations,
-        origins,
-        created,
-        metadata,
-    } = info;
     let cid = cid.ok_or(Error::RowWithoutCid)?;
+
     Ok(PinInfo {
         cid,
-        name,
+        name: info.name,
         peer: from,
-        allocations,
-        origins,
-        created,
-        metadata,
+        allocations: info.allocations,
+        origins: info.origins,
+        created: info.created,
+        metadata: info.metadata,
         short,
     })
 }

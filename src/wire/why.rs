@@ -34,20 +34,28 @@ pub fn encode(known: &Known) -> Vec<u8> {
 
 /// Like [`encode`], with the number of bytes that the IPFS daemon has fetched so far.
 pub fn encode_with_bytes(known: &Known, n_bytes: Option<u64>) -> Vec<u8> {
+    let held = match known.held {
+        None => 0,
+        Some(true) => 1,
+        Some(false) => -1,
+    };
+    // Send the block count plus one, because a field with the value 0 is omitted and then means
+    // "unknown".
+    let blocks = match known.blocks {
+        None => 0,
+        Some(n_blocks) => i64::try_from(n_blocks)
+            .unwrap_or(i64::MAX)
+            .saturating_add(1),
+    };
+
     Writer::one(|out| {
         let mut record = out.record();
         record.uint("y", n_bytes.unwrap_or(0));
         record.bytes("s", &status::encode(&known.row));
         record.time("n", known.next_try.unwrap_or(Time::ZERO));
-        record.int("h", known.held.map_or(0, |held| if held { 1 } else { -1 }));
-        // Send the block count plus one, because a field with the value 0 is omitted and then means
-        // "unknown".
-        record.int(
-            "b",
-            known.blocks.map_or(0, |n| {
-                i64::try_from(n).unwrap_or(i64::MAX).saturating_add(1)
-            }),
-        );
+        record.int("h", held);
+        record.int("b", blocks);
+
         if let Some(Choice {
             at,
             preferred,
@@ -57,10 +65,13 @@ pub fn encode_with_bytes(known: &Known, n_bytes: Option<u64>) -> Vec<u8> {
         {
             record.time("t", *at);
             record.peers("r", Some(&**preferred).filter(|peers| !peers.is_empty()));
+
             let shown = &metrics[..metrics.len().min(MAX_METRICS)];
             let list = record.field("m");
             list.list(shown.len());
-            shown.iter().for_each(|one| metric::write(list, one));
+            for metric in shown {
+                metric::write(list, metric);
+            }
         }
         record.end();
     })
@@ -75,6 +86,7 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<Known, Error> {
     let mut at = Time::ZERO;
     let mut preferred = Vec::new();
     let mut metrics = Vec::new();
+
     Reader::new(data).record(&KEYS, |r, index| {
         match KEYS[index] {
             "s" => row = r.bytes()?,
@@ -87,6 +99,7 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<Known, Error> {
         }
         Ok(())
     })?;
+
     metrics.truncate(MAX_METRICS);
     Ok(Known {
         row: status::decode(&row, from)?,

@@ -56,10 +56,9 @@ impl Scanner {
             Some([STR32 | BIN32, a, b, c, d, ..]) => u32::from_be_bytes([*a, *b, *c, *d]),
             _ => 0,
         };
-        data.len().max(
-            self.at
-                .saturating_add(usize::try_from(announced).unwrap_or(usize::MAX)),
-        )
+        let announced = usize::try_from(announced).unwrap_or(usize::MAX);
+
+        data.len().max(self.at.saturating_add(announced))
     }
 }
 

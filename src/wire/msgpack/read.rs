@@ -139,10 +139,9 @@ impl<'a> Reader<'a> {
                 let mut bytes = Vec::with_capacity(len.min(self.left()));
                 for _ in 0..len {
                     let value = self.uint()?;
-                    bytes.push(
-                        u8::try_from(value)
-                            .map_err(|_| self.invalid(format!("{value} is no byte")))?,
-                    );
+                    let byte = u8::try_from(value)
+                        .map_err(|_| self.invalid(format!("{value} is no byte")))?;
+                    bytes.push(byte);
                 }
                 Ok(Some(Cow::Owned(bytes)))
             }
@@ -174,6 +173,7 @@ impl<'a> Reader<'a> {
             Head::Raw(bytes) | Head::Ext(-1, bytes) => bytes,
             other => return Err(mismatch(start, other, "a time")),
         };
+
         let (secs, nanos) = match *bytes {
             [a, b, c, d] => (i64::from(u32::from_be_bytes([a, b, c, d])), 0),
             [a, b, c, d, e, f, g, h] => {
@@ -186,6 +186,7 @@ impl<'a> Reader<'a> {
             ),
             _ => return Err(self.invalid(format!("a time of {} bytes", bytes.len()))),
         };
+
         // As in Go, excess nanoseconds are carried into the seconds.
         Ok(Time::from_unix(
             secs.saturating_add(i64::from(nanos / 1_000_000_000)),
@@ -208,6 +209,7 @@ impl<'a> Reader<'a> {
         let Some(bytes) = self.raw()? else {
             return Ok(None);
         };
+
         let mut rest = &*bytes;
         match Cid::read_bytes(&mut rest) {
             Ok(cid) if rest.is_empty() => Ok(Some(cid)),
@@ -228,6 +230,7 @@ impl<'a> Reader<'a> {
         if bytes.is_empty() {
             return Err(self.invalid("an empty multiaddress".into()));
         }
+
         Multiaddr::try_from(bytes.to_vec())
             .map(Some)
             .map_err(|e| self.invalid(format!("multiaddress {}: {e}", hex(&bytes))))
@@ -244,6 +247,7 @@ impl<'a> Reader<'a> {
             Head::List(len) => len,
             other => return Err(mismatch(start, other, "a list")),
         };
+
         // The declared length is untrusted, so it is capped by the remaining bytes before
         // allocating.
         let mut items = Vec::with_capacity(len.min(self.left()).min(1024));
@@ -280,6 +284,7 @@ impl<'a> Reader<'a> {
             Head::Map(len) => len,
             other => return Err(mismatch(start, other, "a map")),
         };
+
         let mut map = BTreeMap::new();
         for _ in 0..len {
             let key = self.text()?;
@@ -307,19 +312,15 @@ impl<'a> Reader<'a> {
             Head::List(len) => {
                 for index in 0..len {
                     if index < keys.len() {
-                        field(self, index)?
+                        field(self, index)?;
                     } else {
-                        self.skip()?
+                        self.skip()?;
                     }
                 }
             }
             Head::Map(len) => {
                 for _ in 0..len {
-                    let key_at = self.at;
-                    let key = match self.head()? {
-                        Head::Raw(key) => key,
-                        other => return Err(mismatch(key_at, other, "a key")),
-                    };
+                    let key = self.key()?;
                     match keys.iter().position(|known| known.as_bytes() == key) {
                         Some(index) => field(self, index)?,
                         None => self.skip()?,
@@ -329,6 +330,15 @@ impl<'a> Reader<'a> {
             other => return Err(mismatch(start, other, "a record")),
         }
         Ok(())
+    }
+
+    /// Reads the name of a struct's field.
+    fn key(&mut self) -> Result<&'a [u8], Error> {
+        let start = self.at;
+        match self.head()? {
+            Head::Raw(key) => Ok(key),
+            other => Err(mismatch(start, other, "a key")),
+        }
     }
 
     /// Skips one value, including all nested values, without recursion.
@@ -363,13 +373,13 @@ impl<'a> Reader<'a> {
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8], Error> {
-        let cut = Error::Cut {
-            at: self.data.len(),
+        let end = self.at.checked_add(len);
+        let Some(bytes) = end.and_then(|end| self.data.get(self.at..end)) else {
+            return Err(Error::Cut {
+                at: self.data.len(),
+            });
         };
-        let bytes = self
-            .data
-            .get(self.at..self.at.checked_add(len).ok_or_else(|| cut.clone())?)
-            .ok_or(cut)?;
+
         self.at += len;
         Ok(bytes)
     }

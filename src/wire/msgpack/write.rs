@@ -82,14 +82,15 @@ impl Writer {
         if value.is_zero() {
             return self.nil();
         }
+
         let secs = value.unix();
         let nanos = value.subsec_nanos();
         match u64::try_from(secs) {
             Ok(secs) if nanos == 0 && u32::try_from(secs).is_ok() => {
-                self.raw(&(secs as u32).to_be_bytes())
+                self.raw(&(secs as u32).to_be_bytes());
             }
             Ok(secs) if secs >> 34 == 0 => {
-                self.raw(&((u64::from(nanos) << 34) | secs).to_be_bytes())
+                self.raw(&((u64::from(nanos) << 34) | secs).to_be_bytes());
             }
             _ => {
                 let mut bytes = [0; 12];
