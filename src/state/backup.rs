@@ -40,12 +40,14 @@ impl<R: Read> BackupReader<R> {
         let Input::Backup(verifier) = &mut self.input else {
             return Ok(());
         };
+
         let line = self.ready.get_mut();
         let n_read = self
             .reader
             .by_ref()
             .take(MAX_LINE_BYTES)
             .read_until(b'\n', line)?;
+
         if let Some(text) = line.strip_suffix(b"\n") {
             if !verifier.check(text).map_err(io::Error::other)? {
                 *line = b"\n".to_vec();
@@ -57,14 +59,34 @@ impl<R: Read> BackupReader<R> {
                 "a line of the backup has more than {MAX_LINE_BYTES} bytes"
             )));
         }
+
         let summary = verifier.finish().map_err(io::Error::other)?;
         if !line.is_empty() {
             verifier.check(line).map_err(io::Error::other)?;
         }
         if !summary.warning.is_empty() {
-            tracing::warn!(target: "service", "the backup was saved with a warning: {}", summary.warning);
+            tracing::warn!(
+            target: "service",
+            "the backup was saved with a warning: {}",
+            summary.warning
+            );
         }
+
         self.input = Input::Ended;
+        Ok(())
+    }
+
+    /// Reads the first bytes into the output buffer, and learns from them what the input is.
+    fn detect_input(&mut self) -> io::Result<()> {
+        let mut start = self.reader.by_ref().take(MAGIC.len() as u64);
+        start.read_to_end(self.ready.get_mut())?;
+
+        let is_backup = self.ready.get_ref() == MAGIC;
+        self.input = if is_backup {
+            Input::Backup(Box::default())
+        } else {
+            Input::Export
+        };
         Ok(())
     }
 }
@@ -74,24 +96,15 @@ impl<R: Read> Read for BackupReader<R> {
         if self.ready.position() == self.ready.get_ref().len() as u64 {
             self.ready.set_position(0);
             self.ready.get_mut().clear();
+
             match self.input {
-                Input::Unknown => {
-                    self.reader
-                        .by_ref()
-                        .take(MAGIC.len() as u64)
-                        .read_to_end(self.ready.get_mut())?;
-                    let is_backup = self.ready.get_ref() == MAGIC;
-                    self.input = if is_backup {
-                        Input::Backup(Box::default())
-                    } else {
-                        Input::Export
-                    };
-                }
+                Input::Unknown => self.detect_input()?,
                 Input::Export => return self.reader.read(out),
                 Input::Backup(_) | Input::Ended => {}
             }
             self.read_line()?;
         }
+
         self.ready.read(out)
     }
 }

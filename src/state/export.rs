@@ -18,19 +18,24 @@ const PAGES_AHEAD: usize = 2;
 pub fn export(pinset: &Pinset, out: impl Write) -> Result<u64, Error> {
     let failed = |cause: std::io::Error| Error::Export(cause.to_string());
     let (pages, read) = mpsc::sync_channel(PAGES_AHEAD);
+
     std::thread::scope(|scope| {
         let reader = std::thread::Builder::new().name("export".to_owned());
         let reader = reader
             .spawn_scoped(scope, move || read_pages(pinset, &pages))
             .map_err(failed)?;
+
         // The pins end when the reader thread does. After an error, the reader finds the channel
         // closed and exits.
         let pins = read.into_iter().flat_map(|page: Result<Vec<Pin>, Error>| {
-            let (pins, failure) =
-                page.map_or_else(|cause| (Vec::new(), Some(cause)), |pins| (pins, None));
+            let (pins, failure) = match page {
+                Ok(pins) => (pins, None),
+                Err(cause) => (Vec::new(), Some(cause)),
+            };
             pins.into_iter().map(Ok).chain(failure.map(Err))
         });
         let n_pins = export_pins(pins, out)?;
+
         reader
             .join()
             .map_err(|_| Error::Aborted("reading the pins panicked".to_owned()))?;
@@ -46,6 +51,7 @@ pub fn export_pins(
     let failed = |cause: std::io::Error| Error::Export(cause.to_string());
     let mut n_pins = 0;
     let mut text = Vec::new();
+
     for pin in pins {
         pin?.write_json(&mut text);
         text.push(b'\n');
@@ -55,6 +61,7 @@ pub fn export_pins(
             text.clear();
         }
     }
+
     out.write_all(&text)
         .and_then(|()| out.flush())
         .map_err(failed)?;
@@ -65,11 +72,11 @@ pub fn export_pins(
 fn read_pages(pinset: &Pinset, pages: &mpsc::SyncSender<Result<Vec<Pin>, Error>>) {
     let mut cursor = None;
     loop {
-        let page = pinset.page(cursor, PAGE_PINS);
-        let (page, next) = match page {
+        let (page, next) = match pinset.page(cursor, PAGE_PINS) {
             Ok((pins, next)) => (Ok(pins), next),
             Err(cause) => (Err(cause), None),
         };
+
         if pages.send(page).is_err() || next.is_none() {
             return;
         }

@@ -46,16 +46,19 @@ pub fn update(
     if now == before {
         return Ok(());
     }
+
     for row in rows(cid, &before.into_info()) {
         t.delete(Table::Meta, &row)?;
     }
     if now == FileRecord::default() {
         return t.delete(Table::Meta, &record_key(cid)).map(drop);
     }
+
     t.put(Table::Meta, &record_key(cid), &now.encode())?;
-    rows(cid, &now.into_info())
-        .iter()
-        .try_for_each(|row| t.put(Table::Meta, row, b""))
+    for row in rows(cid, &now.into_info()) {
+        t.put(Table::Meta, &row, b"")?;
+    }
+    Ok(())
 }
 
 /// Returns whether a CID is pinned or can be restored.
@@ -95,6 +98,7 @@ pub fn unneeded(
             }
         },
     )?;
+
     let mut found = Vec::new();
     for cid in &cids {
         if !is_needed(view, key::of_cid(cid).as_bytes())?
@@ -103,7 +107,13 @@ pub fn unneeded(
             found.push(*cid);
         }
     }
-    Ok((found, cids.last().copied().filter(|_| cids.len() == limit)))
+
+    let next = if cids.len() == limit {
+        cids.last().copied()
+    } else {
+        None
+    };
+    Ok((found, next))
 }
 
 fn rows(cid: &Cid, file: &FileInfo) -> Vec<Vec<u8>> {
@@ -111,6 +121,7 @@ fn rows(cid: &Cid, file: &FileInfo) -> Vec<Vec<u8>> {
     let kind = file
         .kind
         .map(|kind| [FILE_KIND_PREFIX, kind.as_str().as_bytes(), &[0]].concat());
+
     let cid = cid.to_bytes();
     names
         .chain(file.size.map(size_prefix))

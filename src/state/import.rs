@@ -86,9 +86,11 @@ impl<R: Read> Import<R> {
                     return Err(self.syntax_error("expected nothing behind the list of pins"));
                 }
             };
+
             self.state = state;
             self.start += 1;
         }
+
         match self.state {
             ParseState::Start | ParseState::Documents | ParseState::End => Ok(None),
             ParseState::List { .. } | ParseState::Item => {
@@ -105,6 +107,7 @@ impl<R: Read> Import<R> {
                 self.start += at;
                 return Ok(Some(self.buffer[self.start]));
             }
+
             self.start = self.buffer.len();
             if self.is_at_end {
                 return Ok(None);
@@ -119,6 +122,7 @@ impl<R: Read> Import<R> {
             let rest = &self.buffer[self.start..];
             let mut documents =
                 serde_json::Deserializer::from_slice(rest).into_iter::<ImportedPin>();
+
             match documents.next() {
                 Some(Ok(pin)) => {
                     // Only a long JSON document can produce a pin above the size limit, so skip the
@@ -127,6 +131,7 @@ impl<R: Read> Import<R> {
                         pin_pb::check_size(&pin.0)
                             .map_err(|cause| self.failed(format!("{}: {cause}", pin.0.cid)))?;
                     }
+
                     self.start += documents.byte_offset();
                     self.n_pins += 1;
                     self.state = next;
@@ -148,6 +153,7 @@ impl<R: Read> Import<R> {
         self.lines += line_ends(&self.buffer[..self.start]);
         self.buffer.drain(..self.start);
         self.start = 0;
+
         let wanted = CHUNK_BYTES.max(self.buffer.len()) as u64;
         let n_read = self
             .reader
@@ -166,22 +172,26 @@ impl<R: Read> Import<R> {
         let reason = text
             .rsplit_once(" at line ")
             .map_or(text.as_str(), |(reason, _)| reason);
+
         if reason == "invalid unicode code point" {
             return self.at_line(
                 "a text is not UTF-8; save the file as UTF-8",
                 cause.line().saturating_sub(1),
             );
         }
-        let is_shape = [
+
+        let shape_errors = [
             "invalid type",
             "invalid value",
             "invalid length",
             "missing field",
             "duplicate field",
         ];
-        if !cause.is_data() || is_shape.iter().any(|start| reason.starts_with(start)) {
+        let is_shape_error = shape_errors.iter().any(|start| reason.starts_with(start));
+        if !cause.is_data() || is_shape_error {
             return self.at_line(reason, cause.line().saturating_sub(1));
         }
+
         reason.to_owned()
     }
 
@@ -214,6 +224,7 @@ impl<R: Read> Iterator for Import<R> {
         if self.is_done {
             return None;
         }
+
         let pin = self.pin();
         self.is_done = !matches!(pin, Ok(Some(_)));
         pin.transpose()

@@ -101,10 +101,13 @@ impl Pinset {
 
     /// Returns whether the CID is pinned, or is in the log of removed pins.
     pub fn is_known(&self, cid: &Cid) -> Result<bool, Error> {
-        Ok(self.contains(cid)?
-            || read(&*self.source, |view| {
-                Ok::<_, Error>(crate::removed::get(view, cid)?.is_some())
-            })?)
+        if self.contains(cid)? {
+            return Ok(true);
+        }
+
+        read(&*self.source, |view| {
+            Ok(crate::removed::get(view, cid)?.is_some())
+        })
     }
 
     fn read<R>(&self, cid: &Cid, make: impl FnOnce(Pin, &[u8]) -> R) -> Result<Option<R>, Error> {
@@ -112,12 +115,14 @@ impl Pinset {
             let Some(value) = view.get(Table::Values, key::of_cid(cid).as_bytes())? else {
                 return Ok(None);
             };
-            let pin = pin_pb::decode_as(*cid, value);
-            pin.map(|pin| Some(make(pin, value)))
-                .map_err(|cause| Error::Pin {
+
+            match pin_pb::decode_as(*cid, value) {
+                Ok(pin) => Ok(Some(make(pin, value))),
+                Err(cause) => Err(Error::Pin {
                     cid: Box::new(*cid),
                     cause,
-                })
+                }),
+            }
         })
     }
 
@@ -148,12 +153,15 @@ impl Pinset {
         let mut pins = Vec::with_capacity(limit.min(PAGE_PINS));
         let mut last = None;
         let mut n_excess_bytes = 0;
+
         read(&*self.source, |view| {
             let after = after.as_ref().map(|cursor| cursor.0.as_slice());
             view.scan(Table::Values, b"", after, &mut |key, value| {
-                pins.extend(
-                    read_pin(key, value).inspect(|pin| n_excess_bytes += pin.excess_bytes()),
-                );
+                if let Some(pin) = read_pin(key, value) {
+                    n_excess_bytes += pin.excess_bytes();
+                    pins.push(pin);
+                }
+
                 if pins.len() < limit && n_excess_bytes < PAGE_EXCESS_BYTES {
                     return ControlFlow::Continue(());
                 }
@@ -162,6 +170,7 @@ impl Pinset {
             })?;
             Ok::<_, Error>(())
         })?;
+
         Ok((pins, last))
     }
 
@@ -175,6 +184,7 @@ impl Pinset {
         let mut rows = Sorter::new(scratch);
         let mut n_unreadable = 0;
         let mut outcome = Ok(());
+
         read(&*self.source, |view| {
             view.scan(Table::Values, b"", None, &mut |key, value| {
                 if is_cancelled() {
@@ -184,6 +194,7 @@ impl Pinset {
                 } else {
                     n_unreadable += 1;
                 }
+
                 if outcome.is_ok() {
                     ControlFlow::Continue(())
                 } else {
@@ -191,6 +202,7 @@ impl Pinset {
                 }
             })
         })?;
+
         outcome?;
         Ok(Snapshot {
             rows: rows.finish()?,
@@ -208,27 +220,16 @@ impl Pinset {
     pub fn find_files(&self, mut query: FileQuery) -> Result<Option<Page<Pin>>, Error> {
         let limit = query.pins.limit.unwrap_or(MAX_PAGE_PINS);
         let mut items = Vec::new();
+
         for n_scans in 1..=MAX_SCANS {
             query.pins.limit = Some(limit - items.len());
-            let found = read(&*self.source, |view| {
-                let query = index::Criteria {
-                    view,
-                    query: &query,
-                };
-                // If the first scan did not fill the page, matches are probably rare enough to sort
-                // in memory.
-                let rare = if n_scans == 2 {
-                    index::by_name_substring(view, &query)?
-                } else {
-                    None
-                };
-                if rare.is_some() {
-                    Ok(rare)
-                } else {
-                    index::find(view, &query)
-                }
-            });
-            let Some(page) = found? else { return Ok(None) };
+            // If the first scan did not fill the page, matches are probably rare enough to sort in
+            // memory.
+            let expects_few = n_scans == 2;
+            let Some(page) = self.scan_once(&query, expects_few)? else {
+                return Ok(None);
+            };
+
             items.extend(page.items);
             let n_excess_bytes: usize = items.iter().map(Pin::excess_bytes).sum();
             let has_space = items.len() < limit && n_excess_bytes < MAX_PAGE_EXCESS_BYTES;
@@ -238,6 +239,19 @@ impl Pinset {
             }
         }
         Ok(None)
+    }
+
+    /// Runs one bounded scan for a query. With `expects_few`, it first tries to sort all matches of
+    /// a name substring in memory.
+    fn scan_once(&self, query: &FileQuery, expects_few: bool) -> Result<Option<Page<Pin>>, Error> {
+        read(&*self.source, |view| {
+            let criteria = index::Criteria { view, query };
+            if expects_few && let Some(page) = index::by_name_substring(view, &criteria)? {
+                return Ok(Some(page));
+            }
+
+            index::find(view, &criteria)
+        })
     }
 
     /// Returns all pins with a metadata key that starts with `prefix`, from one snapshot. Returns
@@ -272,6 +286,7 @@ impl Pinset {
         } else {
             self.pages_of(query)
         };
+
         let pages = pages.flat_map(|page| match page {
             Ok(pins) => stream::iter(pins).map(Ok).left_stream(),
             Err(cause) => stream::iter([Err(cause)]).right_stream(),
@@ -308,6 +323,7 @@ impl Pinset {
             limit: Some(PAGE_PINS),
             ..query
         };
+
         let pages = stream::try_unfold(Some(first), move |query| {
             let pinset = pinset.clone();
             async move {
@@ -318,6 +334,7 @@ impl Pinset {
                 let Some(page) = found.map_err(|cause| Error::Aborted(cause.to_string()))?? else {
                     return Ok(Some((pinset.scan_for(query), None)));
                 };
+
                 let next = page.next.map(|cursor| PinQuery { cursor, ..query });
                 Ok::<_, Error>(Some((stream::iter([Ok(page.items)]).boxed(), next)))
             }
@@ -345,9 +362,14 @@ type PageRead = Result<(Vec<Pin>, Option<Cursor>), Error>;
 /// Decodes a row of the pinset. Logs the error and returns `None` if the row is invalid.
 pub(super) fn read_pin(key: &[u8], value: &[u8]) -> Option<Pin> {
     let Some(cid) = key::to_cid(key) else {
-        warn!(target: "dsstate", "bad key (ignoring). key: {} error: not the base32 of a CID", key.escape_ascii());
+        warn!(
+            target: "dsstate",
+            "bad key (ignoring). key: {} error: not the base32 of a CID",
+            key.escape_ascii()
+        );
         return None;
     };
+
     match pin_pb::decode_as(cid, value) {
         Ok(pin) => Some(pin),
         Err(cause) => {

@@ -55,63 +55,87 @@ pub(super) fn on_change(
     if now.is_some_and(|now| !pin_pb::may_have_marks(now) && !pin_pb::may_have_marks(before)) {
         return Ok(());
     }
-    let claims = |value: &[u8]| {
-        pin_pb::decode_as(Cid::default(), value)
-            .map(|pin| pin.claims())
-            .unwrap_or_default()
-    };
-    let had = claims(before);
-    let left = now.map(claims).unwrap_or_default();
+
+    let had = claims_of(before);
+    let left = now.map(claims_of).unwrap_or_default();
     let mut lost = had.clone();
-    lost.retain(|claim: &Claim| {
-        !claim.party.is_internal() && left.iter().all(|other| other.party != claim.party)
-    });
-    // An unpin by the users ends the claims of all clients. So if one stays, the others were given
-    // up or have expired.
-    let stays = |claim: &Claim| {
-        claim.party.is_client() && left.iter().any(|other| other.party == claim.party)
-    };
-    let is_given_up = |claim: &Claim| {
-        claim.party.is_restricted()
-            && had
-                .iter()
-                .all(|other| !other.supersedes.contains(&claim.party))
-    };
-    if !lost.is_empty() && had.iter().any(stays) && lost.iter().all(is_given_up) {
+    lost.retain(|claim| !claim.party.is_internal() && !has_party_of(&left, claim));
+    if lost.is_empty() {
+        return Ok(());
+    }
+
+    if were_given_up(&lost, &had, &left) {
         return forget_claims(t, key, &lost);
     }
+
     let row = [REMOVED_PIN_PREFIX, key].concat();
-    // An activation or a rollback replaces the claim of a version, which loses nothing.
-    let version = |claim: &Claim| VersionClaim::of(&claim.party, &key::to_cid(key)?);
-    let is_left = |lost: &VersionClaim| {
-        left.iter()
-            .filter_map(version)
-            .any(|other| other.is_same_version(lost))
-    };
-    if lost
+    let is_restorable = lost
         .iter()
-        .any(|claim| claim.party.is_client() || version(claim).is_some_and(|lost| !is_left(&lost)))
-        || !lost.is_empty() && now.is_none() && !t.has(Table::Meta, &row)?
-    {
-        let merged = match with_earlier_claims(t, key, before, &lost)? {
-            Merged::Replaces => None,
-            Merged::Adds(pin) => Some(pin),
-            Merged::KeepsEarlier => return Ok(()),
-        };
-        forget_key(t, key)?;
-        let time = Time::now().unix_nanos().to_be_bytes();
-        t.put(
-            Table::Meta,
-            &row,
-            &[&time, merged.as_deref().unwrap_or(before)].concat(),
-        )?;
-        t.put(
-            Table::Meta,
-            &[REMOVED_TIME_PREFIX, &time, key].concat(),
-            b"",
-        )?;
+        .any(|claim| claim.party.is_client() || is_lost_version(key, claim, &left));
+    let needs_record = is_restorable || now.is_none() && !t.has(Table::Meta, &row)?;
+    if !needs_record {
+        return Ok(());
     }
-    Ok(())
+
+    let merged = match with_earlier_claims(t, key, before, &lost)? {
+        Merged::Replaces => None,
+        Merged::Adds(pin) => Some(pin),
+        Merged::KeepsEarlier => return Ok(()),
+    };
+    let pin = merged.as_deref().unwrap_or(before);
+
+    forget_key(t, key)?;
+    let time = Time::now().unix_nanos().to_be_bytes();
+    t.put(Table::Meta, &row, &[&time, pin].concat())?;
+    t.put(
+        Table::Meta,
+        &[REMOVED_TIME_PREFIX, &time, key].concat(),
+        b"",
+    )
+}
+
+/// Returns the claims of an encoded pin, or none if it cannot be decoded.
+fn claims_of(value: &[u8]) -> Vec<Claim> {
+    pin_pb::decode_as(Cid::default(), value)
+        .map(|pin| pin.claims())
+        .unwrap_or_default()
+}
+
+fn has_party_of(claims: &[Claim], claim: &Claim) -> bool {
+    claims.iter().any(|other| other.party == claim.party)
+}
+
+/// Returns whether the parties of the `lost` claims have ended them, or have let them expire. The
+/// pin `had` some claims, of which some are `left`.
+fn were_given_up(lost: &[Claim], had: &[Claim], left: &[Claim]) -> bool {
+    // An unpin by the users ends the claims of all clients. So if one stays, the others were given
+    // up or have expired.
+    let client_stays = had
+        .iter()
+        .any(|claim| claim.party.is_client() && has_party_of(left, claim));
+    let is_superseded = |claim: &Claim| {
+        had.iter()
+            .any(|other| other.supersedes.contains(&claim.party))
+    };
+
+    client_stays
+        && lost
+            .iter()
+            .all(|claim| claim.party.is_restricted() && !is_superseded(claim))
+}
+
+/// Returns whether a claim is for a version of a published name that no claim in `left` keeps. An
+/// activation or a rollback replaces the claim of a version, which loses nothing.
+fn is_lost_version(key: &[u8], claim: &Claim, left: &[Claim]) -> bool {
+    let version_of = |claim: &Claim| VersionClaim::of(&claim.party, &key::to_cid(key)?);
+    let Some(lost) = version_of(claim) else {
+        return false;
+    };
+
+    !left
+        .iter()
+        .filter_map(version_of)
+        .any(|other| other.is_same_version(&lost))
 }
 
 /// Removes the parties of the `ended` claims from the record of a CID that is still pinned. The
@@ -128,11 +152,13 @@ fn forget_claims(t: &mut dyn KvWrite, key: &[u8], ended: &[Claim]) -> Result<(),
     else {
         return Ok(());
     };
+
     let mut claims = pin.claims();
-    claims.retain(|claim| ended.iter().all(|other| other.party != claim.party));
+    claims.retain(|claim| !has_party_of(ended, claim));
     if claims.is_empty() {
         return forget_key(t, key);
     }
+
     pin.set_claims(claims);
     let time = removed_at.unix_nanos().to_be_bytes();
     let encoded = pin_pb::encode(&pin);
@@ -160,23 +186,27 @@ fn with_earlier_claims(
     before: &[u8],
     lost: &[Claim],
 ) -> Result<Merged, Error> {
-    let cid = key::to_cid(key).filter(|_| lost.iter().all(|claim| claim.party.is_restricted()));
-    let Some(RemovedPin { mut pin, .. }) = cid.map(|cid| get(t, &cid)).transpose()?.flatten()
-    else {
+    let are_restricted = lost.iter().all(|claim| claim.party.is_restricted());
+    let earlier = match key::to_cid(key) {
+        Some(cid) if are_restricted => get(t, &cid)?,
+        _ => None,
+    };
+    let Some(RemovedPin { mut pin, .. }) = earlier else {
         return Ok(Merged::Replaces);
     };
+
     let mut claims = pin.claims();
-    claims.retain(|claim| {
-        !claim.party.is_internal() && lost.iter().all(|other| other.party != claim.party)
-    });
+    claims.retain(|claim| !claim.party.is_internal() && !has_party_of(lost, claim));
     if claims.is_empty() {
         return Ok(Merged::Replaces);
     }
+
     let now = Time::now();
     // An expired claim would come back without its expiry whenever another party restores the pin.
     if lost.iter().all(|claim| claim.is_expired_at(now)) {
         return Ok(Merged::KeepsEarlier);
     }
+
     if let Ok(removed) = pin_pb::decode_as(pin.cid, before)
         && pin.max_depth == 0
         && pin.reference.is_none()
@@ -194,6 +224,7 @@ pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<Option<RemovedPin>, Error> {
         &[REMOVED_PIN_PREFIX, key::of_cid(cid).as_bytes()].concat(),
     )?;
     let Some(row) = row else { return Ok(None) };
+
     let pin =
         pin_pb::decode_as(*cid, row.get(TIME_BYTES..).unwrap_or_default()).map_err(|cause| {
             Error::Damaged {
@@ -201,6 +232,7 @@ pub fn get(view: &dyn KvRead, cid: &Cid) -> Result<Option<RemovedPin>, Error> {
                 message: format!("the removed pin {cid}: {cause}"),
             }
         })?;
+
     let mut record = RemovedPin::new(pin, time_of(row));
     record.file = Some(crate::files::get(view, cid)?.into_info());
     Ok(Some(record))
@@ -241,10 +273,10 @@ fn delete(t: &mut dyn KvWrite, position: &Position) -> Result<(), Error> {
 
 fn forget_key(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
     let row = t.get(Table::Meta, &[REMOVED_PIN_PREFIX, key].concat())?;
-    let position = row.and_then(|row| {
-        Some(Position(
-            [REMOVED_TIME_PREFIX, row.get(..TIME_BYTES)?, key].concat(),
-        ))
-    });
-    position.map_or(Ok(()), |position| delete(t, &position))
+    let Some(time) = row.and_then(|row| row.get(..TIME_BYTES)) else {
+        return Ok(());
+    };
+
+    let position = Position([REMOVED_TIME_PREFIX, time, key].concat());
+    delete(t, &position)
 }

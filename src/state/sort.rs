@@ -74,6 +74,7 @@ impl Sorter {
                 cause,
             })?;
         }
+
         self.run.push(key, value);
         Ok(())
     }
@@ -85,11 +86,13 @@ impl Sorter {
             folder: dir.clone(),
             cause,
         };
+
         if self.spool.is_some() {
             self.flush().map_err(failed)?;
         } else {
             self.run.sort();
         }
+
         let Self {
             dir,
             run,
@@ -118,6 +121,7 @@ impl Sorter {
                 create_unlinked_file(&self.dir)?,
             )),
         };
+
         let start = self.written.last().map_or(0, |run| run.end);
         let mut end = start;
         for i in 0..self.run.starts.len() {
@@ -127,6 +131,7 @@ impl Sorter {
                 end += row.len() as u64;
             }
         }
+
         self.written.push(start..end);
         self.run.rows.clear();
         self.run.starts.clear();
@@ -138,6 +143,7 @@ impl Sorter {
 /// crashes.
 fn create_unlinked_file(dir: &Path) -> io::Result<File> {
     let path = dir.join(format!("sort-{:016x}", rand::random::<u64>()));
+
     let file = File::options()
         .read(true)
         .write(true)
@@ -228,6 +234,7 @@ impl Sorted {
                 cause,
             })?,
         };
+
         Ok(row.map(|row| row[HEADER_BYTES..].split_at(lengths(row).0)))
     }
 }
@@ -257,6 +264,7 @@ impl Merge {
             next: BinaryHeap::new(),
             row: Vec::new(),
         };
+
         for i in 0..merge.runs.len() {
             let mut key = Vec::new();
             if merge.runs[i].peek_key(&merge.file, &mut key)? {
@@ -271,20 +279,22 @@ impl Merge {
             let Some(mut top) = self.next.peek_mut() else {
                 return Ok(None);
             };
+
             let Reverse((key, i)) = &mut *top;
             let run = &mut self.runs[*i];
             run.take(&mut self.row);
-            if !run.peek_key(&self.file, key)? {
-                PeekMut::pop(top);
-            } else {
+            if run.peek_key(&self.file, key)? {
                 drop(top);
+            } else {
+                PeekMut::pop(top);
             }
+
             let key = &self.row[HEADER_BYTES..HEADER_BYTES + lengths(&self.row).0];
-            if self
+            let is_last_of_key = self
                 .next
                 .peek()
-                .is_none_or(|Reverse((next, _))| next != key)
-            {
+                .is_none_or(|Reverse((next, _))| next != key);
+            if is_last_of_key {
                 return Ok(Some(&self.row));
             }
         }
@@ -306,6 +316,7 @@ impl RunReader {
         if !self.fill(file, HEADER_BYTES)? {
             return Ok(false);
         }
+
         let (key_bytes, value_bytes) = lengths(&self.buffer[self.start..]);
         if !self.fill(file, HEADER_BYTES + key_bytes + value_bytes)? {
             return Err(io::Error::new(
@@ -313,6 +324,7 @@ impl RunReader {
                 "a run is cut short",
             ));
         }
+
         key.clear();
         key.extend_from_slice(&self.buffer[self.start + HEADER_BYTES..][..key_bytes]);
         Ok(true)
@@ -333,8 +345,10 @@ impl RunReader {
         if n_buffered >= n_bytes {
             return Ok(true);
         }
+
         let n_left = usize::try_from(self.left.end - self.left.start).unwrap_or(usize::MAX);
         let n_more = n_left.min(self.ahead.max(n_bytes - n_buffered));
+
         self.buffer.drain(..self.start);
         self.start = 0;
         self.buffer.resize(n_buffered + n_more, 0);

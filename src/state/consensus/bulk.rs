@@ -43,9 +43,12 @@ impl Bulk {
     /// Drops the index for a later rebuild if enough pins have changed. Call this at the start of
     /// each transaction of the bulk load.
     pub fn prepare(&mut self, t: &mut dyn KvWrite) -> Result<(), Error> {
-        if self.suspension.is_none()
-            && self.n_changed > MAX_INDIVIDUAL_CHANGES.max(t.len(Table::Values)? / REINDEX_DIVISOR)
-        {
+        if self.suspension.is_some() {
+            return Ok(());
+        }
+
+        let max_indexed = MAX_INDIVIDUAL_CHANGES.max(t.len(Table::Values)? / REINDEX_DIVISOR);
+        if self.n_changed > max_indexed {
             self.suspension = self.indexer.suspend(t)?;
         }
         Ok(())

@@ -49,6 +49,7 @@ pub fn sort_pins<E: std::fmt::Display>(
     let mut n_pins = 0;
     let mut n_incomplete = 0_u64;
     let mut example = None;
+
     for pin in pins {
         let mut pin = pin.map_err(message)?;
         overrides.apply(&mut pin);
@@ -56,11 +57,13 @@ pub fn sort_pins<E: std::fmt::Display>(
             n_incomplete += 1;
             example = example.or(Some(pin.cid));
         }
+
         sorter
             .push(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(&pin))
             .map_err(message)?;
         n_pins += 1;
     }
+
     if let Some(cid) = example {
         tracing::warn!(
             target: "service",
@@ -69,6 +72,7 @@ pub fn sort_pins<E: std::fmt::Display>(
              factors as in an export, and import again"
         );
     }
+
     Ok((sorter.finish().map_err(message)?, n_pins))
 }
 

@@ -51,6 +51,7 @@ impl PinsetEvent {
             peers.sort_unstable();
             peers
         };
+
         let cid = now.cid;
         let before = peers(before);
         let now = peers(now);
@@ -74,14 +75,17 @@ impl Replacement {
     pub fn survives_deletes(&self) -> bool {
         let before = &self.read.pin;
         let now = &self.pin;
-        let old = before.claims();
+
         let expire_at = before.options.expire_at;
-        !expire_at.is_zero() && expire_at != now.options.expire_at
-            || before.timestamp != now.timestamp
-            || now
-                .claims()
-                .iter()
-                .any(|claim| old.iter().all(|other| other.party != claim.party))
+        let changes_expiry = !expire_at.is_zero() && expire_at != now.options.expire_at;
+        if changes_expiry || before.timestamp != now.timestamp {
+            return true;
+        }
+
+        let old_claims = before.claims();
+        now.claims()
+            .iter()
+            .any(|claim| old_claims.iter().all(|old| old.party != claim.party))
     }
 }
 
@@ -103,8 +107,10 @@ pub trait Consensus: Send + Sync + 'static {
     /// Writes a pin. Returns once the write is durable and, unless batching is enabled, visible in
     /// the local pinset.
     async fn log_pin(&self, pin: Pin) -> Result<(), Error>;
+
     /// Removes a pin, with the same guarantees as [`Consensus::log_pin`].
     async fn log_unpin(&self, pin: Pin) -> Result<(), Error>;
+
     /// Writes or removes a pin if it is still as in `read`, and returns whether it did. Unlike
     /// [`Consensus::edit`], such writes are batched. The default implementation ignores the
     /// condition, for modes that merge concurrent writes.
@@ -116,22 +122,25 @@ pub trait Consensus: Send + Sync + 'static {
     ) -> Result<bool, Error> {
         let _ = read;
         if is_removal {
-            self.log_unpin(pin).await
+            self.log_unpin(pin).await?;
         } else {
-            self.log_pin(pin).await
+            self.log_pin(pin).await?;
         }
-        .map(|()| true)
+        Ok(true)
     }
+
     /// Replaces each pin that is unchanged since it was read, and returns which replacements were
     /// applied. A concurrent write or removal by another peer wins over a replacement. The pins
     /// must have distinct CIDs.
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error>;
+
     /// Writes a user's edit if the pin is unchanged since it was read, and returns whether the edit
     /// was applied. An edit wins over a concurrent [`Consensus::replace`]. It loses to a concurrent
     /// unpin, unless [`Replacement::survives_deletes`].
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         Ok(self.replace(vec![replacement]).await? == [true])
     }
+
     /// Returns the DAG height of a pin's value, which grows with each write but does not order
     /// concurrent ones. An absent pin has height 0. Returns `None` if this consensus mode needs no
     /// versions, because its compare-and-swap writes are linearizable.
@@ -139,20 +148,24 @@ pub trait Consensus: Send + Sync + 'static {
         let _ = cid;
         None
     }
+
     /// Returns what this replica has seen of a pin, for another member to catch up with.
     fn pin_version(&self, cid: &Cid) -> Result<PinVersion, Error> {
         let _ = cid;
         Ok(PinVersion::default())
     }
+
     /// Whether this replica has merged these DAG nodes. It may still lack their ancestors.
     fn has_merged(&self, nodes: &[Cid]) -> bool {
         let _ = nodes;
         true
     }
+
     /// Whether this peer has applied all changes that it has heard of.
     async fn is_caught_up(&self) -> bool {
         self.read_barrier().await.is_ok()
     }
+
     /// Returns the heads of this replica's DAG, or `None` if the consensus has a single log
     /// instead.
     fn dag_heads(&self) -> Option<Vec<Cid>> {
@@ -169,30 +182,38 @@ pub trait Consensus: Send + Sync + 'static {
     /// The default returns at once, for a consensus whose [`Consensus::ready`] already waits for
     /// them.
     async fn wait_for_initial_sync(&self) {}
+
     /// Whether this peer keeps up with the changes of the others, and can commit writes. Unlike
     /// [`Consensus::is_caught_up`], this may tolerate the short delays of ordinary traffic.
     async fn is_keeping_up(&self) -> bool {
         self.is_caught_up().await
     }
+
     /// Resolves a conflict between a pin replacement and a concurrent write; see
     /// [`PinsetEvent::Unsettled`]. Returns at once if the pin has no conflict.
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
         let _ = cid;
         Ok(())
     }
+
     /// Whether this peer is the designated one to reallocate pins, or `None` if every peer may do
     /// so.
     fn may_replace(&self) -> Option<bool> {
         None
     }
+
     /// Returns a cheap handle that always reads the current local pinset.
     fn pinset(&self) -> Pinset;
+
     /// Returns the members, including this peer, sorted by the bytes of their ids.
     async fn peers(&self) -> Result<Vec<PeerId>, Error>;
+
     /// Returns the name of this consensus mode in the configuration.
     fn kind(&self) -> &'static str;
+
     /// Whether this peer accepts pinset changes from `peer`.
     fn is_trusted(&self, peer: &PeerId) -> bool;
+
     /// Returns the CIDs on which another member's pinset differs from the local one, or `None` if
     /// they are unknown or too many. The default is an empty list, because replicas of one log
     /// differ only transiently.
@@ -200,49 +221,60 @@ pub trait Consensus: Send + Sync + 'static {
         let _ = peer;
         Ok(Some(Vec::new()))
     }
+
     /// Adds a member to the cluster.
     async fn add_peer(&self, peer: PeerId) -> Result<(), Error>;
+
     /// Removes a member from the cluster.
     async fn rm_peer(&self, peer: PeerId) -> Result<(), Error>;
+
     /// Whether this consensus mode supports removing members.
     fn can_remove(&self) -> bool {
         false
     }
+
     /// Waits until this peer is a member and has the pinset. Returns false if it made no progress
     /// for too long.
     async fn ready(&self) -> bool {
         true
     }
+
     /// Explains why [`Consensus::ready`] returned false and what to do, if the other peers'
     /// responses show a reason.
     async fn why_not_ready(&self) -> Option<String> {
         None
     }
+
     /// A best-effort read barrier: waits until local reads see all writes that any peer has
     /// acknowledged so far.
     async fn refresh(&self) {}
+
     /// Like [`Consensus::refresh`], but fails if a quorum is needed and does not respond. A write
     /// calls this before it decides anything from the local pinset.
     async fn read_barrier(&self) -> Result<(), Error> {
         self.refresh().await;
         Ok(())
     }
+
     /// Like [`Consensus::read_barrier`], for one pin. Also applies any write of that pin that is
     /// waiting in a batch.
     async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
         let _ = cid;
         self.read_barrier().await
     }
+
     /// Waits until each earlier pin or unpin submitted through this peer, even a failed one, is
     /// either visible locally or can no longer take effect. If the outcome of a write is unknown,
     /// this waits until a quorum is available again.
     async fn wait_for_pending_writes(&self) {}
+
     /// Returns the health of the Raft log, or `None` in other modes. With `ask_leader`, a follower
     /// also reports how far each member lags.
     async fn health(&self, ask_leader: bool) -> Option<RaftHealth> {
         let _ = ask_leader;
         None
     }
+
     /// Applies every acknowledged write to the local pinset before a backup reads it. An error
     /// explains why the backup may be incomplete.
     async fn prepare_backup(&self) -> Result<(), Error> {
@@ -250,6 +282,7 @@ pub trait Consensus: Send + Sync + 'static {
             "its consensus offers no confirmation".into(),
         ))
     }
+
     /// Flushes buffered writes and stops. All acknowledged writes are on disk afterwards.
     async fn stop(&self) -> Result<(), Error>;
 }

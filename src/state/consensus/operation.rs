@@ -63,6 +63,7 @@ pub fn deadline(limit: Duration) -> Instant {
     let since = OPERATION
         .try_with(|operation| operation.get().waiting_since)
         .unwrap_or(now);
+
     (since + limit).max(now + limit / MIN_STEP_DIVISOR)
 }
 

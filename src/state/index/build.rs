@@ -69,11 +69,13 @@ impl Build {
         if kv::read(&*self.kv, phase)? == Phase::Ready {
             return Ok(true);
         }
+
         let began = Instant::now();
         let Some(mut writer) = self.begin()? else {
             return Ok(false);
         };
         let n_pins = writer.n_pins;
+
         while !self.stop.is_cancelled() {
             let worked = Instant::now();
             if kv::write(&*self.kv, |t| writer.write_batch(ROWS_PER_WRITE, t))? {
@@ -82,10 +84,15 @@ impl Build {
             // Pause so that other writers get the write lock.
             std::thread::sleep(worked.elapsed() / 2);
         }
+
         while !self.stop.is_cancelled() {
             if kv::write(&*self.kv, |t| self.catch_up(t))? {
                 if n_pins > 0 {
-                    info!(target: "dsstate", "index of {n_pins} pins built in {:.1?}", began.elapsed());
+                    info!(
+                        target: "dsstate",
+                        "index of {n_pins} pins built in {:.1?}",
+                        began.elapsed()
+                    );
                 }
                 return Ok(true);
             }
@@ -109,6 +116,7 @@ impl Build {
                 pending: None,
             }));
         };
+
         info!(target: "dsstate", "index of the pinset: going on where the last build ended");
         if written == ALL {
             let n_pins = kv::read(&*self.kv, |view| view.len(Table::Values))?;
@@ -118,17 +126,12 @@ impl Build {
                 pending: None,
             }));
         }
+
         let Some((n_pins, mut rows)) = kv::read(&*self.kv, |view| self.read(view, true))? else {
             return Ok(None);
         };
-        let mut pending = None;
-        while let Some((row, _)) = rows.next()? {
-            let row = without_hash(row);
-            if row > &written[..] {
-                pending = Some((row.to_vec(), 1));
-                break;
-            }
-        }
+        let pending = first_row_after(&mut rows, &written)?.map(|row| (row, 1));
+
         Ok(Some(RowWriter {
             n_pins,
             rows: Some(rows),
@@ -141,6 +144,7 @@ impl Build {
     fn sort(&self) -> Result<Option<(u64, Sorted)>, Error> {
         let (begin, may_begin) = mpsc::channel();
         let (opened, is_open) = mpsc::channel();
+
         std::thread::scope(|scope| {
             let reader = std::thread::Builder::new().name("pinset index".to_owned());
             let reader = reader.spawn_scoped(scope, move || {
@@ -155,6 +159,7 @@ impl Build {
                 })
             });
             let reader = reader.map_err(|cause| Error::Aborted(cause.to_string()))?;
+
             let writer = kv::write(&*self.kv, |t| {
                 clear(t)?;
                 set_phase(t, Phase::Building)?;
@@ -166,6 +171,7 @@ impl Build {
                 is_open.recv().map_err(|_| reader_failed())
             });
             drop(begin);
+
             let read = reader
                 .join()
                 .map_err(|_| Error::Aborted("reading the pins panicked".into()))?;
@@ -191,6 +197,7 @@ impl Build {
             row: Vec::new(),
             failure: None,
         };
+
         let mut has_logged = false;
         if undo_logged_changes {
             view.scan(Table::IndexState, LOGGED, None, &mut |log_key, row| {
@@ -201,6 +208,7 @@ impl Build {
                 }
             })?;
         }
+
         view.scan(Table::Values, b"", None, &mut |key, value| {
             if has_logged {
                 match view.has(Table::IndexState, &[LOGGED, key].concat()) {
@@ -214,6 +222,7 @@ impl Build {
                 Err(cause) => collector.fail(cause.into()),
             }
         })?;
+
         match collector.failure {
             Some(cause) => Err(cause),
             None if self.stop.is_cancelled() => Ok(None),
@@ -231,6 +240,7 @@ impl Build {
                 "the index was removed while it was built".into(),
             ));
         }
+
         let mut logged = Vec::new();
         t.scan(Table::IndexState, LOGGED, None, &mut |key, row| {
             logged.push((key.to_vec(), row.to_vec()));
@@ -240,6 +250,7 @@ impl Build {
                 ControlFlow::Break(())
             }
         })?;
+
         for (log_key, row) in &logged {
             let key = &log_key[LOGGED.len()..];
             let now = match t.get(Table::Values, key)? {
@@ -249,6 +260,7 @@ impl Build {
             apply(t, key, decode_logged(row), now.as_deref())?;
             t.delete(Table::IndexState, log_key)?;
         }
+
         let is_done = logged.len() < KEYS_PER_WRITE;
         if is_done {
             t.delete(Table::IndexState, WRITTEN)?;
@@ -282,14 +294,22 @@ impl RowCollector<'_> {
                 return self.fail(cause);
             }
         }
+
         self.n_pins += 1;
         if !self.n_pins.is_multiple_of(PINS_PER_CHECK) {
             return ControlFlow::Continue(());
         }
+
         if self.logged_at.elapsed() > LOG_EVERY {
             self.logged_at = Instant::now();
-            info!(target: "dsstate", "index of the pinset: {} of {} pins read", self.n_pins, self.n_all);
+            info!(
+                target: "dsstate",
+                "index of the pinset: {} of {} pins read",
+                self.n_pins,
+                self.n_all
+            );
         }
+
         if self.build.stop.is_cancelled() {
             ControlFlow::Break(())
         } else {
@@ -323,30 +343,46 @@ impl RowWriter {
         let Some(rows) = &mut self.rows else {
             return Ok(true);
         };
+
         let mut written = None;
         for _ in 0..n_rows {
             let next = rows.next()?.map(|(row, _)| without_hash(row));
-            match (&mut self.pending, next) {
-                (Some((row, n_pins)), Some(next)) if row == next => *n_pins += 1,
-                (_, next) => {
-                    let next = next.map(|row| (row.to_vec(), 1));
-                    let is_over = next.is_none();
-                    if let Some((row, n_pins)) = std::mem::replace(&mut self.pending, next) {
-                        put_count(t, &row, n_pins)?;
-                        written = Some(row);
-                    }
-                    if is_over {
-                        t.put(Table::IndexState, WRITTEN, ALL)?;
-                        return Ok(true);
-                    }
-                }
+            if let Some((row, n_pins)) = &mut self.pending
+                && next == Some(row.as_slice())
+            {
+                *n_pins += 1;
+                continue;
+            }
+
+            let next = next.map(|row| (row.to_vec(), 1));
+            let is_over = next.is_none();
+            if let Some((row, n_pins)) = std::mem::replace(&mut self.pending, next) {
+                put_count(t, &row, n_pins)?;
+                written = Some(row);
+            }
+
+            if is_over {
+                t.put(Table::IndexState, WRITTEN, ALL)?;
+                return Ok(true);
             }
         }
+
         if let Some(row) = written {
             t.put(Table::IndexState, WRITTEN, &row)?;
         }
         Ok(false)
     }
+}
+
+/// Skips the sorted rows up to and including `written`, and takes the next one.
+fn first_row_after(rows: &mut Sorted, written: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    while let Some((row, _)) = rows.next()? {
+        let row = without_hash(row);
+        if row > written {
+            return Ok(Some(row.to_vec()));
+        }
+    }
+    Ok(None)
 }
 
 fn without_hash(row: &[u8]) -> &[u8] {

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use cluster_compat::types::{
-    Cid, FileSort, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, sorted_text,
+    Cid, FileQuery, FileSort, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, sorted_text,
 };
 use store::{KvRead, Table};
 use wire::key;
@@ -23,6 +23,7 @@ pub(super) fn find(criteria: &Criteria<'_>) -> Result<Option<Page<Pin>>, Error> 
         None => (FileSort::FileName, files::name_prefix(&query.file_name)),
         Some(order) => (order, files::prefix(order).to_vec()),
     };
+
     let position = criteria.position().map_err(Error::Query)?;
     if position
         .as_ref()
@@ -32,73 +33,126 @@ pub(super) fn find(criteria: &Criteria<'_>) -> Result<Option<Page<Pin>>, Error> 
             "invalid cursor: it belongs to a list in another order".into(),
         ));
     }
-    // The sizes in the range have the rows from `lowest` on that sort before `beyond`.
-    let lowest = query
-        .min_size
-        .filter(|_| order == FileSort::Size)
-        .map(files::size_prefix);
-    let beyond = query
-        .max_size
-        .filter(|_| order == FileSort::Size)
-        .and_then(|max| max.checked_add(1));
-    let beyond = beyond.map(files::size_prefix);
-    let limit = criteria.limit.unwrap_or(MAX_PAGE_PINS);
-    let mut page = Page {
-        items: Vec::new(),
-        next: None,
-    };
-    let mut last = Vec::new();
-    let mut n_misses = 0;
-    let mut n_excess_bytes = 0;
-    let mut failure = None;
+
+    let mut scan = FileScan::new(criteria, order);
+    let range = RowRange::of(query, order);
     let mut visit = |row: &[u8], _: &[u8]| {
-        if lowest.as_deref().is_some_and(|end| row < end)
-            || beyond.as_deref().is_some_and(|end| row >= end)
-        {
-            return ControlFlow::Break(());
+        if range.contains(row) {
+            scan.visit(row)
+        } else {
+            ControlFlow::Break(())
         }
-        let pin = pin_of(view, order, row).map_err(|cause| failure = Some(cause));
-        let Ok(pin) = pin else {
-            return ControlFlow::Break(());
-        };
-        // Content with several names is sorted by the one that is shown.
-        let is_shown = |pin: &Pin| {
-            query.sort != Some(FileSort::FileName)
-                || files::split_row(order, row)
-                    .is_some_and(|(name, _)| name == sorted_text(&criteria.file(&pin.cid).name))
-        };
-        let pin = pin.filter(|pin| criteria.matches(pin) && is_shown(pin));
-        let is_full = page.items.len() == limit || n_excess_bytes >= MAX_PAGE_EXCESS_BYTES;
-        if (is_full && pin.is_some()) || n_misses >= MAX_MISSES {
-            page.next = Some(criteria.cursor_at(&last));
-            return ControlFlow::Break(());
-        }
-        match pin {
-            Some(pin) => {
-                n_excess_bytes += pin.excess_bytes();
-                page.items.push(pin);
-            }
-            None => n_misses += 1,
-        }
-        row.clone_into(&mut last);
-        ControlFlow::Continue(())
     };
     if criteria.is_descending {
-        view.scan_back(
-            Table::Meta,
-            &prefix,
-            position.as_deref().or(beyond.as_deref()),
-            &mut visit,
-        )?
+        let start = position.as_deref().or(range.beyond.as_deref());
+        view.scan_back(Table::Meta, &prefix, start, &mut visit)?;
     } else {
-        view.scan(
-            Table::Meta,
-            &prefix,
-            position.as_deref().or(lowest.as_deref()),
-            &mut visit,
-        )?
+        let start = position.as_deref().or(range.lowest.as_deref());
+        view.scan(Table::Meta, &prefix, start, &mut visit)?;
     }
-    failure.map_or(Ok(Some(page)), Err)
+
+    match scan.failure {
+        Some(cause) => Err(cause),
+        None => Ok(Some(scan.page)),
+    }
+}
+
+/// The rows that a query's range of sizes allows: those from `lowest` on that sort before `beyond`.
+#[derive(Default)]
+struct RowRange {
+    lowest: Option<Vec<u8>>,
+    beyond: Option<Vec<u8>>,
+}
+
+impl RowRange {
+    fn of(query: &FileQuery, order: FileSort) -> Self {
+        if order != FileSort::Size {
+            return Self::default();
+        }
+
+        let too_large = query.max_size.and_then(|max| max.checked_add(1));
+        Self {
+            lowest: query.min_size.map(files::size_prefix),
+            beyond: too_large.map(files::size_prefix),
+        }
+    }
+
+    fn contains(&self, row: &[u8]) -> bool {
+        self.lowest.as_deref().is_none_or(|lowest| row >= lowest)
+            && self.beyond.as_deref().is_none_or(|beyond| row < beyond)
+    }
+}
+
+/// A bounded scan that fills a result page from the rows of one sort order.
+struct FileScan<'q> {
+    criteria: &'q Criteria<'q>,
+    order: FileSort,
+    limit: usize,
+    page: Page<Pin>,
+    /// The last row visited, after which the next scan continues.
+    last_row: Vec<u8>,
+    n_misses: usize,
+    n_excess_bytes: usize,
+    failure: Option<Error>,
+}
+
+impl<'q> FileScan<'q> {
+    fn new(criteria: &'q Criteria<'q>, order: FileSort) -> Self {
+        Self {
+            criteria,
+            order,
+            limit: criteria.limit.unwrap_or(MAX_PAGE_PINS),
+            page: Page {
+                items: Vec::new(),
+                next: None,
+            },
+            last_row: Vec::new(),
+            n_misses: 0,
+            n_excess_bytes: 0,
+            failure: None,
+        }
+    }
+
+    /// Adds the pin of a row to the page if it matches the query. Breaks if the page has no space
+    /// for it, if too many pins have not matched, or on an error.
+    fn visit(&mut self, row: &[u8]) -> ControlFlow<()> {
+        let pin = match pin_of(self.criteria.view, self.order, row) {
+            Ok(pin) => pin.filter(|pin| self.criteria.matches(pin) && self.is_listed_at(pin, row)),
+            Err(cause) => {
+                self.failure = Some(cause);
+                return ControlFlow::Break(());
+            }
+        };
+
+        let is_full =
+            self.page.items.len() == self.limit || self.n_excess_bytes >= MAX_PAGE_EXCESS_BYTES;
+        if (is_full && pin.is_some()) || self.n_misses >= MAX_MISSES {
+            self.page.next = Some(self.criteria.cursor_at(&self.last_row));
+            return ControlFlow::Break(());
+        }
+
+        match pin {
+            Some(pin) => {
+                self.n_excess_bytes += pin.excess_bytes();
+                self.page.items.push(pin);
+            }
+            None => self.n_misses += 1,
+        }
+        row.clone_into(&mut self.last_row);
+        ControlFlow::Continue(())
+    }
+
+    /// Content with several names has a row for each, and is sorted by the one that is shown.
+    fn is_listed_at(&self, pin: &Pin, row: &[u8]) -> bool {
+        if self.criteria.query.sort != Some(FileSort::FileName) {
+            return true;
+        }
+
+        let Some((name, _)) = files::split_row(self.order, row) else {
+            return false;
+        };
+        name == sorted_text(&self.criteria.file(&pin.cid).name)
+    }
 }
 
 /// Loads the pin that an index row refers to, if it exists.
@@ -107,6 +161,7 @@ pub(super) fn pin_of(view: &dyn KvRead, order: FileSort, row: &[u8]) -> Result<O
     let Some(key) = cid.as_ref().map(key::of_cid) else {
         return Ok(None);
     };
+
     Ok(view
         .get(Table::Values, key.as_bytes())?
         .and_then(|value| read_pin(key.as_bytes(), value)))

@@ -15,6 +15,7 @@ pub(crate) fn by_key_prefix(view: &dyn KvRead, prefix: &str) -> Result<Option<Ve
     if phase(view)? != Phase::Ready {
         return Ok(None);
     }
+
     let mut rows = [&[schema::METADATA], &sorted_text(prefix)[..]].concat();
     rows.truncate(1 + schema::MAX_METADATA_BYTES);
     let mut references = BTreeSet::new();
@@ -22,6 +23,7 @@ pub(crate) fn by_key_prefix(view: &dyn KvRead, prefix: &str) -> Result<Option<Ve
         references.insert(schema::reference_of(row));
         ControlFlow::Continue(())
     })?;
+
     let mut pins = Vec::new();
     for reference in &references {
         pins.extend(schema::pins_of(view, reference)?);
@@ -33,5 +35,6 @@ pub(crate) fn by_key_prefix(view: &dyn KvRead, prefix: &str) -> Result<Option<Ve
             .flatten()
             .any(|(key, _)| key.starts_with(prefix))
     });
+
     Ok(Some(pins))
 }

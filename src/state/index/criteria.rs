@@ -33,6 +33,7 @@ impl Criteria<'_> {
                 return is_match;
             }
         }
+
         self.query.matches(pin, &self.file(&pin.cid))
     }
 

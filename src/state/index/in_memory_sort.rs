@@ -30,9 +30,11 @@ pub(super) fn by_range(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResult {
     {
         return Ok(Some(page));
     }
+
     if query.order() == PinSort::Created || (query.after.is_zero() && query.before.is_zero()) {
         return Ok(None);
     }
+
     let start = [&[schema::CREATED], &sorted_time(query.after)[..]].concat();
     let end = (!query.before.is_zero()).then(|| sorted_time(query.before));
     sort_matching_rows(view, query, &[schema::CREATED], Some(&start), |time| {
@@ -43,18 +45,16 @@ pub(super) fn by_range(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResult {
 /// Answers a query that filters by a name substring and is not sorted by name. This may scan all
 /// names in the index, which is much faster than loading all pins.
 pub(crate) fn by_name_substring(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResult {
-    let is_part = query.matching.is_partial() && !query.matching.is_prefix();
+    let is_substring = query.matching.is_partial() && !query.matching.is_prefix();
     // This plan does not apply to a free-text search or to the rows of files, whose cursors have a
     // different format.
-    if !is_part
-        || !filters_by_name_in_other_order(query)
-        || !query.text.is_empty()
-        || query.query.sort.is_some()
-        || !query.query.file_name.is_empty()
-        || phase(view)? != Phase::Ready
-    {
+    let has_other_cursor =
+        !query.text.is_empty() || query.query.sort.is_some() || !query.query.file_name.is_empty();
+    let applies = is_substring && filters_by_name_in_other_order(query) && !has_other_cursor;
+    if !applies || phase(view)? != Phase::Ready {
         return Ok(None);
     }
+
     let part = sorted_text(&query.name);
     let part = memmem::Finder::new(&part);
     sort_matching_rows(view, query, &[schema::NAME], None, |name| {
@@ -80,7 +80,10 @@ fn sort_matching_rows(
         let Some(is_wanted) = is_wanted(schema::value(row)) else {
             return ControlFlow::Break(());
         };
-        references.extend(is_wanted.then(|| schema::reference_of(row)));
+        if is_wanted {
+            references.push(schema::reference_of(row));
+        }
+
         if references.len() < MAX_SORTED_ROWS {
             ControlFlow::Continue(())
         } else {
@@ -90,13 +93,16 @@ fn sort_matching_rows(
     if references.len() == MAX_SORTED_ROWS {
         return Ok(None);
     }
+
     references.sort_unstable();
     references.dedup();
     let mut shortlist = Shortlist::new(query).map_err(Error::Query)?;
     for reference in references {
-        let pins = schema::pins_of(view, &reference)?.into_iter();
-        pins.filter(|pin| query.matches(pin))
-            .for_each(|pin| shortlist.push_matching(pin));
+        for pin in schema::pins_of(view, &reference)? {
+            if query.matches(&pin) {
+                shortlist.push_matching(pin);
+            }
+        }
     }
     Ok(Some(shortlist.finish()))
 }

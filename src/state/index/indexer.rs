@@ -40,6 +40,7 @@ impl Indexer {
             scratch,
             stop: tasks.token(),
         });
+
         let indexer = Self::default();
         tasks.spawn("pinset index", indexer.clone().run(build));
         indexer
@@ -52,6 +53,7 @@ impl Indexer {
         if phase(t.as_read())? != Phase::Ready {
             return Ok(None);
         }
+
         clear(t)?;
         Ok(Some(Suspension(self.clone())))
     }
@@ -62,8 +64,11 @@ impl Indexer {
             match tokio::task::spawn_blocking(move || building.run()).await {
                 Ok(Ok(_)) => build.stop.run_until_cancelled(self.wanted.notified()).await,
                 Ok(Err(cause)) => {
-                    let meanwhile = "queries read the whole pinset meanwhile";
-                    error!(target: "dsstate", "building the index of the pinset: {cause}; {meanwhile}");
+                    error!(
+                        target: "dsstate",
+                        "building the index of the pinset: {cause}; queries read the whole pinset \
+                         meanwhile"
+                    );
                     build
                         .stop
                         .run_until_cancelled(tokio::time::sleep(RETRY_DELAY))

@@ -3,7 +3,7 @@
 //! See `docs/design/index.md` for the design.
 //!
 //! ```text
-//!   a pin is written ─► changed ─┬─ index is ready ────► delete the old pin's rows, insert the new pin's rows
+//!   a pin is written ─► changed ─┬─ index is ready ────► replace the pin's rows
 //!   (one transaction)            └─ index is building ─► save the old pin in the change log
 //!   build: snapshot ─► sorted rows ─► index table ─► apply the change log ─► ready
 //!   find:  index rows in order ─► load the pins ─► filter
@@ -86,6 +86,7 @@ pub fn changed(
     if before == now {
         return Ok(());
     }
+
     match phase(t.as_read())? {
         Phase::Absent => Ok(()),
         Phase::Ready => apply(t, key, before, now),
@@ -119,12 +120,14 @@ fn apply(
     };
     let old = rows(before);
     let new = rows(now);
+
     for row in old.difference(&new) {
         match count(t.as_read(), row)? {
             0 | 1 => drop(t.delete(Table::Index, row)?),
             n => put_count(t, row, n - 1)?,
         }
     }
+
     for row in new.difference(&old) {
         let n = count(t.as_read(), row)?;
         put_count(t, row, n + 1)?;

@@ -44,6 +44,7 @@ pub(crate) fn find(view: &dyn KvRead, query: &Criteria<'_>) -> Result<ScanResult
     if let Some(page) = by_file::find(query)? {
         return Ok(Some(page));
     }
+
     let position = query.position().map_err(Error::Query)?;
     let order = query.order();
     let needs_index = query.finds_by_value() || order != PinSort::Cid;
@@ -51,6 +52,7 @@ pub(crate) fn find(view: &dyn KvRead, query: &Criteria<'_>) -> Result<ScanResult
     if needs_index && !is_ready {
         return Ok(None);
     }
+
     if let Some(position) = text::position(query, position.as_deref()) {
         if is_ready {
             return text::search(view, query, position).map(Some);
@@ -61,10 +63,12 @@ pub(crate) fn find(view: &dyn KvRead, query: &Criteria<'_>) -> Result<ScanResult
             ));
         }
     }
+
     let scan = PageScan::new(query, order, position.as_deref());
     if !is_ready {
         return scan.through_pinset(view).map(Some);
     }
+
     let most_selective = most_selective(view, query)?;
     let is_selective = most_selective
         .as_ref()
@@ -72,6 +76,7 @@ pub(crate) fn find(view: &dyn KvRead, query: &Criteria<'_>) -> Result<ScanResult
     if !is_selective && let Some(page) = in_memory_sort::by_range(view, query)? {
         return Ok(Some(page));
     }
+
     match (most_selective, schema::tag(order)) {
         (Some(value), None) => scan.through_index(view, &value.prefix).map(Some),
         (Some(value), Some(_)) if is_selective => {
@@ -89,22 +94,30 @@ struct EqualityRange {
     n_rows: usize,
 }
 
-fn most_selective(view: &dyn KvRead, query: &Criteria<'_>) -> Result<Option<EqualityRange>, Error> {
+/// Returns the index key prefix of each equality condition of a query.
+fn equality_prefixes(query: &Criteria<'_>) -> Vec<Vec<u8>> {
     let mut prefixes = Vec::new();
     if !query.name.is_empty() && !query.matching.is_partial() {
         prefixes.push(schema::name(&query.name));
     }
-    prefixes.extend(
-        query
-            .metadata
-            .iter()
-            .map(|(key, value)| schema::metadata(key, value)),
-    );
-    prefixes.extend(query.peer.iter().map(schema::peer));
-    prefixes.extend(query.is_everywhere.then(schema::all_peers));
-    prefixes.extend((!query.types.matches(PinType::Data)).then(|| vec![schema::SHARDED]));
+    for (key, value) in &query.metadata {
+        prefixes.push(schema::metadata(key, value));
+    }
+    if let Some(peer) = &query.peer {
+        prefixes.push(schema::peer(peer));
+    }
+    if query.is_everywhere {
+        prefixes.push(schema::all_peers());
+    }
+    if !query.types.matches(PinType::Data) {
+        prefixes.push(vec![schema::SHARDED]);
+    }
+    prefixes
+}
+
+fn most_selective(view: &dyn KvRead, query: &Criteria<'_>) -> Result<Option<EqualityRange>, Error> {
     let mut most_selective: Option<EqualityRange> = None;
-    for prefix in prefixes {
+    for prefix in equality_prefixes(query) {
         let mut n_rows = 0;
         view.scan(Table::Index, &prefix, None, &mut |_, _| {
             n_rows += 1;
@@ -114,6 +127,7 @@ fn most_selective(view: &dyn KvRead, query: &Criteria<'_>) -> Result<Option<Equa
                 ControlFlow::Break(())
             }
         })?;
+
         if most_selective
             .as_ref()
             .is_none_or(|known| n_rows < known.n_rows)
@@ -121,6 +135,7 @@ fn most_selective(view: &dyn KvRead, query: &Criteria<'_>) -> Result<Option<Equa
             most_selective = Some(EqualityRange { prefix, n_rows });
         }
     }
+
     Ok(most_selective)
 }
 
@@ -174,11 +189,13 @@ impl<'q> PageScan<'q> {
             self.n_misses += 1;
             return ControlFlow::Continue(());
         }
+
         if self.page.items.len() == self.limit || self.n_excess_bytes >= MAX_PAGE_EXCESS_BYTES {
             let last = self.page.items.last().and_then(|pin| self.order.place(pin));
             self.page.next = last.map(|last| self.query.cursor_at(&last));
             return ControlFlow::Break(());
         }
+
         self.n_excess_bytes += pin.excess_bytes();
         self.page.items.push(pin);
         debug_assert!(
@@ -195,10 +212,13 @@ impl<'q> PageScan<'q> {
         if self.n_rows < MAX_ROWS && self.n_misses < MAX_MISSES {
             return false;
         }
+
         // A resumed scan revisits the row at its cursor, and that row alone may reach the work
         // limit. Stop only after passing the cursor, so that every scan makes progress.
-        let place = Some(place()).filter(|place| self.is_after_cursor(place));
-        self.page.next = place.map(|place| self.query.cursor_at(&place));
+        let place = place();
+        self.page.next = self
+            .is_after_cursor(&place)
+            .then(|| self.query.cursor_at(&place));
         self.page.next.is_some()
     }
 
@@ -208,12 +228,14 @@ impl<'q> PageScan<'q> {
             .position
             .map(|position| [b"/", position.get(1..).unwrap_or_default()].concat());
         let is_descending = self.query.is_descending;
+
         let mut visit = |key: &[u8], value: &[u8]| {
             if let Some(pin) = read_pin(key, value)
                 && self.take(pin).is_break()
             {
                 return ControlFlow::Break(());
             }
+
             let place = || [&[0], key.strip_prefix(b"/").unwrap_or(key)].concat();
             if self.is_budget_spent(place) {
                 ControlFlow::Break(())
@@ -221,10 +243,11 @@ impl<'q> PageScan<'q> {
                 ControlFlow::Continue(())
             }
         };
+
         if is_descending {
-            view.scan_back(Table::Values, b"", start.as_deref(), &mut visit)?
+            view.scan_back(Table::Values, b"", start.as_deref(), &mut visit)?;
         } else {
-            view.scan(Table::Values, b"", start.as_deref(), &mut visit)?
+            view.scan(Table::Values, b"", start.as_deref(), &mut visit)?;
         }
         Ok(self.page)
     }
@@ -242,103 +265,115 @@ impl<'q> PageScan<'q> {
         };
         let end = self.end();
         let needle = self.needle();
+
+        let order = self.order;
         let mut failure = None;
         let mut visit = |row: &[u8], _: &[u8]| {
             let value = schema::value(row);
-            let is_over = end.as_ref().is_some_and(|end| {
-                if is_descending {
-                    value < &end[..]
-                } else {
-                    value > &end[..]
-                }
-            });
+            let is_over = match end.as_deref() {
+                None => false,
+                Some(end) if is_descending => value < end,
+                Some(end) => value > end,
+            };
             if is_over {
                 return ControlFlow::Break(());
             }
-            let reference = schema::reference_of(row);
+
             let may_match = needle
                 .as_ref()
                 .is_none_or(|needle| is_cut(value) || needle.find(value).is_some());
             if may_match {
-                match pins_of(view, &reference) {
-                    Ok(mut pins) => {
-                        // An index row identifies its pins only by a CID prefix. Skip pins that
-                        // share the prefix but have a different sort value; they have their own
-                        // rows.
-                        let order = self.order;
-                        pins.retain(|pin| {
-                            order == PinSort::Cid || order.value(pin).as_deref() == Some(value)
-                        });
-                        // Several pins can share one index row. Sort them into the order of the
-                        // page.
-                        pins.sort_by_cached_key(|pin| place(Vec::new(), &pin.cid));
-                        if is_descending {
-                            pins.reverse();
-                        }
-                        if pins.into_iter().any(|pin| self.take(pin).is_break()) {
-                            return ControlFlow::Break(());
-                        }
-                    }
+                match self.take_row(view, row) {
+                    Ok(flow) => flow?,
                     Err(cause) => {
                         failure = Some(cause);
                         return ControlFlow::Break(());
                     }
                 }
             }
-            let order = self.order;
-            let place = || place_of_row(order, row, is_descending);
-            if self.is_budget_spent(place) {
+
+            if self.is_budget_spent(|| place_of_row(order, row, is_descending)) {
                 ControlFlow::Break(())
             } else {
                 ControlFlow::Continue(())
             }
         };
+
         if is_descending {
-            view.scan_back(Table::Index, prefix, start.as_deref(), &mut visit)?
+            view.scan_back(Table::Index, prefix, start.as_deref(), &mut visit)?;
         } else {
-            view.scan(Table::Index, prefix, start.as_deref(), &mut visit)?
+            view.scan(Table::Index, prefix, start.as_deref(), &mut visit)?;
         }
         failure.map_or(Ok(self.page), Err)
+    }
+
+    /// Loads the pins of an index row, and adds those that match the query to the page. Breaks if
+    /// the page is full.
+    fn take_row(&mut self, view: &dyn KvRead, row: &[u8]) -> Result<ControlFlow<()>, Error> {
+        let mut pins = pins_of(view, &schema::reference_of(row))?;
+
+        // An index row identifies its pins only by a CID prefix. Skip pins that share the prefix
+        // but have a different sort value; they have their own rows.
+        if self.order != PinSort::Cid {
+            let value = schema::value(row);
+            pins.retain(|pin| self.order.value(pin).as_deref() == Some(value));
+        }
+
+        // Several pins can share one index row. Sort them into the order of the page.
+        pins.sort_by_cached_key(|pin| place(Vec::new(), &pin.cid));
+        if self.query.is_descending {
+            pins.reverse();
+        }
+
+        Ok(pins.into_iter().try_for_each(|pin| self.take(pin)))
     }
 
     /// Returns the exclusive start key of the index scan, from the cursor or the time range.
     fn start(&self, prefix: &[u8]) -> Option<Vec<u8>> {
         if let Some(position) = self.position {
-            let at = position.iter().rposition(|byte| *byte == 0)?;
-            let value = &position[..at];
-            let cid = &position[at + 1..];
-            let reference = schema::of_digits(cid);
-            let mut row = prefix.to_vec();
-            if self.order != PinSort::Cid {
-                row.extend_from_slice(value);
-                row.extend((self.order == PinSort::Name).then_some(0));
-            }
-            row.extend_from_slice(&reference);
-            // Start at the index row that the cursor points to, because that row may refer to pins
-            // not yet returned.
-            if self.query.is_descending {
-                row.push(0)
-            } else {
-                _ = row.pop();
-            }
-            return Some(row);
+            return self.start_at_cursor(prefix, position);
         }
-        let PinSort::Created = self.order else {
-            return None;
+
+        let is_descending = self.query.is_descending;
+        let time = if is_descending {
+            self.query.before
+        } else {
+            self.query.after
         };
-        match self.query.is_descending {
-            false if self.query.after.is_zero() => None,
-            false => Some([prefix, &sorted_time(self.query.after)].concat()),
-            true if self.query.before.is_zero() => None,
-            true => Some(
-                [
-                    prefix,
-                    &sorted_time(self.query.before),
-                    &[u8::MAX; size_of::<Reference>() + 1],
-                ]
-                .concat(),
-            ),
+        if self.order != PinSort::Created || time.is_zero() {
+            return None;
         }
+
+        let mut row = [prefix, &sorted_time(time)].concat();
+        if is_descending {
+            // This sorts after all rows of that time.
+            row.extend_from_slice(&[u8::MAX; size_of::<Reference>() + 1]);
+        }
+        Some(row)
+    }
+
+    /// Returns the key just before the index row that a cursor points to, in the direction of the
+    /// scan. That row may refer to pins not yet returned.
+    fn start_at_cursor(&self, prefix: &[u8], position: &[u8]) -> Option<Vec<u8>> {
+        let at = position.iter().rposition(|byte| *byte == 0)?;
+        let value = &position[..at];
+        let cid = &position[at + 1..];
+
+        let mut row = prefix.to_vec();
+        if self.order != PinSort::Cid {
+            row.extend_from_slice(value);
+        }
+        if self.order == PinSort::Name {
+            row.push(0);
+        }
+        row.extend_from_slice(&schema::of_digits(cid));
+
+        if self.query.is_descending {
+            row.push(0);
+        } else {
+            row.pop();
+        }
+        Some(row)
     }
 
     /// Returns the last creation time to scan, if the query is sorted and bounded by creation time.
@@ -346,6 +381,7 @@ impl<'q> PageScan<'q> {
         let PinSort::Created = self.order else {
             return None;
         };
+
         let end = if self.query.is_descending {
             self.query.after
         } else {
@@ -372,9 +408,10 @@ fn place_of_row(order: PinSort, row: &[u8], is_descending: bool) -> Vec<u8> {
         schema::value(row).to_vec()
     };
     place.push(0);
+
     let reference = schema::reference_of(row);
     if is_descending {
-        place.extend_from_slice(&schema::prefix(&reference)[1..])
+        place.extend_from_slice(&schema::prefix(&reference)[1..]);
     } else {
         place.extend(schema::digits(&reference));
         // The byte 0x7f sorts after every base32 digit.

@@ -53,19 +53,16 @@ fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
     let options = &pin.options;
     let mut rows = vec![sorted_time(pin.timestamp).to_vec()];
     rows[0].insert(0, CREATED);
+
     if !options.name.is_empty() {
         rows.push(name(&options.name));
     }
     if expires(pin) {
         rows.push([&[EXPIRES], &sorted_time(options.expire_at)[..]].concat());
     }
-    rows.extend(
-        options
-            .metadata
-            .iter()
-            .flatten()
-            .map(|(key, value)| metadata(key, value)),
-    );
+    for (key, value) in options.metadata.iter().flatten() {
+        rows.push(metadata(key, value));
+    }
     match pin.allocations.as_deref() {
         None | Some([]) => rows.push(all_peers()),
         Some(peers) => rows.extend(peers.iter().map(peer)),
@@ -73,8 +70,10 @@ fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
     if pin.pin_type != PinType::Data {
         rows.push(vec![SHARDED]);
     }
-    rows.iter_mut()
-        .for_each(|row| row.extend_from_slice(reference));
+
+    for row in &mut rows {
+        row.extend_from_slice(reference);
+    }
     debug_assert!(
         rows.iter().all(|row| row.len() < 511),
         "the store hashes long keys, which breaks their order"

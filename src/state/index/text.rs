@@ -92,6 +92,7 @@ pub(super) fn search(
         n_misses: 0,
         n_excess_bytes: 0,
     };
+
     let first_pass = position.as_ref().map_or(CIDS, |position| position.pass);
     for pass in first_pass..=FILE_NAMES {
         let from = position.as_ref().filter(|position| position.pass == pass);
@@ -125,6 +126,7 @@ impl Search<'_> {
                 vec![files::prefix(FileSort::FileName).to_vec()],
             ),
         };
+
         // Revisit the row that the cursor points to, because it may refer to pins not yet returned.
         if let Some(Position { row, key, .. }) = from
             && key != ALL_KEYS
@@ -132,11 +134,13 @@ impl Search<'_> {
         {
             return Ok(ControlFlow::Break(()));
         }
+
         let after = from.map(|from| from.row.as_slice());
         for prefix in prefixes {
             if after.is_some_and(|after| after > &prefix[..] && !after.starts_with(&prefix)) {
                 continue;
             }
+
             let mut flow = Ok(ControlFlow::Continue(()));
             self.view.scan(table, &prefix, after, &mut |row, _| {
                 flow = self.visit_row(pass, row, None);
@@ -171,6 +175,7 @@ impl Search<'_> {
                 self.n_misses += 1;
                 continue;
             }
+
             self.n_excess_bytes += pin.excess_bytes();
             self.page.items.push(pin);
             if self.page.items.len() == self.limit || self.n_excess_bytes >= MAX_PAGE_EXCESS_BYTES {
@@ -181,6 +186,7 @@ impl Search<'_> {
                 }));
             }
         }
+
         if self.n_rows >= MAX_ROWS || self.n_misses >= MAX_MISSES {
             return Ok(self.stop(&Position {
                 pass,
@@ -205,6 +211,7 @@ impl Search<'_> {
                 .into_iter()
                 .collect());
         }
+
         if pass == FILE_NAMES {
             let name = files::split_row(FileSort::FileName, row)
                 .map(|(name, _)| name)
@@ -216,6 +223,7 @@ impl Search<'_> {
                 .into_iter()
                 .collect());
         }
+
         let value = schema::value(row);
         let is_cut = match pass {
             NAMES => is_cut(value),
@@ -226,6 +234,7 @@ impl Search<'_> {
         if !is_cut && self.needle.find(value).is_none() {
             return Ok(Vec::new());
         }
+
         let mut pins = schema::pins_of(self.view, &schema::reference_of(row))?;
         pins.sort_by_cached_key(|pin| key::of_cid(&pin.cid));
         Ok(pins)
@@ -237,68 +246,81 @@ impl Search<'_> {
         if cid_begins(&pin.cid, &self.query.text) {
             return Some(key.to_vec());
         }
+
         let has = |text: &str| PinQuery::has_part(text, &self.query.text);
-        let mut row = if has(&pin.options.name) {
-            schema::name(&pin.options.name)
-        } else {
-            let pairs = pin.options.metadata.iter().flatten();
-            let found = pairs.filter(|(key, value)| has(key) || has(value));
-            let Some(row) = found.map(|(key, value)| schema::metadata(key, value)).min() else {
-                let row = self
-                    .query
-                    .file(&pin.cid)
-                    .names()
-                    .filter(|name| has(name))
-                    .map(files::name_prefix)
-                    .min();
-                return row.map(|row| [row, pin.cid.to_bytes()].concat());
-            };
+        let with_reference = |mut row: Vec<u8>| {
+            row.extend_from_slice(&schema::reference(key));
             row
         };
-        row.extend_from_slice(&schema::reference(key));
-        Some(row)
+        if has(&pin.options.name) {
+            return Some(with_reference(schema::name(&pin.options.name)));
+        }
+
+        let pairs = pin.options.metadata.iter().flatten();
+        let found = pairs.filter(|(key, value)| has(key) || has(value));
+        if let Some(row) = found.map(|(key, value)| schema::metadata(key, value)).min() {
+            return Some(with_reference(row));
+        }
+
+        let file = self.query.file(&pin.cid);
+        let names = file.names().filter(|name| has(name));
+        let row = names.map(files::name_prefix).min()?;
+        Some([row, pin.cid.to_bytes()].concat())
     }
 }
 
 /// Returns sorted pinset key prefixes that cover all CIDs starting with `text`, and few other CIDs.
 fn prefixes_of_cids(text: &str) -> Vec<Vec<u8>> {
     let begin = text.split_once('…').map_or(text, |(begin, _)| begin);
+
     if let Some(digits) = begin.strip_prefix('b') {
-        let is_base32 = digits
-            .bytes()
-            .all(|digit| matches!(digit, b'a'..=b'z' | b'2'..=b'7'));
-        return if is_base32 {
-            vec![format!("/{}", digits.to_uppercase()).into_bytes()]
-        } else {
-            Vec::new()
-        };
+        prefixes_of_base32(digits)
+    } else if begin.starts_with('Q') {
+        prefixes_of_cid_v0(begin)
+    } else {
+        Vec::new()
     }
+}
+
+fn prefixes_of_base32(digits: &str) -> Vec<Vec<u8>> {
+    let is_base32 = digits
+        .bytes()
+        .all(|digit| matches!(digit, b'a'..=b'z' | b'2'..=b'7'));
+    if !is_base32 {
+        return Vec::new();
+    }
+
+    vec![format!("/{}", digits.to_uppercase()).into_bytes()]
+}
+
+/// Returns the pinset key of the CIDv0 that starts with `begin` and continues with only `digit`.
+fn padded_key(begin: &str, digit: &str) -> Option<Vec<u8>> {
+    let n_missing = CID_V0_DIGITS.checked_sub(begin.len())?;
+    let text = format!("{begin}{}", digit.repeat(n_missing));
+
+    let bytes = multibase::Base::Base58Btc.decode(text).ok()?;
+    Some(key::encode_key(&bytes).into_bytes())
+}
+
+fn prefixes_of_cid_v0(begin: &str) -> Vec<Vec<u8>> {
     // A CIDv0 is a 46-digit base58 number. Pad the text with the lowest and the highest digit to
     // get the range of matches.
-    let bound = |digit: &str| {
-        let n_missing = CID_V0_DIGITS.checked_sub(begin.len())?;
-        let text = format!("{begin}{}", digit.repeat(n_missing));
-        multibase::Base::Base58Btc
-            .decode(text)
-            .ok()
-            .map(|bytes| key::encode_key(&bytes).into_bytes())
-    };
-    if !begin.starts_with('Q') {
-        return Vec::new();
-    }
-    let (Some(least), Some(greatest)) = (bound("1"), bound("z")) else {
+    let (Some(least), Some(greatest)) = (padded_key(begin, "1"), padded_key(begin, "z")) else {
         return Vec::new();
     };
+
     let Some(at) = (0..least.len().min(greatest.len())).find(|at| least[*at] != greatest[*at])
     else {
         return vec![least];
     };
+
     let place = |digit: u8| {
         DIGITS
             .iter()
             .position(|known| *known == digit)
             .unwrap_or_default()
     };
+
     let digits = &DIGITS[place(least[at])..=place(greatest[at])];
     let mut prefixes: Vec<Vec<u8>> = digits
         .iter()
