@@ -14,12 +14,12 @@ pub fn n_closer(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
     let target = hash(&cid.to_bytes());
     let distance = |peer: &PeerId| {
         let mut distance = hash(&peer.to_bytes());
-        distance
-            .iter_mut()
-            .zip(target)
-            .for_each(|(byte, target)| *byte ^= target);
+        for (byte, target) in distance.iter_mut().zip(target) {
+            *byte ^= target;
+        }
         distance
     };
+
     let own_distance = distance(own);
     let closer = peers
         .iter()
@@ -33,14 +33,13 @@ pub fn n_closer(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
 pub(super) fn rank(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
     let seed = fnv(FNV_OFFSET, cid.hash().digest());
     let weight = |peer: &PeerId| (mix(fnv(seed, peer.as_ref().digest())), *peer);
+
     let own_weight = weight(own);
-    u32::try_from(
-        peers
-            .iter()
-            .filter(|peer| weight(peer) > own_weight)
-            .count(),
-    )
-    .unwrap_or(u32::MAX)
+    let n_before = peers
+        .iter()
+        .filter(|peer| weight(peer) > own_weight)
+        .count();
+    u32::try_from(n_before).unwrap_or(u32::MAX)
 }
 
 /// The FNV-1a hash, continued from `state`.

@@ -57,25 +57,19 @@ impl Conditions {
             },
             None => RepairState::Active,
         };
-        let has_several_zones = view
-            .peers
-            .values()
-            .map(|peer| &peer.zone)
-            .collect::<HashSet<_>>()
-            .len()
-            > 1;
+
+        let zones: HashSet<_> = view.peers.values().map(|peer| &peer.zone).collect();
+        let has_several_zones = zones.len() > 1;
         let peers = context.membership.detector().peers().copied().collect();
+        let n_own_moves = context.moves.counts().left;
+
         Self {
             has_several_zones,
             peers,
             has_waited_for_pings: !view.unknown_peer.is_online(),
             repair,
             counts_untrusted: counts_untrusted(config),
-            n_moves: context
-                .moves
-                .counts()
-                .left
-                .saturating_add(context.reports.n_moves()),
+            n_moves: n_own_moves.saturating_add(context.reports.n_moves()),
             view,
         }
     }
@@ -92,6 +86,7 @@ impl Conditions {
         let is_shared = |(n, peer): (usize, &PeerId)| {
             peers[..n].iter().any(|other| domain(other) == domain(peer))
         };
+
         // The CID only breaks ties between equally good destinations, so any CID gives the same
         // result.
         self.has_several_zones

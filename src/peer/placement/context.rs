@@ -27,6 +27,7 @@ use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
 use super::reports::Reports;
 use super::sizes::SizeError;
 use super::view::{ClusterView, PeerView};
+use crate::allocator::Zone;
 use crate::pinset_sync::PinsetSync;
 
 /// How long a cached [`ClusterView`] is reused.
@@ -92,8 +93,10 @@ impl Context {
     /// Returns whether the configuration allows pins on a peer.
     pub(super) fn is_eligible(&self, peer: &PeerId) -> bool {
         let is_trusted = || self.consensus.is_trusted(peer);
-        !(self.config.pin_only_on_trusted_peers && !is_trusted()
-            || self.config.pin_only_on_untrusted_peers && is_trusted())
+        let needs_trusted = self.config.pin_only_on_trusted_peers;
+        let needs_untrusted = self.config.pin_only_on_untrusted_peers;
+
+        (!needs_trusted || is_trusted()) && (!needs_untrusted || !is_trusted())
     }
 
     /// Returns a view of the cluster that is at most [`VIEW_LIFETIME`] old.
@@ -106,30 +109,13 @@ impl Context {
 
     pub(super) fn fresh_view(&self) -> Arc<ClusterView> {
         self.reports.read(&*self.consensus);
-        let drains = self
-            .directives
-            .active(DirectiveKind::Drain)
+        let leaving = self.leaving_peers();
+        let maintenance = self.directives.active(DirectiveKind::Maintenance);
+        let maintained: Vec<PeerId> = maintenance
             .into_iter()
-            .map(|d| (d.peer, d.successor));
-        let mut leaving: HashMap<PeerId, Option<PeerId>> = self
-            .leaving
-            .lock()
-            .iter()
-            .map(|peer| (*peer, None))
+            .map(|directive| directive.peer)
             .collect();
-        leaving.extend(
-            self.reports
-                .foreign_drains()
-                .into_iter()
-                .map(|drain| (drain.id, drain.to))
-                .chain(drains),
-        );
-        let maintained: Vec<PeerId> = self
-            .directives
-            .active(DirectiveKind::Maintenance)
-            .into_iter()
-            .map(|d| d.peer)
-            .collect();
+
         let mut view = ClusterView {
             now: self.membership.uptime(),
             metrics: self
@@ -140,6 +126,7 @@ impl Context {
             are_others_moving: self.reports.n_moves() > 0,
             ..ClusterView::default()
         };
+
         let due: Vec<_> = {
             let detector = self.membership.detector();
             view.refill_at = detector.refill_at();
@@ -152,32 +139,55 @@ impl Context {
         // An unknown peer is assumed to be trusted, so that only a trusted peer can replace its
         // replica.
         view.unknown_peer.is_trusted = true;
+
         for (peer, repair_at) in due {
             let is_leaving = leaving.contains_key(&peer);
-            let successor = leaving.get(&peer).copied().flatten();
-            let latest = |name: &str| self.monitor.latest_of(name, &peer);
-            let zone = self
-                .allocate_by
-                .iter()
-                .filter_map(|name| latest(name))
-                .filter(|metric| metric.partitionable);
-            let lacks_space =
-                latest(FREE_SPACE).is_some_and(|metric| metric.is_discarded_at(Time::now()));
+            let free_space = self.monitor.latest_of(FREE_SPACE, &peer);
+            let lacks_space = free_space.is_some_and(|metric| metric.is_discarded_at(Time::now()));
+
             let peer_view = PeerView {
                 repair_at,
                 is_leaving,
-                successor,
+                successor: leaving.get(&peer).copied().flatten(),
                 in_maintenance: maintained.contains(&peer),
                 is_trusted: counts_untrusted(&self.config) || self.consensus.is_trusted(&peer),
                 is_eligible: self.is_eligible(&peer),
                 is_full: lacks_space && repair_at.is_none() && !is_leaving,
-                zone: zone.map(|metric| metric.value).collect(),
+                zone: self.zone_of(&peer),
             };
             view.peers.insert(peer, peer_view);
         }
+
         let view = Arc::new(view);
         *self.last_view.lock() = Some(Arc::clone(&view));
         view
+    }
+
+    /// Returns the peers that are drained or being removed, each with its successor if it has one.
+    fn leaving_peers(&self) -> HashMap<PeerId, Option<PeerId>> {
+        let drains = self.directives.active(DirectiveKind::Drain);
+
+        let mut leaving = HashMap::new();
+        leaving.extend(self.leaving.lock().iter().map(|peer| (*peer, None)));
+        for drain in self.reports.foreign_drains() {
+            leaving.insert(drain.id, drain.to);
+        }
+        for directive in drains {
+            leaving.insert(directive.peer, directive.successor);
+        }
+        leaving
+    }
+
+    /// Returns a peer's failure domain: the values of its partitionable metrics.
+    fn zone_of(&self, peer: &PeerId) -> Zone {
+        let metrics = self
+            .allocate_by
+            .iter()
+            .filter_map(|name| self.monitor.latest_of(name, peer));
+        metrics
+            .filter(|metric| metric.partitionable)
+            .map(|metric| metric.value)
+            .collect()
     }
 
     /// Asks one peer about its replicas of a few dozen CIDs at most. The result has one entry per
@@ -198,6 +208,7 @@ impl Context {
         if peer != self.peer {
             return self.probe.replicas(peer, cids).await;
         }
+
         let limit = if cids.len() > 1 {
             BATCH_TIMEOUT
         } else {
@@ -227,15 +238,17 @@ impl Context {
     ) -> Vec<Vec<(PeerId, Evidence)>> {
         let mut asked = BTreeMap::<PeerId, BTreeSet<usize>>::new();
         for (index, (_, peers)) in wanted.iter().enumerate() {
-            peers
-                .iter()
-                .for_each(|peer| _ = asked.entry(*peer).or_default().insert(index));
+            for peer in peers {
+                asked.entry(*peer).or_default().insert(index);
+            }
         }
+
         let questions = asked.iter().map(|(peer, indexes)| {
             let cids: Vec<Cid> = indexes.iter().map(|index| wanted[*index].0).collect();
             async move { self.replicas_on(*peer, &cids).await }
         });
         let responses = join_all(questions.collect::<Vec<_>>()).await;
+
         let mut replicas = vec![Vec::new(); wanted.len()];
         for ((peer, indexes), response) in asked.into_iter().zip(responses) {
             for (index, evidence) in indexes.into_iter().zip(response) {
@@ -263,7 +276,9 @@ impl Context {
             .members()
             .into_iter()
             .filter_map(|peer| self.monitor.clock_skew(&peer));
-        Time::now().add(skews.min().unwrap_or_default().min(Default::default()))
+        let lag = skews.min().unwrap_or_default().min(Default::default());
+
+        Time::now().add(lag)
     }
 
     /// Returns how many replicas a member still keeps although their pins are allocated to other
@@ -292,6 +307,7 @@ impl Context {
         // An untrusted peer could falsely claim to keep unallocated replicas, and then delay the
         // check of every pin by responding slowly.
         peers.retain(|peer| counts_untrusted(&self.config) || self.consensus.is_trusted(peer));
+
         let replicas = self.replicas_of(cid, &peers).await;
         self.tracker.retained(cid).is_some()
             || replicas
@@ -306,6 +322,7 @@ impl Context {
             let stat = stat.map_err(|_| rpc::Error::Deadline(STAT_TIMEOUT))?;
             return stat.map_err(|cause| rpc::Error::Method(cause.to_string()));
         }
+
         let reply = self
             .rpc
             .call(
@@ -338,12 +355,14 @@ impl Context {
                 .copied()
                 .collect()
         };
+
         let polls = live.into_iter().map(|peer| async move {
             let is_silent = |name: &String| {
                 self.monitor
                     .latest_of(name, &peer)
                     .is_some_and(|m| m.is_discarded_at(now))
             };
+
             // Only an error from the IPFS daemon or a timeout counts as a daemon failure. Other RPC
             // errors say nothing about the daemon.
             let has_failed = self.allocate_by.iter().any(is_silent)

@@ -192,6 +192,7 @@ impl Attempt {
     ) -> Health {
         let is_late = self.since.elapsed() >= grace * GRACES_UNTIL_LATE;
         let is_new = self.added.contains(peer) && self.since.elapsed() < grace;
+
         match (evidence.status, evidence.n_attempts) {
             _ if evidence.replica.counts() => Health::Pinned,
             _ if is_new => Health::Fetching,
@@ -267,14 +268,13 @@ impl Controller {
             .await
             .ok();
         let (blocked, reason) = oneshot::channel();
-        self.spawn(
-            cid,
-            Slot {
-                permit,
-                has_source: None,
-                blocked: Some(blocked),
-            },
-        );
+        let slot = Slot {
+            permit,
+            has_source: None,
+            blocked: Some(blocked),
+        };
+
+        self.spawn(cid, slot);
         reason
     }
 
@@ -286,23 +286,27 @@ impl Controller {
     /// Reconciles a pin in the background, unless the concurrency limit is reached. In that case a
     /// later scan of the pinset finds the pin.
     pub(super) fn try_submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
-        match Arc::clone(&self.windows[lane as usize]).try_acquire_owned() {
-            Ok(permit) => self.spawn(
-                cid,
-                Slot {
-                    permit: Some(permit),
-                    ..Slot::default()
-                },
-            ),
-            Err(_) => self.has_blocked_pins.store(true, Ordering::Relaxed),
-        }
+        let Ok(permit) = Arc::clone(&self.windows[lane as usize]).try_acquire_owned() else {
+            self.has_blocked_pins.store(true, Ordering::Relaxed);
+            return;
+        };
+
+        let slot = Slot {
+            permit: Some(permit),
+            ..Slot::default()
+        };
+        self.spawn(cid, slot);
     }
 
     fn spawn(self: &Arc<Self>, cid: Cid, mut slot: Slot) {
         match self.running.lock().entry(cid) {
-            Entry::Occupied(mut is_resubmitted) => return *is_resubmitted.get_mut() = true,
+            Entry::Occupied(mut is_resubmitted) => {
+                is_resubmitted.insert(true);
+                return;
+            }
             Entry::Vacant(entry) => entry.insert(false),
         };
+
         let controller = Arc::clone(self);
         self.tasks.spawn_until_stopped("placing a pin", async move {
             loop {
@@ -313,6 +317,7 @@ impl Controller {
                         let _ = blocked.send(reason.to_string());
                     }
                 }
+
                 let mut running = controller.running.lock();
                 if running.remove(&cid) != Some(true) {
                     return;
@@ -331,19 +336,18 @@ impl Controller {
     /// Exchanges the slot of a pin that waits for a download, so that it holds up no other pin.
     /// Fails if too many pins already wait for content that no peer has.
     async fn begin_waiting(&self, slot: &mut Slot, has_source: bool) -> Result<(), Obstacle> {
-        if slot.permit.is_some() && slot.has_source != Some(has_source) {
-            slot.permit = if has_source {
-                Arc::clone(&self.waiting).acquire_owned().await.ok()
-            } else {
-                Some(
-                    Arc::clone(&self.waiting_without_source)
-                        .try_acquire_owned()
-                        .map_err(|_| Obstacle::NoSource)?,
-                )
-            };
-            slot.has_source = Some(has_source);
-            slot.blocked = None;
+        if slot.permit.is_none() || slot.has_source == Some(has_source) {
+            return Ok(());
         }
+
+        slot.permit = if has_source {
+            Arc::clone(&self.waiting).acquire_owned().await.ok()
+        } else {
+            let permit = Arc::clone(&self.waiting_without_source).try_acquire_owned();
+            Some(permit.map_err(|_| Obstacle::NoSource)?)
+        };
+        slot.has_source = Some(has_source);
+        slot.blocked = None;
         Ok(())
     }
 
@@ -425,6 +429,7 @@ impl Controller {
         let Ok(Some(pin)) = self.context.consensus.pinset().get(&cid) else {
             return;
         };
+
         if let Step::Add(peers) = self.next_step(&pin, None, true, &mut Attempt::new()).await {
             let added = without(&peers, pin.allocations.as_deref().unwrap_or_default());
             info!(target: "cluster", "dry run: {cid} would move to {}", listed(&added));
@@ -586,6 +591,7 @@ impl Controller {
         } else {
             0
         };
+
         self.rate_limit.admit(n_bytes).await;
         started.elapsed()
     }
@@ -601,22 +607,26 @@ impl Controller {
         let added = without(after, before);
         let removed = without(before, after);
         if !removed.is_empty() {
+            let removed = listed(&removed);
             match &attempt.failure {
                 Some(failure) => {
-                    warn!(target: "cluster", "{cid} has moved out of {}; {failure}", listed(&removed))
+                    warn!(target: "cluster", "{cid} has moved out of {removed}; {failure}")
                 }
-                None => info!(target: "cluster", "{cid} has moved out of {}", listed(&removed)),
+                None => info!(target: "cluster", "{cid} has moved out of {removed}"),
             }
         }
+
         if added.is_empty() {
             attempt.added.clear();
             return;
         }
+
         let view = self.context.view();
         if !is_move && !before.iter().any(|peer| view.peer(peer).is_leaving) {
             metrics::PINS_REPAIRED.inc();
         }
         info!(target: "cluster", "repinned {cid} to {}", listed(&added));
+
         let n_adds = attempt.n_adds + 1;
         let failure = attempt.failure.take();
         let last_error = std::mem::take(&mut attempt.last_error);

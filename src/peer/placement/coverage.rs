@@ -57,11 +57,13 @@ pub(super) fn pins_at_risk(context: Arc<Context>, peer: PeerId) -> Items<PinAtRi
         context.consensus.refresh().await;
         let root = unreplicated_mfs_root(&context, peer).await?;
         let listed = root.as_ref().map(|root| root.pin.cid);
+
         let pages = context.consensus.pinset().pages();
         let pins = survey(context, peer, pages)
             .try_filter(move |other| future::ready(Some(other.pin.cid) != listed));
         Ok::<_, Error>(stream::iter(root.map(Ok)).chain(pins).map_err(failed))
     };
+
     let at_risk = |Coverage { pin, others }| {
         let remaining = others
             .iter()
@@ -77,6 +79,7 @@ pub(super) fn pins_at_risk(context: Arc<Context>, peer: PeerId) -> Items<PinAtRi
             remaining,
         }))
     };
+
     stream::once(pages)
         .try_flatten()
         .try_filter_map(at_risk)
@@ -92,6 +95,7 @@ pub(super) async fn unreplicated_mfs_root(
     let Some(root) = mfs_root::of(context, peer).await? else {
         return Ok(None);
     };
+
     let is_root = |pin: &Pin| {
         pin.claims()
             .iter()
@@ -113,6 +117,7 @@ pub(super) async fn unreplicated_mfs_root(
             others: Vec::new(),
         }));
     };
+
     let coverage = without_peer(context, peer, vec![pin]).await.pop();
     Ok(coverage.filter(|coverage| {
         !coverage
@@ -135,9 +140,11 @@ pub(super) async fn stranded(
     if stranded.n_everywhere == 0 {
         return Ok(stranded);
     }
+
     let mut pins = survey(Arc::clone(context), peer, everywhere(context));
     while let Some(Coverage { mut others, .. }) = pins.try_next().await? {
         others.retain(|(other, _)| context.membership.is_online(other));
+
         let lacking = || {
             others
                 .iter()
@@ -146,6 +153,7 @@ pub(super) async fn stranded(
         let is_stuck = |evidence: &Evidence| {
             evidence.status == TrackerStatus::PIN_ERROR || evidence.reason == Reason::Unobserved
         };
+
         let reason = match lacking().find(|(_, evidence)| is_stuck(evidence)) {
             _ if others.is_empty() => {
                 Some("every other member is offline, drained or in maintenance".to_owned())
@@ -160,12 +168,14 @@ pub(super) async fn stranded(
             None if lacking().next().is_some() => None,
             None => continue,
         };
+
         stranded.n_left += 1;
         if let Some(reason) = reason {
-            stranded.n_stuck = stranded.n_stuck + 1;
+            stranded.n_stuck += 1;
             stranded.reason = reason;
         }
     }
+
     Ok(stranded)
 }
 
@@ -183,6 +193,7 @@ pub(super) async fn verify_everywhere(
         || everywhere(context),
         |pins| stream::iter([Ok(pins)]).boxed(),
     );
+
     let verify = |Coverage { pin, others }| async move {
         let deadline = Instant::now() + MAX_VERIFY_WAIT;
         let mut is_verified = false;
@@ -199,6 +210,7 @@ pub(super) async fn verify_everywhere(
                 }
             }
         }
+
         let is_pinned = context
             .consensus
             .pinset()
@@ -206,16 +218,19 @@ pub(super) async fn verify_everywhere(
             .is_some_and(|pin| pin.is_pin_everywhere());
         Ok((is_pinned && !is_verified).then_some(pin))
     };
+
     let mut checks = survey(Arc::clone(context), peer, pages)
         .map_ok(verify)
         .try_buffered(MAX_VERIFYING)
         .boxed();
+
     let mut left = Some(Vec::new());
     while let Some(unverified) = checks.try_next().await? {
         on_checked(unverified.is_none());
         left = left.filter(|left| left.len() < MAX_UNVERIFIED);
-        left.iter_mut()
-            .for_each(|left| left.extend(unverified.clone()));
+        if let Some(left) = &mut left {
+            left.extend(unverified);
+        }
     }
     Ok(left)
 }
@@ -253,10 +268,12 @@ fn survey(
             .chunks(MAX_ASKED)
             .map(Ok::<_, state::Error>)
     };
+
     let ask = move |pins: Vec<Pin>| {
         let context = Arc::clone(&context);
         async move { Ok(stream::iter(cover(&context, peer, pins).await).map(Ok)) }
     };
+
     pages
         .map_ok(split)
         .try_flatten()
@@ -270,6 +287,7 @@ async fn cover(context: &Context, peer: PeerId, pins: Vec<Pin>) -> Vec<Coverage>
     let cids: Vec<Cid> = pins.iter().map(|pin| pin.cid).collect();
     let own = context.replicas_on(peer, &cids).await;
     let retains_any = context.n_retained_by(&peer) > 0;
+
     let may_hold = |(pin, own): &(Pin, Evidence)| match own.replica {
         Replica::Confirmed | Replica::Retained => true,
         Replica::Unknown if retains_any => true,
@@ -296,6 +314,7 @@ async fn without_peer(context: &Context, peer: PeerId, held: Vec<Pin>) -> Vec<Co
             && !other_view.in_maintenance
             && (other_view.is_trusted || !view.is_trusted(&peer))
     };
+
     let members: Vec<PeerId> = view.peers.keys().copied().filter(vouches).collect();
     let others_of = |pin: &Pin| {
         let allocated = if pin.is_pin_everywhere() {
@@ -305,6 +324,7 @@ async fn without_peer(context: &Context, peer: PeerId, held: Vec<Pin>) -> Vec<Co
         };
         (pin.cid, allocated.iter().copied().filter(vouches).collect())
     };
+
     let others = context
         .replicas_among(&held.iter().map(others_of).collect::<Vec<_>>())
         .await;

@@ -53,6 +53,7 @@ impl Directives {
             Vec::new()
         });
         let registers = Mutex::new(merged(Registers::new(), stored));
+
         Self {
             db,
             registers,
@@ -108,10 +109,9 @@ impl Directives {
     /// that their records differ.
     pub(super) fn digest(&self) -> String {
         let mut hash = Blake2b::<U8>::new();
-        self.registers
-            .lock()
-            .values()
-            .for_each(|directive| hash.update(messages::encode(directive)));
+        for directive in self.registers.lock().values() {
+            hash.update(messages::encode(directive));
+        }
         hex::encode(hash.finalize())
     }
 
@@ -123,6 +123,7 @@ impl Directives {
         if after == before {
             return Ok(());
         }
+
         let key = |directive: &Directive| {
             [vec![directive.kind as u8], directive.peer.to_bytes()].concat()
         };
@@ -134,6 +135,7 @@ impl Directives {
             move_requests::replace_directives(t, &rows)
         })
         .await?;
+
         *self.registers.lock() = after;
         self.changes.send_replace(());
         Ok(())
@@ -149,12 +151,12 @@ impl Directives {
         let reply = rpc
             .call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT))
             .await;
-        let theirs = reply
-            .ok()
-            .and_then(|reply| messages::decode_exchange(&reply).ok());
-        let Some(theirs) = theirs.filter(|_| is_trusted) else {
-            return false;
+
+        let theirs = match reply.map(|reply| messages::decode_exchange(&reply)) {
+            Ok(Ok(theirs)) if is_trusted => theirs,
+            _ => return false,
         };
+
         if let Err(cause) = self.merge(theirs.directives).await {
             error!(target: "cluster", "storing the directives of {peer}: {cause}");
         }
@@ -175,6 +177,7 @@ fn merged(mut registers: Registers, directives: Vec<Directive>) -> Registers {
             d.since,
         )
     };
+
     for directive in directives {
         let key = (directive.peer, directive.kind);
         if registers
@@ -184,6 +187,7 @@ fn merged(mut registers: Registers, directives: Vec<Directive>) -> Registers {
             registers.insert(key, directive);
         }
     }
+
     if registers.len() > MAX_DIRECTIVES {
         let mut by_age: Vec<_> = registers
             .iter()
@@ -208,6 +212,7 @@ fn read(view: &dyn KvRead, own: PeerId) -> Result<Vec<Directive>, store::Error> 
         mover: own,
         since,
     };
+
     let mut directives = Vec::new();
     for row in move_requests::directives(view)? {
         let damaged = |cause| store::Error::Damaged {
@@ -216,16 +221,14 @@ fn read(view: &dyn KvRead, own: PeerId) -> Result<Vec<Directive>, store::Error> 
         };
         directives.push(messages::decode(&row).map_err(damaged)?);
     }
-    directives.extend(
-        move_requests::drains(view)?
-            .into_iter()
-            .map(|d| converted(d.peer, true, d.to, d.since)),
-    );
-    directives.extend(
-        move_requests::drain_ends(view)?
-            .into_iter()
-            .map(|end| converted(end.peer, false, None, end.at)),
-    );
+
+    for drain in move_requests::drains(view)? {
+        directives.push(converted(drain.peer, true, drain.to, drain.since));
+    }
+    for end in move_requests::drain_ends(view)? {
+        directives.push(converted(end.peer, false, None, end.at));
+    }
+
     Ok(directives)
 }
 

@@ -76,6 +76,17 @@ struct ActiveDrain {
     stop: CancellationToken,
 }
 
+/// What one pass over the pins of a drained peer has found.
+#[derive(Default)]
+struct Pass {
+    /// Whether any pin is still allocated to the drained peer.
+    has_pins: bool,
+    /// Whether some pin has no online replica to copy from.
+    lacks_sources: bool,
+    /// Number of pins of this peer's share that are blocked.
+    n_stuck: u64,
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     /// Number of pins that still need the drained peer; `None` until they have been counted.
@@ -116,6 +127,7 @@ impl Drains {
             .senders(|report| report.can_write)
             .into_iter()
             .filter(is_alive);
+
         let designated = [directive.mover, directive.author]
             .into_iter()
             .find(is_alive);
@@ -132,33 +144,42 @@ impl Drains {
         directives.retain(|directive| {
             !context.config.follower_mode || self.mover(directive) == context.peer
         });
+
         let mut active = self.active.lock();
         for (_, ended) in
             active.extract_if(.., |peer, _| !directives.iter().any(|d| d.peer == *peer))
         {
             ended.stop.cancel();
         }
+
         for Directive { peer, .. } in directives {
-            let drain = active.entry(peer).or_insert_with(|| {
-                let drains = Arc::clone(self);
-                let drain = Arc::<ActiveDrain>::default();
-                let running = Arc::clone(&drain);
-                self.tasks
-                    .spawn_until_stopped("draining a peer", async move {
-                        let work = future::join3(
-                            drains.move_share(peer, &running),
-                            drains.coordinate(peer, &running),
-                            drains.verify(peer, &running),
-                        );
-                        running.stop.run_until_cancelled(work).await;
-                    });
-                drain
-            });
+            let drain = active.entry(peer).or_insert_with(|| self.start(peer));
+
             let helpers = self.helpers(&peer);
-            if std::mem::replace(&mut *drain.helpers.lock(), helpers.clone()) != helpers {
+            let before = std::mem::replace(&mut *drain.helpers.lock(), helpers.clone());
+            if before != helpers {
                 drain.pass_due.notify_one();
             }
         }
+    }
+
+    /// Starts the task that does this peer's part in the drain of `peer`.
+    fn start(self: &Arc<Self>, peer: PeerId) -> Arc<ActiveDrain> {
+        let drain = Arc::<ActiveDrain>::default();
+
+        let drains = Arc::clone(self);
+        let running = Arc::clone(&drain);
+        self.tasks
+            .spawn_until_stopped("draining a peer", async move {
+                let work = future::join3(
+                    drains.move_share(peer, &running),
+                    drains.coordinate(peer, &running),
+                    drains.verify(peer, &running),
+                );
+                running.stop.run_until_cancelled(work).await;
+            });
+
+        drain
     }
 
     /// Returns the other live members that have announced a share of a drain.
@@ -213,6 +234,7 @@ impl Drains {
     pub(super) fn with_retained(&self, mut drain: Drain) -> Drain {
         let n_retained = self.context.n_retained_by(&drain.id);
         drain.left = drain.left.map(|left| left.saturating_add(n_retained));
+
         if n_retained > 0 && drain.reason.is_empty() {
             let cid = self.context.any_retained_by(&drain.id);
             let example = cid.map_or_else(String::new, |cid| format!(", such as {cid},"));
@@ -232,6 +254,7 @@ impl Drains {
             .iter()
             .map(|directive| self.describe(directive))
             .collect();
+
         drains.extend(self.context.reports.foreign_drains());
         drains.sort_by_key(|drain| drain.id);
         drains.dedup_by_key(|drain| drain.id);
@@ -243,46 +266,36 @@ impl Drains {
     pub(super) fn describe(&self, directive: &Directive) -> Drain {
         let id = directive.peer;
         let moved_by = self.mover(directive);
-        let own = self
-            .active
-            .lock()
-            .get(&id)
-            .filter(|_| moved_by == self.context.peer)
-            .map(|drain| drain.progress.lock().clone());
-        let reported = || {
-            let Drain {
-                left,
-                stuck,
-                everywhere,
-                reason,
-                ..
-            } = self.context.reports.drain(&moved_by, &id)?;
-            Some(Progress {
-                left,
-                stuck,
-                everywhere,
-                reason,
-            })
-        };
-        let Progress {
-            left,
-            stuck,
-            everywhere,
-            reason,
-        } = own.or_else(reported).unwrap_or_default();
-        let peername = self.context.membership.name_of(&id);
-        let since = Time::from_unix_nanos(directive.since);
+        let progress = self.progress(&id, &moved_by).unwrap_or_default();
+
         Drain {
             id,
-            peername,
+            peername: self.context.membership.name_of(&id),
             to: directive.successor,
             moved_by,
-            since,
-            left,
-            stuck,
-            everywhere,
-            reason,
+            since: Time::from_unix_nanos(directive.since),
+            left: progress.left,
+            stuck: progress.stuck,
+            everywhere: progress.everywhere,
+            reason: progress.reason,
         }
+    }
+
+    /// Returns the last count of a drain's coordinator, which may be this peer.
+    fn progress(&self, peer: &PeerId, coordinator: &PeerId) -> Option<Progress> {
+        if *coordinator == self.context.peer
+            && let Some(drain) = self.active.lock().get(peer)
+        {
+            return Some(drain.progress.lock().clone());
+        }
+
+        let reported = self.context.reports.drain(coordinator, peer)?;
+        Some(Progress {
+            left: reported.left,
+            stuck: reported.stuck,
+            everywhere: reported.everywhere,
+            reason: reported.reason,
+        })
     }
 
     /// Moves this peer's share of the pins, again and again.
@@ -294,71 +307,91 @@ impl Drains {
                 warn!(target: "cluster", "moving the pins of {peer}: {cause}");
                 true
             });
+
             // Each pass reads all pins of the drained peer, so pause to let newly allocated pins
             // accumulate for the next pass.
             sleep((started.elapsed() * 4).clamp(SHARING_DELAY, MAX_PASS_PAUSE)).await;
+
             let grace = self.context.membership.detector().base_grace();
-            let _ = timeout(
-                if has_pins { grace } else { PASS_EVERY },
-                drain.pass_due.notified(),
-            )
-            .await;
+            let max_wait = if has_pins { grace } else { PASS_EVERY };
+            let _ = timeout(max_wait, drain.pass_due.notified()).await;
         }
     }
 
     /// Submits this peer's share of the pins, those without a source last. Returns whether any pin
     /// is still allocated to the drained peer.
     async fn pass(&self, peer: PeerId, drain: &ActiveDrain) -> Result<bool, state::Error> {
+        let mut pass = Pass::default();
+        self.submit_share(peer, drain, true, &mut pass).await?;
+        if pass.lacks_sources {
+            sleep(NO_SOURCE_DELAY).await;
+            self.submit_share(peer, drain, false, &mut pass).await?;
+        }
+
+        drain.stuck.lock().0 = pass.n_stuck;
+        self.context.report_due.notify_one();
+        drain.count_due.notify_one();
+        Ok(pass.has_pins)
+    }
+
+    /// Submits those pins of this peer's share that have a source, or those that have none, and
+    /// waits until each is done, blocked or being downloaded.
+    async fn submit_share(
+        &self,
+        peer: PeerId,
+        drain: &ActiveDrain,
+        with_source: bool,
+        pass: &mut Pass,
+    ) -> Result<(), state::Error> {
         let context = &self.context;
-        let mut has_pins = false;
-        let mut n_stuck = 0;
-        let submit = |cid: Cid| async move {
-            if context.view().is_in_maintenance(&peer) {
-                return Ok(Some("the peer is in maintenance".to_owned()));
-            }
-            Ok(self.controller.submit(cid, Lane::Drain).await.await.ok())
+        let Pass {
+            has_pins,
+            lacks_sources,
+            n_stuck,
+        } = pass;
+
+        let select = |page: Vec<Pin>| {
+            let view = context.fresh_view();
+            let helpers = self.helpers(&peer);
+            let has_source =
+                |pin: &Pin| Replication::of(pin).is_some_and(|r| r.n_sources(&view) > 0);
+            *has_pins |= !page.is_empty();
+            *lacks_sources |= !page.iter().all(has_source);
+
+            let own = page.iter().filter(|pin| {
+                has_source(pin) == with_source && rank(&pin.cid, &context.peer, &helpers) == 0
+            });
+            stream::iter(
+                own.map(|pin| Ok::<_, state::Error>(pin.cid))
+                    .collect::<Vec<_>>(),
+            )
         };
-        let mut lacks_sources = false;
-        for with_source in [true, false] {
-            match (with_source, lacks_sources) {
-                (true, _) => {}
-                (false, true) => sleep(NO_SOURCE_DELAY).await,
-                (false, false) => break,
-            }
-            let select = |page: Vec<Pin>| {
-                has_pins |= !page.is_empty();
-                let view = context.fresh_view();
-                let helpers = self.helpers(&peer);
-                let has_source =
-                    |pin: &Pin| Replication::of(pin).is_some_and(|r| r.n_sources(&view) > 0);
-                lacks_sources |= !page.iter().all(has_source);
-                let own = page.iter().filter(|pin| {
-                    has_source(pin) == with_source && rank(&pin.cid, &context.peer, &helpers) == 0
-                });
-                stream::iter(
-                    own.map(|pin| Ok::<_, state::Error>(pin.cid))
-                        .collect::<Vec<_>>(),
-                )
-            };
-            let results = self
-                .pins_on(peer)
-                .map_ok(select)
-                .try_flatten()
-                .map_ok(submit)
-                .try_buffer_unordered(WINDOW);
-            let mut results = std::pin::pin!(results);
-            while let Some(result) = results.try_next().await? {
-                if let Some(reason) = result {
-                    n_stuck += 1;
-                    let mut stuck = drain.stuck.lock();
-                    *stuck = (stuck.0.max(n_stuck), reason);
-                }
+        let results = self
+            .pins_on(peer)
+            .map_ok(select)
+            .try_flatten()
+            .map_ok(|cid| async move { Ok(self.submit(peer, cid).await) })
+            .try_buffer_unordered(WINDOW);
+
+        let mut results = std::pin::pin!(results);
+        while let Some(result) = results.try_next().await? {
+            if let Some(reason) = result {
+                *n_stuck += 1;
+                let mut stuck = drain.stuck.lock();
+                *stuck = (stuck.0.max(*n_stuck), reason);
             }
         }
-        drain.stuck.lock().0 = n_stuck;
-        context.report_due.notify_one();
-        drain.count_due.notify_one();
-        Ok(has_pins)
+        Ok(())
+    }
+
+    /// Passes one pin of the drained `peer` to the controller. Returns the reason if it is stuck.
+    async fn submit(&self, peer: PeerId, cid: Cid) -> Option<String> {
+        if self.context.view().is_in_maintenance(&peer) {
+            return Some("the peer is in maintenance".to_owned());
+        }
+
+        let blocked = self.controller.submit(cid, Lane::Drain).await;
+        blocked.await.ok()
     }
 
     /// Counts what is left, for as long as this peer is the coordinator. A finished drain is
@@ -421,6 +454,7 @@ impl Drains {
                         let n_everywhere = count_everywhere(context).await?;
                         *drain.n_unverified.lock() = Some(n_everywhere);
                     }
+
                     // The count stays above zero until the pass has ended.
                     let on_checked = |is_verified: bool| {
                         let mut n_unverified = drain.n_unverified.lock();
@@ -431,12 +465,17 @@ impl Drains {
                         .await
                         .map_err(CountError::Pinset)
                 };
+
                 match pass.await {
                     Ok(unverified) => left = unverified,
                     Err(cause) => {
-                        warn!(target: "cluster", "verifying the replicas that replace {peer}: {cause}")
+                        warn!(
+                            target: "cluster",
+                            "verifying the replicas that replace {peer}: {cause}"
+                        );
                     }
                 }
+
                 if let Some(left) = &left {
                     *drain.n_unverified.lock() = Some(left.len() as u64);
                     drain.count_due.notify_one();
@@ -471,9 +510,11 @@ impl Drains {
             reason: cause.to_string(),
             ..Progress::default()
         });
+
         if progress.left != Some(0) {
             return progress;
         }
+
         match unreplicated_mfs_root(&self.context, peer).await {
             Ok(None) => progress,
             Ok(Some(root)) => {
@@ -499,6 +540,7 @@ impl Drains {
             n_stuck,
             mut reason,
         } = stranded(&self.context, peer).await?;
+
         let drain = self.active.lock().get(&peer).cloned();
         let n_unverified = drain.as_ref().and_then(|drain| *drain.n_unverified.lock());
         let n_unverified = n_unverified.unwrap_or(n_everywhere).min(n_everywhere);
@@ -507,6 +549,7 @@ impl Drains {
                 "the remaining replicas of {n_unverified} pins for every peer are being verified"
             );
         }
+
         let own = drain.map(|drain| drain.stuck.lock().clone());
         let others = self
             .context
@@ -522,6 +565,7 @@ impl Drains {
             n_blocked = n_blocked.saturating_add(n_pins);
             reason = cause;
         }
+
         let mut stuck = n_blocked.min(n_allocated) + n_stuck;
         if n_allocated > 0
             && let Some(cause) = self.unobserved_target(peer).await?
@@ -529,6 +573,7 @@ impl Drains {
             stuck = stuck.max(1);
             reason = cause;
         }
+
         Ok(Progress {
             left: Some(n_allocated + n_left.max(n_unverified)),
             stuck,
@@ -543,6 +588,7 @@ impl Drains {
         let mut pins = self
             .pins_on(peer)
             .try_filter(|page| future::ready(!page.is_empty()));
+
         let targets = |pin: Pin| {
             (
                 pin.cid,
@@ -557,6 +603,7 @@ impl Drains {
             .take(MAX_ASKED)
             .map(targets)
             .collect();
+
         let mut replicas = self
             .context
             .replicas_among(&asked)
@@ -573,6 +620,7 @@ impl Drains {
         if let Ok(progress) = timeout(FIRST_COUNT_TIMEOUT, self.count(peer, true)).await {
             return Ok(progress);
         }
+
         let everywhere = count_everywhere(&self.context).await?;
         let left = Some(self.count_allocated(peer).await? + everywhere).filter(|left| *left > 0);
         Ok(Progress {

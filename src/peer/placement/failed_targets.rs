@@ -27,6 +27,7 @@ impl FailedTargets {
         if by_cid.len() >= MAX_PINS && !by_cid.contains_key(&cid) {
             by_cid.pop_first();
         }
+
         let targets = by_cid.entry(cid).or_default();
         targets.retain(|(target, at)| *target != peer && at.elapsed() < AVOIDED_FOR);
         targets.push((peer, Instant::now()));

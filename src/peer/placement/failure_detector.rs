@@ -45,6 +45,27 @@ struct Liveness {
     returned_at: Uptime,
 }
 
+impl Liveness {
+    /// Records a new ping. If the peer was offline, that counts as one more return.
+    fn on_ping(&mut self, stamp: i64, now: Uptime, flap_window: Duration) {
+        self.stamp = stamp;
+        self.last_seen_at = Some(now);
+        if !self.is_missing {
+            return;
+        }
+
+        let is_flapping = now.saturating_sub(self.returned_at) <= flap_window;
+        self.n_returns = if is_flapping { self.n_returns + 1 } else { 1 };
+        self.returned_at = now;
+        self.is_missing = false;
+    }
+
+    /// Returns the time of the last ping, or `awake_since` if that is later.
+    fn silent_since(&self, awake_since: Uptime) -> Uptime {
+        self.last_seen_at.unwrap_or_default().max(awake_since)
+    }
+}
+
 /// Members that went offline together, so many that a network partition is more likely than a real
 /// loss of the peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,7 +128,10 @@ impl FailureDetector {
         if self.peers.len() < n_before {
             self.removed_at = Some(now);
         }
-        members.iter().for_each(|peer| self.add_member(*peer));
+
+        for peer in members {
+            self.add_member(*peer);
+        }
     }
 
     /// Stops tracking a peer that has left the cluster permanently.
@@ -122,10 +146,13 @@ impl FailureDetector {
         now: Uptime,
         pings: impl IntoIterator<Item = (PeerId, i64, bool)>,
     ) -> Changes {
-        if now.saturating_sub(self.ticked_at) > self.ping_every * PINGS_UNTIL_OFFLINE {
+        let max_silence = self.ping_every * PINGS_UNTIL_OFFLINE;
+        let was_frozen = now.saturating_sub(self.ticked_at) > max_silence;
+        if was_frozen {
             self.awake_since = now;
         }
         self.ticked_at = now;
+
         let mut changes = Changes::default();
         let mut pinged = HashSet::new();
         for (peer, stamp, is_member) in pings {
@@ -135,40 +162,29 @@ impl FailureDetector {
             if liveness.stamp == stamp {
                 continue;
             }
-            liveness.stamp = stamp;
+
             if liveness.last_seen_at.is_none() || liveness.is_missing {
                 changes.came_online.push(peer);
             }
-            if liveness.is_missing {
-                liveness.is_missing = false;
-                liveness.n_returns =
-                    if now.saturating_sub(liveness.returned_at) > flap_window(self.ping_every) {
-                        1
-                    } else {
-                        liveness.n_returns + 1
-                    };
-                liveness.returned_at = now;
-            }
-            liveness.last_seen_at = Some(now);
+            liveness.on_ping(stamp, now, flap_window(self.ping_every));
         }
+
         // Untrusted peers are tracked only while the monitor has their ping, and the monitor limits
         // their number.
         self.peers
             .retain(|peer, liveness| liveness.is_member || pinged.contains(peer));
-        let awake_since = self.awake_since;
-        let limit = self.ping_every * PINGS_UNTIL_OFFLINE;
+
         for (peer, liveness) in &mut self.peers {
-            let since = liveness.last_seen_at.unwrap_or_default().max(awake_since);
-            if !liveness.is_missing && now.saturating_sub(since) >= limit {
+            let silence = now.saturating_sub(liveness.silent_since(self.awake_since));
+            if !liveness.is_missing && silence >= max_silence {
                 liveness.is_missing = true;
                 changes.went_offline.push(*peer);
             }
         }
-        changes
-            .came_online
-            .iter()
-            .chain(&changes.went_offline)
-            .for_each(|peer| self.note_change(peer, now));
+
+        for peer in changes.came_online.iter().chain(&changes.went_offline) {
+            self.note_change(peer, now);
+        }
         changes
     }
 
@@ -176,16 +192,17 @@ impl FailureDetector {
     /// under-replicated pins get more peers; otherwise a flapping untrusted peer could delay that
     /// forever.
     fn note_change(&mut self, peer: &PeerId, now: Uptime) {
-        if self
+        let is_member = self
             .peers
             .get(peer)
-            .is_some_and(|liveness| liveness.is_member)
-        {
-            self.changed_at = now;
-        } else if self
+            .is_some_and(|liveness| liveness.is_member);
+        let is_untrusted_due = self
             .untrusted_changed_at
-            .is_none_or(|at| now > at + self.grace * 2)
-        {
+            .is_none_or(|at| now > at + self.grace * 2);
+
+        if is_member {
+            self.changed_at = now;
+        } else if is_untrusted_due {
             self.untrusted_changed_at = Some(now);
         }
     }
@@ -195,6 +212,7 @@ impl FailureDetector {
         let Some(liveness) = self.peers.get_mut(peer) else {
             return false;
         };
+
         let has_changed = works == liveness.daemon_lost_at.is_some();
         if has_changed {
             liveness.daemon_lost_at = (!works).then_some(now);
@@ -208,13 +226,9 @@ impl FailureDetector {
         let Some(liveness) = self.peers.get(peer) else {
             return self.unknown_missing_since();
         };
+
         if liveness.is_missing {
-            return Some(
-                liveness
-                    .last_seen_at
-                    .unwrap_or_default()
-                    .max(self.awake_since),
-            );
+            return Some(liveness.silent_since(self.awake_since));
         }
         liveness.daemon_lost_at.map(|at| at.max(self.awake_since))
     }
@@ -282,6 +296,7 @@ impl FailureDetector {
         let others = [Some(self.refill_at()), of_untrusted, self.removed_at]
             .into_iter()
             .flatten();
+
         of_peers
             .chain(of_unknown)
             .chain(others)
@@ -293,27 +308,30 @@ impl FailureDetector {
     /// failed within one grace period. That is more likely a partition or an upgrade than a loss.
     /// `is_exempt` excludes members stopped on purpose.
     pub(super) fn mass_failure(&self, is_exempt: impl Fn(&PeerId) -> bool) -> Option<MassFailure> {
-        let is_counted = |peer: &PeerId| self.missing_since(peer).is_none() || !is_exempt(peer);
-        let members = || {
-            self.peers
-                .iter()
-                .filter(|(peer, liveness)| liveness.is_member && is_counted(peer))
-        };
-        let mut missing: Vec<(Uptime, PeerId)> = members()
-            .filter_map(|(peer, _)| Some((self.missing_since(peer)?, *peer)))
-            .collect();
+        let mut n_members = 0;
+        let mut missing: Vec<(Uptime, PeerId)> = Vec::new();
+        for (peer, liveness) in &self.peers {
+            match self.missing_since(peer) {
+                _ if !liveness.is_member => continue,
+                Some(_) if is_exempt(peer) => continue,
+                Some(since) => missing.push((since, *peer)),
+                None => {}
+            }
+            n_members += 1;
+        }
         missing.sort_unstable();
-        let window = self.grace;
+
+        // Each failure begins a group, which has the members that failed within a grace period.
         let groups = missing.iter().enumerate().map(|(n_before, (since, _))| {
-            let group = missing
+            let group = missing[n_before..]
                 .iter()
-                .skip(n_before)
-                .take_while(|(at, _)| *at <= *since + window);
+                .take_while(|(at, _)| *at <= *since + self.grace);
             MassFailure {
                 peers: group.map(|(_, peer)| *peer).collect(),
-                n_members: members().count() - n_before,
+                n_members: n_members - n_before,
             }
         });
+
         groups
             .filter(|group| group.peers.len() * 2 >= group.n_members)
             .max_by_key(|group| group.peers.len())

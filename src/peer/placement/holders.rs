@@ -27,6 +27,7 @@ impl Holders {
         let is_confirmed = |peer: &PeerId| {
             self.pinned.contains(peer) && (self.view.is_trusted(peer) || !replaces_trusted)
         };
+
         if !chosen.iter().all(is_confirmed) {
             let n_kept = if was_everywhere && !self.pinned.is_empty() {
                 chosen.len()

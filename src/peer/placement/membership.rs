@@ -52,6 +52,7 @@ impl Membership {
     ) -> Self {
         let ping_every = config.monitor_ping_interval.to_std();
         let registry = MemberRegistry::new(db);
+
         let mut detector = FailureDetector::new(
             ping_every,
             config.repair.grace_period.to_std(),
@@ -59,21 +60,23 @@ impl Membership {
         );
         detector.add_member(peer);
         match registry.load() {
-            Ok(members) => members.iter().for_each(|peer| detector.add_member(*peer)),
+            Ok(members) => {
+                for member in members {
+                    detector.add_member(member);
+                }
+            }
             Err(cause) => error!(target: "cluster", "reading the known members: {cause}"),
         }
-        let peername = config.peername.clone();
-        let started = Instant::now();
-        let detector = Mutex::new(detector);
+
         Self {
             peer,
-            peername,
-            started,
+            peername: config.peername.clone(),
+            started: Instant::now(),
             ping_every,
             consensus,
             monitor,
             events,
-            detector,
+            detector: Mutex::new(detector),
             registry,
         }
     }
@@ -142,14 +145,17 @@ impl Membership {
         if let Ok(peer) = parse_peer_id(text) {
             return Ok(peer);
         }
+
         let mut members = self.consensus.peers().await.map_err(super::failed)?;
         members.extend(self.members());
         members.sort_unstable();
         members.dedup();
+
         members.retain(|peer| self.name_of(peer) == text);
         if members.iter().any(|peer| self.consensus.is_trusted(peer)) {
             members.retain(|peer| self.consensus.is_trusted(peer));
         }
+
         match members[..] {
             [peer] => Ok(peer),
             [] => Err(Error::bad_request(format!(
@@ -185,15 +191,14 @@ impl Membership {
         let mut pings = self.monitor.last_received(PING);
         // The monitor keeps the last ping of a removed member, which must not make it a member
         // again.
-        pings.retain(|(peer, _)| {
-            explicit
-                .as_ref()
-                .is_none_or(|members| members.contains(peer))
-        });
+        if let Some(members) = &explicit {
+            pings.retain(|(peer, _)| members.contains(peer));
+        }
         let pings: Vec<_> = pings
             .into_iter()
             .map(|(peer, at)| (peer, at, is_member(&peer)))
             .collect();
+
         let changes = {
             let mut detector = self.detector();
             let now = self.uptime();
@@ -202,34 +207,32 @@ impl Membership {
             }
             detector.tick(now, pings)
         };
-        let came_online = changes
-            .came_online
-            .iter()
-            .map(|peer| (EventKind::PeerUp, peer));
-        let went_offline = changes
-            .went_offline
-            .iter()
-            .map(|peer| (EventKind::PeerDown, peer));
-        for (kind, peer) in came_online
-            .chain(went_offline)
-            .filter(|(_, peer)| **peer != self.peer)
-        {
+
+        self.announce(EventKind::PeerUp, &changes.came_online);
+        self.announce(EventKind::PeerDown, &changes.went_offline);
+
+        let changed = changes.came_online.iter().chain(&changes.went_offline);
+        let seen = changed
+            .filter(|peer| is_member(peer))
+            .filter_map(|peer| self.as_last_seen(peer));
+        self.registry.save(seen.collect()).await;
+    }
+
+    /// Emits an event for each of `peers` other than this peer.
+    fn announce(&self, kind: EventKind, peers: &[PeerId]) {
+        for peer in peers.iter().filter(|peer| **peer != self.peer) {
             (self.events)(Event::new(kind).of(*peer, &self.name_of(peer)));
         }
-        let seen = changes
-            .came_online
-            .iter()
-            .chain(&changes.went_offline)
-            .filter(|peer| is_member(peer));
-        let seen = seen.filter_map(|peer| {
-            let seen_at = self.monitor.latest_of(PING, peer)?.received_at;
-            Some(Member {
-                peer: *peer,
-                name: self.name_of(peer),
-                seen_at,
-            })
-        });
-        self.registry.save(seen.collect()).await;
+    }
+
+    /// Returns the record to store for a member, or `None` if the monitor has no ping from it.
+    fn as_last_seen(&self, peer: &PeerId) -> Option<Member> {
+        let seen_at = self.monitor.latest_of(PING, peer)?.received_at;
+        Some(Member {
+            peer: *peer,
+            name: self.name_of(peer),
+            seen_at,
+        })
     }
 
     /// Returns this peer and the members of a consensus with explicit membership, such as Raft, in
@@ -239,6 +242,7 @@ impl Membership {
         if !self.consensus.can_remove() {
             return None;
         }
+
         let mut members = self
             .consensus
             .peers()
@@ -252,14 +256,14 @@ impl Membership {
     /// Records whether the IPFS daemon of a peer works.
     pub(super) fn note_daemon(&self, peer: &PeerId, works: bool) {
         let has_changed = self.detector().note_daemon(peer, works, self.uptime());
-        match works {
-            true if has_changed => {
-                info!(target: "cluster", "the IPFS daemon of {peer} works again")
-            }
-            false if has_changed => {
-                warn!(target: "cluster", "the IPFS daemon of {peer} does not answer")
-            }
-            _ => {}
+        if !has_changed {
+            return;
+        }
+
+        if works {
+            info!(target: "cluster", "the IPFS daemon of {peer} works again");
+        } else {
+            warn!(target: "cluster", "the IPFS daemon of {peer} does not answer");
         }
     }
 
@@ -276,6 +280,7 @@ impl Membership {
         let stored = self.registry.all();
         let now = Time::now();
         let uptime = self.uptime();
+
         let row = |(peer, since): (PeerId, Uptime)| {
             let member = stored.get(&peer);
             let silent = i64::try_from(uptime.saturating_sub(since).as_nanos()).unwrap_or(i64::MAX);
@@ -284,12 +289,14 @@ impl Membership {
             let seen_at = member.map(|member| member.seen_at).filter(|at| *at > 0);
             let missing_since = seen_at.unwrap_or(now.unix_nanos().saturating_sub(silent));
             let peername = member.map(|member| member.name.clone()).unwrap_or_default();
+
             MissingPeer {
                 id: peer,
                 peername,
                 missing_since: Time::from_unix_nanos(missing_since),
             }
         };
+
         missing.into_iter().map(row).collect()
     }
 }

@@ -44,9 +44,11 @@ struct Stat {
 /// Returns the root of a daemon's MFS, or `None` if it is empty.
 pub(crate) async fn read_mfs_root(ipfs: &kubo::Client) -> Result<Option<Cid>> {
     let root: Stat = ipfs.call("files/stat?arg=/").await.map_err(failed)?;
-    (root.blocks > 0)
-        .then(|| parse_cid(&root.hash).map_err(failed))
-        .transpose()
+    if root.blocks == 0 {
+        return Ok(None);
+    }
+
+    parse_cid(&root.hash).map(Some).map_err(failed)
 }
 
 /// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all. If
@@ -56,12 +58,12 @@ pub(super) async fn own(context: &Context) -> Result<Option<Cid>> {
     if !context.replicates_mfs.load(Ordering::Relaxed) {
         return Ok(None);
     }
+
     let root = read_mfs_root(&context.ipfs).await?;
-    let roots = *context.pruned_mfs_root.lock();
-    Ok(roots
-        .filter(|(whole, _)| Some(*whole) == root)
-        .map(|(_, pruned)| pruned)
-        .or(root))
+    match *context.pruned_mfs_root.lock() {
+        Some((whole, pruned)) if Some(whole) == root => Ok(Some(pruned)),
+        _ => Ok(root),
+    }
 }
 
 /// Like [`own`], for any member. A member that is offline or does not offer the query has no known

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use cluster_compat::api::{Error, Items, Result};
-use cluster_compat::types::{MoveProgress, PeerId, Pin, PinMove, PinType};
+use cluster_compat::types::{Cid, MoveProgress, PeerId, Pin, PinMove, PinType};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use net::rpc::Call;
@@ -34,76 +34,38 @@ impl MoveCommands {
         self.context.membership.refresh().await;
         let cid = pin.cid;
         let to = self.context.membership.member_named(to).await?;
-        let refused =
-            |reason: String| Err(Error::bad_request(format!("{cid} cannot move: {reason}")));
-        let name = |peer: &PeerId| {
-            Some(self.context.membership.name_of(peer))
-                .filter(|name| !name.is_empty())
-                .unwrap_or_else(|| peer.to_string())
-        };
-        if pin.pin_type == PinType::Meta {
-            return refused("it is sharded, and each of its shards is a pin of its own".into());
-        }
-        let Some(Replication { peers, .. }) = Replication::of(&pin) else {
-            return refused("it is on every peer (replication factor -1)".into());
+        let peers = match Replication::of(&pin) {
+            Some(replication) => replication.peers,
+            None if pin.pin_type == PinType::Meta => {
+                return Err(refusal(
+                    &cid,
+                    "it is sharded, and each of its shards is a pin of its own",
+                ));
+            }
+            None => return Err(refusal(&cid, "it is on every peer (replication factor -1)")),
         };
         let from = match (from, peers) {
             (Some(from), _) => self.context.membership.member_named(from).await?,
             (None, [only]) => *only,
             (None, _) => {
-                let names: Vec<String> = peers.iter().map(name).collect();
-                return refused(format!(
+                let names: Vec<String> = peers.iter().map(|peer| self.label(peer)).collect();
+                let reason = format!(
                     "it is on {}: choose the replica to move with from",
                     names.join(", ")
-                ));
+                );
+                return Err(refusal(&cid, &reason));
             }
         };
-        let n_peers = u32::try_from(peers.len()).unwrap_or(u32::MAX);
-        let move_request = match self.context.moves.of(&cid).map_err(failed)? {
-            // A request to move the replica back replaces the unfinished move.
-            Some(existing) if (existing.from, existing.to) == (to, from) => Move {
-                from,
-                to,
-                ..existing
-            },
-            _ if !peers.contains(&from) => return refused(format!("it is not on {}", name(&from))),
-            Some(existing) if (existing.from, existing.to) != (from, to) => {
-                return refused(format!(
-                    "it moves from {} to {}",
-                    name(&existing.from),
-                    name(&existing.to)
-                ));
-            }
-            _ if peers.contains(&to) => return refused(format!("it is on {} already", name(&to))),
-            _ => Move {
-                cid,
-                from,
-                to,
-                n_peers,
-                max: Some(pin.options.replication_factor_max),
-            },
-        };
-        let view = self.context.fresh_view();
-        let situation = Situation {
-            pin: &pin,
-            view: &view,
-            health: &|_| Health::Fetching,
-            failed_targets: &[],
-            is_retained: false,
-            lost: &[],
-            repairs: false,
-        };
-        if let Step::Blocked(obstacle) = { situation }.plan_move(&move_request) {
-            return refused(obstacle.to_string());
-        }
-        self.context.moves.begin();
-        self.context
-            .moves
-            .add(vec![move_request])
-            .await
-            .map_err(failed)?;
+
+        let move_request = self.move_request(&pin, peers, from, to)?;
+        self.check_target(&pin, &move_request)?;
+
+        let moves = &self.context.moves;
+        moves.begin();
+        moves.add(vec![move_request]).await.map_err(failed)?;
         self.context.report_due.notify_one();
         self.controller.try_submit(cid, Lane::User);
+
         Ok(PinMove {
             cid,
             name: pin.options.name,
@@ -113,6 +75,70 @@ impl MoveCommands {
         })
     }
 
+    /// Builds the request for a move, unless it contradicts the allocations `peers` or an
+    /// unfinished move.
+    fn move_request(&self, pin: &Pin, peers: &[PeerId], from: PeerId, to: PeerId) -> Result<Move> {
+        let cid = pin.cid;
+        let reason = match self.context.moves.of(&cid).map_err(failed)? {
+            // A request to move the replica back replaces the unfinished move.
+            Some(existing) if (existing.from, existing.to) == (to, from) => {
+                return Ok(Move {
+                    from,
+                    to,
+                    ..existing
+                });
+            }
+            _ if !peers.contains(&from) => format!("it is not on {}", self.label(&from)),
+            Some(existing) if (existing.from, existing.to) != (from, to) => {
+                format!(
+                    "it moves from {} to {}",
+                    self.label(&existing.from),
+                    self.label(&existing.to)
+                )
+            }
+            _ if peers.contains(&to) => format!("it is on {} already", self.label(&to)),
+            _ => {
+                return Ok(Move {
+                    cid,
+                    from,
+                    to,
+                    n_peers: u32::try_from(peers.len()).unwrap_or(u32::MAX),
+                    max: Some(pin.options.replication_factor_max),
+                });
+            }
+        };
+
+        Err(refusal(&cid, &reason))
+    }
+
+    /// Refuses a move whose target cannot take the replica at present.
+    fn check_target(&self, pin: &Pin, move_request: &Move) -> Result<()> {
+        let situation = Situation {
+            pin,
+            view: &self.context.fresh_view(),
+            health: &|_| Health::Fetching,
+            failed_targets: &[],
+            is_retained: false,
+            lost: &[],
+            repairs: false,
+        };
+
+        match situation.plan_move(move_request) {
+            Step::Blocked(obstacle) => Err(refusal(&pin.cid, &obstacle.to_string())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the name of a peer, or its id if it has none.
+    fn label(&self, peer: &PeerId) -> String {
+        let name = self.context.membership.name_of(peer);
+        if name.is_empty() {
+            peer.to_string()
+        } else {
+            name
+        }
+    }
+
     /// Streams the moves that spread replicas over failure domains and even out disk usage. Unless
     /// `is_dry_run` is set, each move starts when it is listed.
     pub fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
@@ -120,6 +146,7 @@ impl MoveCommands {
         let started = async move {
             context.membership.refresh().await;
             context.reports.read(&*context.consensus);
+
             let n_moves = context
                 .moves
                 .counts()
@@ -130,55 +157,59 @@ impl MoveCommands {
                     "{n_moves} pins are still moving; wait until they have moved"
                 )));
             }
+
             Ok(Rebalance::run(context, is_dry_run, max_bytes))
         };
+
         stream::once(started).try_flatten().boxed()
     }
 
     /// Lists or cancels the moves of all members that are online. Members that have had no moves
     /// are left out.
     pub async fn all_moves(&self, request: MovesRequest) -> Result<Vec<MoveProgress>> {
-        let context = &self.context;
-        let requests = self
-            .context
-            .membership
-            .live_members()
-            .into_iter()
-            .map(|peer| async move {
-                if peer == context.peer {
-                    return self.own_moves(request).await.map(Some);
-                }
-                let argument = wire::moves::encode_request(&request);
-                match context
-                    .rpc
-                    .call(peer, Call::Moves, argument, Some(COMMAND_TIMEOUT))
-                    .await
-                {
-                    Ok(reply) => wire::moves::decode_progress(&reply, peer)
-                        .map(Some)
-                        .map_err(failed),
-                    Err(cause)
-                        if context
-                            .reports
-                            .senders(|report| report.moves > 0)
-                            .contains(&peer) =>
-                    {
-                        Err(failed(format!(
-                            "{peer} is moving pins and does not respond: {cause}"
-                        )))
-                    }
-                    // Go peers do not support replica moves.
-                    Err(_) => Ok(None),
-                }
-            });
-        let mut members: Vec<MoveProgress> = join_all(requests)
-            .await
-            .into_iter()
-            .filter_map(Result::transpose)
-            .collect::<Result<_>>()?;
-        members
-            .retain(|member| [member.left, member.done, member.failed, member.cancelled] != [0; 4]);
+        let peers = self.context.membership.live_members();
+        let responses = join_all(peers.into_iter().map(|peer| self.moves_of(peer, request))).await;
+
+        let mut members = Vec::new();
+        for response in responses {
+            let Some(member) = response? else { continue };
+            if [member.left, member.done, member.failed, member.cancelled] != [0; 4] {
+                members.push(member);
+            }
+        }
         Ok(members)
+    }
+
+    /// Lists or cancels the moves of one member. Returns `None` if it does not respond and has
+    /// reported no moves.
+    async fn moves_of(&self, peer: PeerId, request: MovesRequest) -> Result<Option<MoveProgress>> {
+        let context = &self.context;
+        if peer == context.peer {
+            return self.own_moves(request).await.map(Some);
+        }
+
+        let argument = wire::moves::encode_request(&request);
+        let cause = match context
+            .rpc
+            .call(peer, Call::Moves, argument, Some(COMMAND_TIMEOUT))
+            .await
+        {
+            Ok(reply) => {
+                return wire::moves::decode_progress(&reply, peer)
+                    .map(Some)
+                    .map_err(failed);
+            }
+            Err(cause) => cause,
+        };
+
+        let moving = context.reports.senders(|report| report.moves > 0);
+        if moving.contains(&peer) {
+            return Err(failed(format!(
+                "{peer} is moving pins and does not respond: {cause}"
+            )));
+        }
+        // Go peers do not support replica moves.
+        Ok(None)
     }
 
     /// Lists or cancels this peer's moves. For a cancellation, `cancelled` counts only the moves
@@ -190,23 +221,20 @@ impl MoveCommands {
             peer,
             ..
         } = &*self.context;
+
         let mut n_cancelled = None;
         if request.cancels {
             n_cancelled = Some(moves.cancel(request.cid).await.map_err(failed)?);
             self.context.report_due.notify_one();
         }
+
         let listed = moves
             .page(None, MAX_LISTED_MOVES)
             .map_err(failed)?
             .into_iter()
             .map(|Move { cid, from, to, .. }| {
-                let name = consensus
-                    .pinset()
-                    .get(&cid)
-                    .ok()
-                    .flatten()
-                    .map(|pin| pin.options.name)
-                    .unwrap_or_default();
+                let pin = consensus.pinset().get(&cid).ok().flatten();
+                let name = pin.map(|pin| pin.options.name).unwrap_or_default();
                 PinMove {
                     cid,
                     name,
@@ -215,6 +243,7 @@ impl MoveCommands {
                     bytes: None,
                 }
             });
+
         let counts = moves.counts();
         Ok(MoveProgress {
             peer: *peer,
@@ -227,4 +256,8 @@ impl MoveCommands {
             moves: listed.collect(),
         })
     }
+}
+
+fn refusal(cid: &Cid, reason: &str) -> Error {
+    Error::bad_request(format!("{cid} cannot move: {reason}"))
 }

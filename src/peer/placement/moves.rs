@@ -52,6 +52,7 @@ impl Moves {
             left,
             ..MoveCounts::default()
         });
+
         Self {
             db,
             counts,
@@ -93,12 +94,14 @@ impl Moves {
         // finish one before the write returns.
         let n_moves = moves.len() as u64;
         self.counts.lock().left += n_moves;
+
         let written = write_store(&self.db, move |t| {
             moves.iter().try_fold(0, |n, move_request| {
                 Ok(n + u64::from(move_requests::put_move(t, move_request)?))
             })
         });
         let n_new = written.await;
+
         self.counts.lock().left -= n_moves - n_new.as_ref().map_or(0, |n| *n);
         self.added.notify_one();
         n_new.map(drop)
@@ -111,19 +114,22 @@ impl Moves {
         failure: Option<String>,
     ) -> Result<(), store::Error> {
         let Move { cid, from, to, .. } = move_request;
-        if !write_store(&self.db, move |t| {
+        let removed = write_store(&self.db, move |t| {
             move_requests::remove_move(t, &move_request)
-        })
-        .await?
-        {
+        });
+        if !removed.await? {
             return Ok(());
         }
+
         let mut counts = self.counts.lock();
         counts.left = counts.left.saturating_sub(1);
         match failure {
             None => counts.done += 1,
             Some(reason) => {
-                warn!(target: "cluster", "moving {cid} from {from} to {to} was abandoned: {reason}");
+                warn!(
+                    target: "cluster",
+                    "moving {cid} from {from} to {to} was abandoned: {reason}"
+                );
                 counts.failed += 1;
                 counts.reason = format!("{cid}: {reason}");
             }
@@ -137,13 +143,16 @@ impl Moves {
         if let Some(cid) = cid {
             return self.remove(self.of(&cid)?.into_iter().collect()).await;
         }
+
         std::mem::take(&mut *self.planning.lock()).cancel();
+
         let mut n_cancelled = 0;
         loop {
-            match self.page(None, PAGE)? {
-                page if page.is_empty() => return Ok(n_cancelled),
-                page => n_cancelled += self.remove(page).await?,
+            let page = self.page(None, PAGE)?;
+            if page.is_empty() {
+                return Ok(n_cancelled);
             }
+            n_cancelled += self.remove(page).await?;
         }
     }
 
@@ -154,6 +163,7 @@ impl Moves {
             })
         });
         let n_removed = removed.await?;
+
         let mut counts = self.counts.lock();
         counts.left = counts.left.saturating_sub(n_removed);
         counts.cancelled += n_removed;

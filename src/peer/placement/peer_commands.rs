@@ -33,16 +33,17 @@ pub struct PeerCommands {
 impl PeerCommands {
     /// Returns whether a peer is drained.
     pub fn is_drained(&self, peer: &PeerId) -> bool {
-        self.context
+        if self
+            .context
             .directives
             .get(peer, DirectiveKind::Drain)
             .is_some()
-            || self
-                .context
-                .reports
-                .foreign_drains()
-                .iter()
-                .any(|drain| drain.id == *peer)
+        {
+            return true;
+        }
+
+        let foreign = self.context.reports.foreign_drains();
+        foreign.iter().any(|drain| drain.id == *peer)
     }
 
     /// Like [`Membership::member_named`](super::Membership::member_named), but a peer id must
@@ -69,6 +70,7 @@ impl PeerCommands {
             None => None,
         };
         self.check_drain(peer, successor)?;
+
         let Progress {
             left, everywhere, ..
         } = self.drains.first_count(peer).await.map_err(failed)?;
@@ -83,6 +85,7 @@ impl PeerCommands {
             directive.since = existing.since;
         }
         self.issue(directive.clone()).await?;
+
         // A peer that has just died still counts as online, but its connection is closed.
         let is_running =
             self.context.membership.is_online(&peer) && self.context.rpc.is_connected(&peer);
@@ -119,27 +122,26 @@ impl PeerCommands {
                 )));
             }
         }
-        if let Some(other) = self
-            .drains
-            .list()
-            .iter()
-            .find(|drain| drain.to == Some(peer))
-        {
+
+        let drains = self.drains.list();
+        if let Some(other) = drains.iter().find(|drain| drain.to == Some(peer)) {
             let text = format!(
                 "{peer} takes the pins of {}, which has to be undrained first",
                 other.id
             );
             return Err(Error::bad_request(text));
         }
-        if !view
+
+        let has_candidate = view
             .peers
             .iter()
-            .any(|(id, other)| *id != peer && other.is_online() && !other.is_leaving)
-        {
+            .any(|(id, other)| *id != peer && other.is_online() && !other.is_leaving);
+        if !has_candidate {
             return Err(Error::bad_request(format!(
                 "no member is left that could take the pins of {peer}"
             )));
         }
+
         Ok(())
     }
 
@@ -147,6 +149,7 @@ impl PeerCommands {
     pub async fn undrain(&self, peer: &str) -> Result<()> {
         self.sync_directives().await;
         let peer = self.context.membership.member_named(peer).await?;
+
         // Ending a drain that is unknown here is an error only if all members are online, because
         // an offline member may know of a drain that the others have missed.
         if !self.is_drained(&peer) && self.context.membership.missing_peers().is_empty() {
@@ -155,33 +158,36 @@ impl PeerCommands {
                 ..Error::not_found()
             });
         }
-        for drain in self
-            .context
-            .reports
-            .foreign_drains()
-            .into_iter()
-            .filter(|drain| drain.id == peer)
-        {
-            let order = wire::moves::encode_order(&DrainOrder {
-                peer,
-                to: None,
-                is_end: true,
-                since: 0,
-            });
-            let ended = self
-                .context
-                .rpc
-                .call(drain.moved_by, Call::Drain, order, Some(COMMAND_TIMEOUT))
-                .await;
-            ended.map_err(|cause| {
-                failed(format!(
-                    "{} does not end the drain of {peer}: {cause}",
-                    drain.moved_by
-                ))
-            })?;
+
+        for drain in self.context.reports.foreign_drains() {
+            if drain.id == peer {
+                self.end_foreign_drain(peer, drain.moved_by).await?;
+            }
         }
+
         self.issue(self.directive(peer, DirectiveKind::Drain, false))
             .await
+    }
+
+    /// Tells `mover`, which does not replicate drain records, to end its drain of `peer`.
+    async fn end_foreign_drain(&self, peer: PeerId, mover: PeerId) -> Result<()> {
+        let order = wire::moves::encode_order(&DrainOrder {
+            peer,
+            to: None,
+            is_end: true,
+            since: 0,
+        });
+
+        let rpc = &self.context.rpc;
+        match rpc
+            .call(mover, Call::Drain, order, Some(COMMAND_TIMEOUT))
+            .await
+        {
+            Ok(_) => Ok(()),
+            Err(cause) => Err(failed(format!(
+                "{mover} does not end the drain of {peer}: {cause}"
+            ))),
+        }
     }
 
     /// Returns all drains with their progress.
@@ -195,6 +201,7 @@ impl PeerCommands {
         if order.is_end && !self.is_drained(&order.peer) {
             return Err(failed(format!("{} is not drained", order.peer)));
         }
+
         let directive = self.directive(order.peer, DirectiveKind::Drain, !order.is_end);
         self.context
             .directives
@@ -223,15 +230,19 @@ impl PeerCommands {
     pub async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
         self.sync_directives().await;
         let peer = self.known_member(peer).await?;
+
         let existing = self
             .context
             .directives
-            .get(&peer, DirectiveKind::Maintenance)
-            .filter(|_| is_on);
+            .get(&peer, DirectiveKind::Maintenance);
         let mut directive = self.directive(peer, DirectiveKind::Maintenance, is_on);
-        directive.since = existing.map_or(directive.since, |existing| existing.since);
+        if is_on && let Some(existing) = existing {
+            directive.since = existing.since;
+        }
         self.issue(directive.clone()).await?;
-        info!(target: "cluster", "the maintenance of {peer} {}", if is_on { "begins" } else { "ends" });
+
+        let verb = if is_on { "begins" } else { "ends" };
+        info!(target: "cluster", "the maintenance of {peer} {verb}");
         Ok(self.describe_maintenance(&directive))
     }
 
@@ -260,7 +271,10 @@ impl PeerCommands {
             Ok(Ok(())) => {}
             Ok(Err(cause)) => warn!(target: "cluster", "moving the pins of {peer}: {cause}"),
             Err(_) => {
-                warn!(target: "cluster", "not all pins have moved out of {peer} within {EVACUATION_TIMEOUT:?}")
+                warn!(
+                    target: "cluster",
+                    "not all pins have moved out of {peer} within {EVACUATION_TIMEOUT:?}"
+                );
             }
         }
     }
@@ -268,13 +282,19 @@ impl PeerCommands {
     /// Forgets a member that has left the cluster permanently, and ends its drain and maintenance.
     pub async fn forget(&self, peer: PeerId) {
         self.context.membership.forget(&peer).await;
+
         for kind in [DirectiveKind::Drain, DirectiveKind::Maintenance] {
             if self.context.directives.get(&peer, kind).is_some()
                 && let Err(cause) = self.issue(self.directive(peer, kind, false)).await
             {
-                warn!(target: "cluster", "forgetting that {peer} was drained or in maintenance: {}", cause.message);
+                warn!(
+                    target: "cluster",
+                    "forgetting that {peer} was drained or in maintenance: {}",
+                    cause.message
+                );
             }
         }
+
         self.scanner.request_scan();
     }
 
@@ -309,6 +329,7 @@ impl PeerCommands {
             ..
         } = &*self.context;
         peers.retain(|peer| peer != own);
+
         let exchanges = peers.into_iter().map(|peer| async move {
             directives
                 .exchange(rpc, peer, consensus.is_trusted(&peer))

@@ -78,17 +78,16 @@ impl<'a> Replication<'a> {
     /// Returns `None` for a pin that is on every peer or has no replicas of its own, such as the
     /// root of a sharded pin.
     pub(super) fn of(pin: &'a Pin) -> Option<Self> {
-        let factor = |factor: i64| usize::try_from(factor).ok().map(|factor| factor.max(1));
-        let peers = pin
-            .allocations
-            .as_deref()
-            .filter(|peers| !peers.is_empty())?;
-        let min = pin.options.replication_factor_min;
-        let max = pin.options.replication_factor_max;
-        let has_replicas = pin.pin_type != PinType::Meta;
-        has_replicas.then_some(Self {
-            min: factor(min)?,
-            max: factor(max)?,
+        let peers = pin.allocations.as_deref()?;
+        if peers.is_empty() || pin.pin_type == PinType::Meta {
+            return None;
+        }
+
+        let min = usize::try_from(pin.options.replication_factor_min).ok()?;
+        let max = usize::try_from(pin.options.replication_factor_max).ok()?;
+        Some(Self {
+            min: min.max(1),
+            max: max.max(1),
             peers,
         })
     }
@@ -115,14 +114,15 @@ impl<'a> Replication<'a> {
     /// maintenance are never replaced.
     fn lost_at(&self, peer: &PeerId, view: &ClusterView) -> Option<Uptime> {
         let peer = view.peer(peer);
-        let (urgent, later) = peer.repair_at.filter(|_| !peer.in_maintenance)?;
+        if peer.in_maintenance {
+            return None;
+        }
+        let (urgent, later) = peer.repair_at?;
+
         let is_counted =
             |peer: &&PeerId| view.peer(peer).is_online() || view.is_in_maintenance(peer);
-        Some(if self.peers.iter().filter(is_counted).count() < self.min {
-            urgent
-        } else {
-            later
-        })
+        let is_below_min = self.peers.iter().filter(is_counted).count() < self.min;
+        Some(if is_below_min { urgent } else { later })
     }
 
     /// Returns the time at which the pin is due for repair, because a replica is lost or because
@@ -166,23 +166,23 @@ impl Situation<'_> {
                 .unwrap_or(max)
                 .max(min),
         };
-        if !peers.contains(&from) || peers.contains(&to) && peers.len() <= n_wanted {
+
+        let is_over = !peers.contains(&from) || peers.contains(&to) && peers.len() <= n_wanted;
+        if is_over {
             return Step::Done;
         }
         if self.view.is_trusted(&from) && !self.view.is_trusted(&to) {
             return Step::Blocked(Obstacle::Untrusted);
         }
+
         if !peers.contains(&to) {
-            return if self
-                .view
-                .candidates(&self.pin.cid, peers, &[])
-                .contains(&to)
-            {
-                Step::Add([peers, &[to]].concat())
-            } else {
-                Step::Blocked(Obstacle::Unavailable(to))
-            };
+            let candidates = self.view.candidates(&self.pin.cid, peers, &[]);
+            if !candidates.contains(&to) {
+                return Step::Blocked(Obstacle::Unavailable(to));
+            }
+            return Step::Add([peers, &[to]].concat());
         }
+
         match (self.health)(&to) {
             Health::Pinned => Step::Release(without(peers, &[from])),
             Health::Fetching => Step::Wait,
@@ -200,6 +200,7 @@ impl Situation<'_> {
         let Replication { max, peers, .. } = replication;
         let outgoing = self.outgoing(&replication);
         let staying = without(peers, &outgoing);
+
         let is_refill =
             self.may_repair() && peers.len() < max && self.view.now >= self.view.refill_at;
         if outgoing.is_empty() && peers.len() <= max && !is_refill {
@@ -208,6 +209,7 @@ impl Situation<'_> {
         if staying.len() > max && self.view.are_others_moving {
             return Step::Blocked(Obstacle::OthersMoving);
         }
+
         let is_failed_replacement =
             |peer: &PeerId| outgoing.contains(peer) && self.is(peer, Health::Failed);
         let abandoned = filtered(peers.get(max..).unwrap_or_default(), is_failed_replacement);
@@ -218,6 +220,7 @@ impl Situation<'_> {
             Ok(_) => self.plan_release(&replication, staying, &outgoing),
             Err(obstacle) => Step::Blocked(obstacle),
         };
+
         debug_assert!(
             self.preserves_content(&replication, &step),
             "{step:?} could lose content of {peers:?}"
@@ -234,6 +237,7 @@ impl Situation<'_> {
                 .iter()
                 .all(|peer| self.is(peer, Health::Failed))
         };
+
         match step {
             Step::Done | Step::Wait | Step::Blocked(_) => true,
             Step::Add(after) | Step::Abandon(after) => removes_only_failed(after),
@@ -268,6 +272,7 @@ impl Situation<'_> {
         let is_changing =
             peers.len() > replication.max || peers.iter().any(|peer| self.is_drained(peer));
         let has_source = self.is_retained || peers.iter().any(|peer| self.is(peer, Health::Pinned));
+
         filtered(peers, |peer| {
             let is_lost = || {
                 replication
@@ -285,6 +290,7 @@ impl Situation<'_> {
                     (is_changing || self.may_repair()) && (has_source || view.peer(peer).is_full)
                 }
             };
+
             self.is_drained(peer) || is_replaced && !view.is_in_maintenance(peer)
         })
     }
@@ -324,6 +330,7 @@ impl Situation<'_> {
         if n_missing == 0 && n_trusted_missing == 0 {
             return Ok(Vec::new());
         }
+
         let candidates = view.candidates(&self.pin.cid, peers, self.failed_targets);
         let mut successors = outgoing.iter().filter_map(|peer| view.peer(peer).successor);
         if let Some(successor) = successors.find(|successor| !peers.contains(successor)) {
@@ -336,6 +343,7 @@ impl Situation<'_> {
                 return Err(Obstacle::Unavailable(successor));
             }
         }
+
         let trusted = filtered(&candidates, |peer| view.is_trusted(peer));
         let mut targets = view.spread(trusted, staying, n_trusted_missing);
         let n_more = n_missing.saturating_sub(targets.len());
@@ -344,6 +352,7 @@ impl Situation<'_> {
             &[staying, &targets].concat(),
             n_more,
         ));
+
         debug_assert!(
             targets.iter().all(|peer| !peers.contains(peer)),
             "a target is already allocated"
@@ -361,6 +370,7 @@ impl Situation<'_> {
     ) -> Step {
         let Replication { min, max, peers } = *replication;
         let selected = self.best(staying, max);
+
         // An offline or failed peer for which there is no replacement stays allocated, because it
         // may recover.
         let placeholders = outgoing
@@ -376,10 +386,12 @@ impl Situation<'_> {
                 Step::Blocked(Obstacle::NoCandidate)
             };
         }
+
         let is_reduced = selected.len() < max && dropped.iter().any(|peer| self.is_drained(peer));
         if is_reduced && (selected.len() < min || self.may_get_candidate(peers)) {
             return Step::Blocked(Obstacle::NoCandidate);
         }
+
         let release = Step::Release(without(peers, &dropped));
         // A peer that may have lost the content stays allocated, or the pin would look like one
         // that nobody ever had.
@@ -393,6 +405,7 @@ impl Situation<'_> {
         {
             return release;
         }
+
         if selected.iter().any(|peer| self.is(peer, Health::Fetching)) {
             return Step::Wait;
         }
@@ -432,9 +445,12 @@ impl Situation<'_> {
             };
             (health, !self.view.is_trusted(peer))
         };
+
         let mut best = Vec::new();
         let mut rest = peers;
-        while let Some(top) = rest.iter().map(rank).min().filter(|_| best.len() < n) {
+        while best.len() < n
+            && let Some(top) = rest.iter().map(rank).min()
+        {
             let equals = rest.extract_if(.., |peer| rank(peer) == top).collect();
             best.extend(self.view.spread(equals, &best, n - best.len()));
         }

@@ -54,45 +54,47 @@ impl Probe {
     /// Asks another peer about its replicas of a few dozen CIDs at most. The result has one entry
     /// per CID.
     pub(super) async fn replicas(&self, peer: PeerId, cids: &[Cid]) -> Vec<Evidence> {
-        if self
+        let is_rejected = self
             .rejected_at
             .lock()
             .get(&peer)
-            .is_none_or(|at| at.elapsed() >= FALLBACK_FOR)
-        {
-            let limit = if cids.len() > 1 {
-                BATCH_TIMEOUT
-            } else {
-                STATUS_TIMEOUT
-            };
-            let reply = self
-                .call(
-                    peer,
-                    Call::Replicas,
-                    wire::replicas::encode_request(cids),
-                    limit,
-                )
-                .await;
-            match reply {
+            .is_some_and(|at| at.elapsed() < FALLBACK_FOR);
+        if !is_rejected {
+            match self.call_replicas(peer, cids).await {
                 Ok(reply) => {
                     let replicas = wire::replicas::decode(&reply, cids.len());
                     return replicas
                         .unwrap_or_else(|cause| vec![Evidence::unknown(cause); cids.len()]);
                 }
-                Err(rpc::Error::Server(_)) => {
-                    let mut rejected_at = self.rejected_at.lock();
-                    rejected_at.retain(|_, at| at.elapsed() < FALLBACK_FOR);
-                    rejected_at.insert(peer, Instant::now());
-                }
+                Err(rpc::Error::Server(_)) => self.note_rejection(peer),
                 Err(cause) => return vec![Evidence::unknown(cause); cids.len()],
             }
         }
+
         let statuses = stream::iter(cids.to_vec()).map(|cid| async move {
             self.status(peer, &cid)
                 .await
                 .map_or_else(Evidence::unknown, Evidence::from)
         });
         statuses.buffered(MAX_CONCURRENT_STATUSES).collect().await
+    }
+
+    async fn call_replicas(&self, peer: PeerId, cids: &[Cid]) -> Result<bytes::Bytes, rpc::Error> {
+        let limit = if cids.len() > 1 {
+            BATCH_TIMEOUT
+        } else {
+            STATUS_TIMEOUT
+        };
+        let argument = wire::replicas::encode_request(cids);
+
+        self.call(peer, Call::Replicas, argument, limit).await
+    }
+
+    /// Records that a peer lacks `PinTracker.Replicas`.
+    fn note_rejection(&self, peer: PeerId) {
+        let mut rejected_at = self.rejected_at.lock();
+        rejected_at.retain(|_, at| at.elapsed() < FALLBACK_FOR);
+        rejected_at.insert(peer, Instant::now());
     }
 
     async fn status(&self, peer: PeerId, cid: &Cid) -> Result<PinInfoShort, rpc::Error> {
@@ -122,18 +124,21 @@ impl Probe {
         if self.membership.is_missing(&peer) {
             return Err(rpc::Error::Gone);
         }
-        {
-            let mut timed_out_at = self.timed_out_at.lock();
-            timed_out_at.retain(|_, at| at.elapsed() < STATUS_TIMEOUT);
-            if timed_out_at.contains_key(&peer) {
-                return Err(rpc::Error::Deadline(STATUS_TIMEOUT));
-            }
+        if self.has_just_timed_out(&peer) {
+            return Err(rpc::Error::Deadline(STATUS_TIMEOUT));
         }
+
         let reply = self.rpc.call(peer, call, argument, Some(limit)).await;
         if matches!(reply, Err(rpc::Error::Deadline(_))) {
             self.timed_out_at.lock().insert(peer, Instant::now());
         }
         reply
+    }
+
+    fn has_just_timed_out(&self, peer: &PeerId) -> bool {
+        let mut timed_out_at = self.timed_out_at.lock();
+        timed_out_at.retain(|_, at| at.elapsed() < STATUS_TIMEOUT);
+        timed_out_at.contains_key(peer)
     }
 
     /// Returns whether a peer confirms that it has pinned a CID, and has verified the blocks if it
@@ -145,6 +150,7 @@ impl Probe {
             Err(rpc::Error::Authorization(_)) => {}
             Ok(_) | Err(_) => return false,
         }
+
         match self.call_about(peer, Call::Holds, cid).await {
             Ok(reply) => Reader::new(&reply).bool().unwrap_or(false),
             // Go peers do not implement the `Holds` call. Even one that has refused `Status` is
@@ -175,6 +181,7 @@ impl ReplicaCheck for HandoverCheck {
         let confirmed = counted
             .copied()
             .map(|peer| async move { self.probe.confirms(peer, cid).await.then_some(peer) });
+
         join_all(confirmed.collect::<Vec<_>>())
             .await
             .into_iter()

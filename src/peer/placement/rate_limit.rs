@@ -48,10 +48,11 @@ impl RateLimit {
         if let Some(at) = paid_at.filter(|at| *at > Instant::now()) {
             sleep_until(at).await;
         }
+
         let now = Instant::now();
         let earliest = now.checked_sub(BURST).unwrap_or(now);
-        *self.paid_at.lock() =
-            Some(paid_at.map_or(earliest, |at| at.max(earliest)) + self.cost(n_bytes));
+        let start = paid_at.map_or(earliest, |at| at.max(earliest));
+        *self.paid_at.lock() = Some(start + self.cost(n_bytes));
     }
 
     fn cost(&self, n_bytes: u64) -> Duration {

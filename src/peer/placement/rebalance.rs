@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use cluster_compat::api::{Error, Items, Result};
-use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinMove};
+use cluster_compat::types::{Cid, PeerId, Pin, PinMove};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::move_requests::Move;
@@ -69,6 +69,7 @@ impl Rebalance {
             plan: None,
             context,
         };
+
         let pages = stream::try_unfold(rebalance, |mut rebalance| async move {
             let moves = rebalance.next_page().await?;
             Ok::<_, Error>(moves.map(|moves| (stream::iter(moves.into_iter().map(Ok)), rebalance)))
@@ -81,23 +82,15 @@ impl Rebalance {
         if self.plan.as_ref().is_some_and(RebalancePlan::is_balanced) {
             return Ok(None);
         }
+
         let Some(page) = self.pages.try_next().await.map_err(failed)? else {
             if self.plan.is_some() {
                 return Ok(None);
             }
-            if let Some(cause) = self
-                .size_failure
-                .as_ref()
-                .filter(|_| self.pinned_bytes.is_empty())
-            {
-                return Err(Error::internal(format!(
-                    "cannot determine the size of any pin: {cause}"
-                )));
-            }
-            self.plan = Some(RebalancePlan::new(&self.loads().await, self.max_bytes));
-            self.pages = self.context.consensus.pinset().pages();
+            self.begin_second_pass().await?;
             return Ok(Some(Vec::new()));
         };
+
         let mut moves = Vec::new();
         let mut move_requests = Vec::new();
         for (pin, size) in self.with_sizes(page).await {
@@ -106,37 +99,53 @@ impl Rebalance {
                 Some(plan) => size.and_then(|size| plan.place(peers, size)),
                 None => self.measure_and_spread(&pin.cid, peers, size),
             };
-            if let Some((from, to)) = found {
-                let n_peers = u32::try_from(peers.len()).unwrap_or(u32::MAX);
-                move_requests.push(Move {
-                    cid: pin.cid,
-                    from,
-                    to,
-                    n_peers,
-                    max: Some(pin.options.replication_factor_max),
-                });
-                moves.push(PinMove {
-                    cid: pin.cid,
-                    name: pin.options.name,
-                    from,
-                    to,
-                    bytes: size,
-                });
-            }
+            let Some((from, to)) = found else { continue };
+
+            move_requests.push(Move {
+                cid: pin.cid,
+                from,
+                to,
+                n_peers: u32::try_from(peers.len()).unwrap_or(u32::MAX),
+                max: Some(pin.options.replication_factor_max),
+            });
+            moves.push(PinMove {
+                cid: pin.cid,
+                name: pin.options.name,
+                from,
+                to,
+                bytes: size,
+            });
         }
-        match &self.cancelled {
-            Some(cancelled) if cancelled.is_cancelled() => {
-                return Err(Error::internal("the rebalance was cancelled"));
-            }
-            Some(_) if !move_requests.is_empty() => self
-                .context
-                .moves
-                .add(move_requests)
-                .await
-                .map_err(failed)?,
-            _ => {}
+
+        // A dry run only lists the moves.
+        let Some(cancelled) = &self.cancelled else {
+            return Ok(Some(moves));
+        };
+        if cancelled.is_cancelled() {
+            return Err(Error::internal("the rebalance was cancelled"));
+        }
+
+        if !move_requests.is_empty() {
+            let added = self.context.moves.add(move_requests).await;
+            added.map_err(failed)?;
         }
         Ok(Some(moves))
+    }
+
+    /// Sets each peer's target from the sizes that the first pass has summed, and starts to read
+    /// the pinset again.
+    async fn begin_second_pass(&mut self) -> Result<()> {
+        if self.pinned_bytes.is_empty()
+            && let Some(cause) = &self.size_failure
+        {
+            return Err(Error::internal(format!(
+                "cannot determine the size of any pin: {cause}"
+            )));
+        }
+
+        self.plan = Some(RebalancePlan::new(&self.loads().await, self.max_bytes));
+        self.pages = self.context.consensus.pinset().pages();
+        Ok(())
     }
 
     /// Returns the pins of a pinset page that the current phase of the rebalance may move, with
@@ -149,6 +158,7 @@ impl Rebalance {
             let may_move = |plan: &RebalancePlan| plan.could_move(peers) && peers.len() <= max;
             self.plan.as_ref().is_none_or(may_move) && !self.spread.contains(&pin.cid)
         });
+
         let context = &self.context;
         let sizes = &self.sizes;
         let sized = stream::iter(page).map(|pin| async move {
@@ -159,6 +169,7 @@ impl Rebalance {
             (pin, size)
         });
         let sized: Vec<_> = sized.buffer_unordered(MAX_REQUESTS).collect().await;
+
         let mut pins = Vec::with_capacity(sized.len());
         for (pin, size) in sized {
             let size = size.unwrap_or_else(|cause| {
@@ -170,6 +181,7 @@ impl Rebalance {
             }
             pins.push((pin, size));
         }
+
         pins.sort_by_key(|(pin, size)| (std::cmp::Reverse(*size), pin.cid));
         pins
     }
@@ -190,17 +202,23 @@ impl Rebalance {
             .better_spread(cid, peers)
             .filter(|_| fits)
             .map(|(from, to)| (from, self.emptiest_like(to, peers)));
+
         if found.is_some() {
             self.spread.insert(*cid);
             self.max_bytes = self.max_bytes.map(|max| max - n_bytes);
         }
-        for peer in peers.iter().filter(|_| size.is_some()) {
-            let holder = found
-                .filter(|(from, _)| from == peer)
-                .map_or(*peer, |(_, to)| to);
-            let sum = self.pinned_bytes.entry(holder).or_default();
-            *sum = sum.saturating_add(n_bytes);
+
+        if size.is_some() {
+            for peer in peers {
+                let holder = match found {
+                    Some((from, to)) if from == *peer => to,
+                    _ => *peer,
+                };
+                let sum = self.pinned_bytes.entry(holder).or_default();
+                *sum = sum.saturating_add(n_bytes);
+            }
         }
+
         found
     }
 
@@ -228,24 +246,25 @@ impl Rebalance {
             let peer = view.peer(peer);
             peer.is_online() && !peer.is_leaving && !peer.in_maintenance
         });
+
         let stats =
             stream::iter(peers).map(|peer| async move { (peer, context.repo_stat(peer).await) });
         let stats: Vec<_> = stats.buffer_unordered(MAX_REQUESTS).collect().await;
+
         let candidates = view.candidates(&Cid::default(), &[], &[]);
-        let load = |(peer, stat): (PeerId, Result<IpfsRepoStat, _>)| {
-            let stat = stat
-                .inspect_err(
-                    |cause| warn!(target: "cluster", "rebalancing without {peer}: {cause}"),
-                )
-                .ok()?;
-            Some(Load {
-                peer,
-                used: self.pinned_bytes.get(&peer).copied().unwrap_or_default(),
-                capacity: stat.storage_max,
-                zone: view.peer(&peer).zone.clone(),
-                can_take: candidates.contains(&peer),
-            })
-        };
-        stats.into_iter().filter_map(load).collect()
+        let mut loads = Vec::new();
+        for (peer, stat) in stats {
+            match stat {
+                Ok(stat) => loads.push(Load {
+                    peer,
+                    used: self.pinned_bytes.get(&peer).copied().unwrap_or_default(),
+                    capacity: stat.storage_max,
+                    zone: view.peer(&peer).zone.clone(),
+                    can_take: candidates.contains(&peer),
+                }),
+                Err(cause) => warn!(target: "cluster", "rebalancing without {peer}: {cause}"),
+            }
+        }
+        loads
     }
 }

@@ -60,6 +60,7 @@ impl RebalancePlan {
         for load in loads {
             zones.entry(&load.zone).or_default().push(load);
         }
+
         let mut imbalances = BTreeMap::new();
         for loads in zones.values() {
             // Target disk usage is proportional to capacity. If any peer in the failure domain has
@@ -76,6 +77,7 @@ impl RebalancePlan {
             };
             let all_used: u128 = loads.iter().map(|load| u128::from(load.used)).sum();
             let all_weight: u128 = loads.iter().map(|load| weight(load)).sum();
+
             for load in loads {
                 let target =
                     u64::try_from(all_used * weight(load) / all_weight.max(1)).unwrap_or(u64::MAX);
@@ -89,6 +91,7 @@ impl RebalancePlan {
                 imbalances.insert(load.peer, imbalance);
             }
         }
+
         Self {
             imbalances,
             left: max_bytes.unwrap_or(u64::MAX),
@@ -126,6 +129,7 @@ impl RebalancePlan {
         if size == 0 || size > self.left {
             return None;
         }
+
         let is_source = |peer: &&PeerId| {
             let imbalance = self.imbalances.get(*peer);
             imbalance.is_some_and(|imbalance| imbalance.is_over_target() && imbalance.over >= size)
@@ -134,6 +138,7 @@ impl RebalancePlan {
             .iter()
             .filter(is_source)
             .max_by_key(|peer| (self.imbalances[*peer].over, **peer))?;
+
         let zone = &self.imbalances[&from].zone;
         let is_destination = |(peer, imbalance): &(&PeerId, &Imbalance)| {
             imbalance.can_take
@@ -151,6 +156,7 @@ impl RebalancePlan {
             self.imbalances[&from].under == 0 && self.imbalances[&to].over == 0,
             "a replica moves only from a peer above its target to a peer below"
         );
+
         self.left -= size;
         if let Some(imbalance) = self.imbalances.get_mut(&from) {
             imbalance.over -= size;

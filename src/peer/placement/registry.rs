@@ -42,26 +42,24 @@ impl MemberRegistry {
 
     /// Stores the names and last-seen times of members that came online or went offline.
     pub(super) async fn save(&self, seen: Vec<Member>) {
-        let seen: Vec<Member> = {
-            let mut members = self.members();
-            let mut n_free = MAX_MEMBERS.saturating_sub(members.len());
-            let mut accepted = Vec::new();
-            for member in seen {
-                if !members.contains_key(&member.peer) {
-                    if n_free == 0 {
-                        continue;
-                    }
-                    n_free -= 1;
-                }
-                members.insert(member.peer, member.clone());
-                accepted.push(member);
-            }
-            accepted
-        };
+        let seen = self.remember(seen);
         if !seen.is_empty() {
             self.write(move |t| seen.iter().try_for_each(|member| members::put(t, member)))
                 .await;
         }
+    }
+
+    /// Updates the in-memory copy, and returns the members that fit into it.
+    fn remember(&self, seen: Vec<Member>) -> Vec<Member> {
+        let mut members = self.members();
+        let mut accepted = Vec::new();
+        for member in seen {
+            if members.len() < MAX_MEMBERS || members.contains_key(&member.peer) {
+                members.insert(member.peer, member.clone());
+                accepted.push(member);
+            }
+        }
+        accepted
     }
 
     pub(super) async fn forget(&self, peer: PeerId) {

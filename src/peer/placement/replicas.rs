@@ -15,6 +15,7 @@ pub(super) async fn count(context: &Context, pins: &[Pin], purpose: Purpose) -> 
         .iter()
         .map(|pin| (pin.cid, holders(context, pin)))
         .collect();
+
     let counts =
         pins.iter()
             .zip(context.replicas_among(&asked).await)
@@ -33,6 +34,7 @@ pub(super) async fn count(context: &Context, pins: &[Pin], purpose: Purpose) -> 
                 });
                 ReplicaCount::of(pin, join_all(reports.collect::<Vec<_>>()).await, purpose)
             });
+
     join_all(counts.collect::<Vec<_>>()).await
 }
 
@@ -47,6 +49,7 @@ pub(super) fn count_listed(context: &Context, pin: &Pin, info: &GlobalPinInfo) -
         }
         None => Evidence::unknown(OFFLINE),
     };
+
     let reports = holders(context, pin)
         .into_iter()
         .map(|peer| report(context, peer, listed(peer)));
@@ -71,6 +74,7 @@ fn report(context: &Context, peer: PeerId, evidence: Evidence) -> ReplicaReport 
     report.is_trusted = peer == context.peer
         || counts_untrusted(&context.config)
         || context.consensus.is_trusted(&peer);
+
     if !report.is_trusted || !report.replica.counts() {
         report.peer.peername = context.membership.name_of(&peer);
     }

@@ -70,6 +70,7 @@ impl Report {
             .map(|drain| Drain { to: None, ..drain })
             .into_iter()
             .collect();
+
         Self {
             drains,
             retained: self.retained,
@@ -108,14 +109,16 @@ impl Reports {
             }
             return;
         };
+
         report.drains.truncate(MAX_DRAINS);
         report.shares.truncate(MAX_DRAINS);
-        if published
+        let is_current = published
             .as_ref()
-            .is_some_and(|(last, at)| *last == report && at.elapsed() < self.ping_every)
-        {
+            .is_some_and(|(last, at)| *last == report && at.elapsed() < self.ping_every);
+        if is_current {
             return;
         }
+
         let ttl = i64::try_from((self.ping_every * PINGS_PER_TTL).as_nanos()).unwrap_or(i64::MAX);
         self.monitor.publish(Metric {
             name: METRIC.into(),
@@ -139,16 +142,17 @@ impl Reports {
             let Ok(mut report) = serde_json::from_str::<Report>(&metric.value) else {
                 continue;
             };
+
             report.drains.truncate(MAX_DRAINS);
-            report
-                .drains
-                .iter_mut()
-                .for_each(|drain| drain.moved_by = sender);
+            for drain in &mut report.drains {
+                drain.moved_by = sender;
+            }
             if !consensus.is_trusted(&sender) {
                 report = report.about_itself(sender);
             }
             received.insert(sender, report);
         }
+
         *self.received.lock() = received;
     }
 

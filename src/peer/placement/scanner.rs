@@ -127,6 +127,7 @@ impl Scanner {
         if peers.len() <= max && peers.iter().all(|peer| membership.is_online(peer)) {
             return;
         }
+
         let mut watched = self.watched.lock();
         if watched.len() < MAX_WATCHED {
             watched.insert(pin.cid, membership.uptime());
@@ -209,33 +210,54 @@ impl Scanner {
             let mut pages = self.pages();
             while let Some(page) = pages.try_next().await? {
                 let crew = self.crew();
-                let (changed_at, due_at) = {
-                    let detector = self.context.membership.detector();
-                    (detector.changed_at(), detector.next_due(began))
-                };
-                let has_deadline_passed = [due_at, next_at]
-                    .into_iter()
-                    .flatten()
-                    .any(|at| at <= crew.view.now);
-                if crew.view.mass_failure.is_some()
-                    || changed_at > began
-                    || urgency == Urgency::NoSource && has_deadline_passed
-                {
+                if self.may_be_outdated(began, next_at, urgency, &crew.view) {
                     return Ok(Some(crew.view.now));
                 }
+
                 for pin in &page {
-                    if Replication::of(pin)
-                        .is_some_and(|replication| Urgency::of(&replication, &crew.view) == urgency)
-                        && self
-                            .turn_at(pin, &crew)
-                            .is_some_and(|at| at <= crew.view.now)
-                    {
+                    if self.is_due(pin, urgency, &crew) {
                         self.submit(pin.cid).await;
                     }
                 }
             }
         }
+
         Ok(next_at)
+    }
+
+    /// Returns whether the pass for `urgency` must end early: a partition is suspected, or more
+    /// urgent pins may have appeared since the scan `began`.
+    fn may_be_outdated(
+        &self,
+        began: Uptime,
+        next_at: Option<Uptime>,
+        urgency: Urgency,
+        view: &ClusterView,
+    ) -> bool {
+        let (changed_at, due_at) = {
+            let detector = self.context.membership.detector();
+            (detector.changed_at(), detector.next_due(began))
+        };
+        let has_deadline_passed = [due_at, next_at]
+            .into_iter()
+            .flatten()
+            .any(|at| at <= view.now);
+
+        view.mass_failure.is_some()
+            || changed_at > began
+            || urgency == Urgency::NoSource && has_deadline_passed
+    }
+
+    /// Returns whether a pin has this urgency, and it is this peer's turn to repair it.
+    fn is_due(&self, pin: &Pin, urgency: Urgency, crew: &Crew) -> bool {
+        let Some(replication) = Replication::of(pin) else {
+            return false;
+        };
+
+        Urgency::of(&replication, &crew.view) == urgency
+            && self
+                .turn_at(pin, crew)
+                .is_some_and(|at| at <= crew.view.now)
     }
 
     /// Returns the urgencies of the pins that this peer should repair now, and the earliest time at
@@ -247,6 +269,7 @@ impl Scanner {
         let mut next_at = None;
         let mut n_below_min = 0;
         let mut n_below_max = 0;
+
         while let Some(page) = pages.try_next().await? {
             for pin in &page {
                 let Some(replication) = Replication::of(pin) else {
@@ -255,6 +278,7 @@ impl Scanner {
                 let n_online = replication.n_online(&crew.view);
                 n_below_min += i64::from(n_online < replication.min);
                 n_below_max += i64::from(n_online < replication.max);
+
                 match self.turn_at(pin, &crew) {
                     Some(at) if at <= crew.view.now => {
                         urgencies.insert(Urgency::of(&replication, &crew.view));
@@ -264,6 +288,7 @@ impl Scanner {
                 }
             }
         }
+
         metrics::PINS_UNDER_REPLICATED.set(n_below_min);
         metrics::PINS_TO_REFILL.set(n_below_max);
         Ok((urgencies, next_at))
@@ -280,6 +305,7 @@ impl Scanner {
             .pinset()
             .pages()
             .zip(futures::stream::iter(1_u32..));
+
         let pages = pages.then(move |(page, n_pages)| async move {
             if is_throttled && n_pages > PAGES_AT_ONCE {
                 sleep((PAGE_PAUSE * n_pages).min(MAX_PAGE_PAUSE)).await;
@@ -310,6 +336,7 @@ impl Scanner {
             Duration::ZERO
         };
         let due_at = self.due_at(&replication, &crew.view)? + head_start;
+
         if rank(&pin.cid, &self.context.peer, &crew.busy) > 0 {
             self.controller
                 .has_blocked_pins
@@ -329,6 +356,7 @@ impl Scanner {
         if peers.len() > max && !peers.iter().any(|peer| view.peer(peer).is_leaving) {
             return Some(Uptime::ZERO);
         }
+
         let due_at = replication
             .repair_at(view)
             .filter(|_| self.context.is_repair_enabled())?;
@@ -384,6 +412,7 @@ impl Scanner {
             .extract_if(.., is_due)
             .map(|(cid, _)| cid)
             .collect();
+
         for cid in due {
             let Ok(Some(pin)) = context.consensus.pinset().get(&cid) else {
                 continue;
@@ -427,12 +456,15 @@ impl Scanner {
             };
             // If this peer was added as a replacement, leave the pin to the member that added it,
             // which knows which peers have already failed.
-            if Replication::of(&pin)
-                .is_some_and(|r| r.peers.iter().take(r.max).any(|peer| *peer == context.peer))
-            {
+            let is_established =
+                Replication::of(&pin).is_some_and(|Replication { max, peers, .. }| {
+                    peers.iter().take(max).any(|peer| *peer == context.peer)
+                });
+            if is_established {
                 self.submit(failing.cid).await;
             }
         }
+
         mark
     }
 
@@ -442,20 +474,22 @@ impl Scanner {
         let moves = &self.context.moves;
         let mut after = None;
         loop {
-            match moves.page(after.as_ref(), PAGE) {
-                Ok(page) => {
-                    after = page.last().map(|move_request| move_request.cid);
-                    for move_request in page {
-                        drop(self.controller.submit(move_request.cid, Lane::Moves).await);
-                    }
-                    if after.is_none() {
-                        moves.added.notified().await;
-                    }
-                }
+            let page = match moves.page(after.as_ref(), PAGE) {
+                Ok(page) => page,
                 Err(cause) => {
                     error!(target: "cluster", "reading which pins are to move: {cause}");
                     sleep(FAILURE_PAUSE).await;
+                    continue;
                 }
+            };
+
+            after = page.last().map(|move_request| move_request.cid);
+            for move_request in page {
+                drop(self.controller.submit(move_request.cid, Lane::Moves).await);
+            }
+
+            if after.is_none() {
+                moves.added.notified().await;
             }
         }
     }
@@ -465,6 +499,7 @@ fn log_guard(failure: Option<&MassFailure>) {
     let Some(MassFailure { peers, n_members }) = failure else {
         return info!(target: "cluster", "enough members are online again: pins are repaired");
     };
+
     let names: Vec<String> = peers.iter().map(ToString::to_string).collect();
     error!(
         target: "cluster",

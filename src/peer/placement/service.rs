@@ -99,6 +99,7 @@ impl Placement {
             events,
             tasks,
         } = args;
+
         let membership = Membership::new(
             &config,
             peer,
@@ -114,6 +115,7 @@ impl Placement {
             consensus: Arc::clone(&consensus),
             counts_untrusted: counts_untrusted(&config),
         }));
+
         let context = Arc::new(Context {
             directives: Directives::load(db.clone(), peer),
             reports: Reports::new(peer, config.monitor_ping_interval.to_std(), monitor.clone()),
@@ -135,6 +137,7 @@ impl Placement {
             membership,
             probe,
         });
+
         let controller = Controller::start(Arc::clone(&context), tasks.clone());
         let scanner = Arc::new(Scanner::new(Arc::clone(&context), Arc::clone(&controller)));
         let drains = Arc::new(Drains::new(
@@ -151,6 +154,7 @@ impl Placement {
             context: Arc::clone(&context),
             controller: Arc::clone(&controller),
         };
+
         let placement = Self {
             context,
             controller,
@@ -160,6 +164,7 @@ impl Placement {
             moves,
             tasks,
         };
+
         placement.every("membership", placement.tick(), |placement| async move {
             placement.context.membership.refresh().await;
             placement
@@ -174,12 +179,14 @@ impl Placement {
     pub fn start(&self) {
         let tick = self.tick();
         let ping_every = self.context.config.monitor_ping_interval.to_std();
+
         self.every("directives", ping_every / 2, |placement| async move {
-            placement.peers.repair_directives().await
+            placement.peers.repair_directives().await;
         });
         self.every("daemon checks", ping_every, |placement| async move {
-            placement.context.poll_daemons().await
+            placement.context.poll_daemons().await;
         });
+
         let placement = self.clone();
         self.tasks
             .spawn_until_stopped("placement policies", async move {
@@ -231,6 +238,7 @@ impl Placement {
         let context = &self.context;
         let mut drains = self.drains.allocations_left();
         drains.retain(|drain| drain.moved_by == context.peer);
+
         let report = Report {
             drains,
             moves: context.moves.counts().left + context.leaving.lock().len() as u64,
@@ -245,6 +253,7 @@ impl Placement {
             shares: self.drains.shares(),
             repairing: self.scanner.is_repairing(),
         };
+
         let has_directives = context
             .directives
             .all()
@@ -303,6 +312,7 @@ impl Placement {
             unknown: Vec::new(),
             view: self.view(),
         };
+
         for (peer, evidence) in peers.iter().zip(self.context.replicas_of(cid, peers).await) {
             match evidence.replica {
                 Replica::Confirmed => holders.pinned.push(*peer),
@@ -359,7 +369,9 @@ impl Placement {
     /// changed.
     pub fn on_pinned(&self, pin: Option<&Pin>) {
         self.drains.wake(pin);
-        pin.inspect(|pin| self.scanner.on_pinned(pin));
+        if let Some(pin) = pin {
+            self.scanner.on_pinned(pin);
+        }
     }
 
     /// Called after a user has written a pin through this peer. If the allocations still include

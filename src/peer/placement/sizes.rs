@@ -126,11 +126,13 @@ async fn ask(context: &Context, holder: PeerId, pin: &Pin) -> Result<u64, Failur
             .await
             .map_err(Failure::OwnDaemon);
     }
+
     // An untrusted peer could stall all repairs with a false size, if the bytes per second are
     // limited.
     if !context.consensus.is_trusted(&holder) {
         return Err(Failure::Unsupported);
     }
+
     match query(
         context,
         holder,
@@ -177,10 +179,12 @@ pub(super) async fn query_json(
         context
             .rpc
             .stream(holder, Call::Query, stream::iter([argument.into()]).boxed());
+
     let head = replies.try_next().await?.ok_or(Failure::Unsupported)?;
     wire::daemon::decode_head(&head)
         .map_err(rpc::Error::from)?
         .map_err(Failure::Daemon)?;
+
     let mut body = Vec::new();
     while body.len() <= MAX_RESPONSE_BYTES
         && let Some(reply) = replies.try_next().await?

@@ -114,26 +114,30 @@ impl ClusterView {
                 others.map(|other| &self.peer(other).zone),
             )
         };
+
         let movable = allocations
             .iter()
             .filter(|peer| self.peer(peer).is_target());
         let from = movable.max_by_key(|peer| crowding(peer, peer))?;
         let before = crowding(from, from);
+
         let is_better = |to: &PeerId| {
             let after = crowding(to, from);
             after.len() == before.len()
                 && after < before
                 && (self.is_trusted(to) || !self.is_trusted(from))
         };
+
         // Return early if no peer would improve the spread. That is true for most pins, and it
         // avoids the expensive sorting of candidates.
-        if !self
+        let has_better_peer = self
             .peers
             .keys()
-            .any(|peer| !allocations.contains(peer) && is_better(peer))
-        {
+            .any(|peer| !allocations.contains(peer) && is_better(peer));
+        if !has_better_peer {
             return None;
         }
+
         let candidates = self
             .candidates(cid, allocations, &[])
             .into_iter()

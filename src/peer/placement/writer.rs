@@ -43,6 +43,7 @@ async fn run(consensus: Arc<dyn Consensus>, mut requests: mpsc::Receiver<Request
         if requests.len() + 1 < MAX_BATCH {
             tokio::time::sleep(LINGER).await;
         }
+
         let others = std::iter::from_fn(|| requests.try_recv().ok());
         let mut cids = HashSet::new();
         let (replacements, responders): (Vec<_>, Vec<_>) = std::iter::once(first)
@@ -55,13 +56,19 @@ async fn run(consensus: Arc<dyn Consensus>, mut requests: mpsc::Receiver<Request
         if replacements.is_empty() {
             continue;
         }
+
         match consensus.replace(replacements).await {
-            Ok(written) => responders
-                .into_iter()
-                .zip(written)
-                .for_each(|(to, is_written)| _ = to.send(is_written)),
+            Ok(written) => {
+                for (respond_to, is_written) in responders.into_iter().zip(written) {
+                    let _ = respond_to.send(is_written);
+                }
+            }
             Err(cause) => {
-                warn!(target: "cluster", "changing the allocations of {} pins: {cause}", responders.len());
+                warn!(
+                    target: "cluster",
+                    "changing the allocations of {} pins: {cause}",
+                    responders.len()
+                );
                 tokio::time::sleep(FAILURE_PAUSE).await;
             }
         }
