@@ -48,21 +48,24 @@ impl AbortedPins {
             .unix_nanos()
             .saturating_sub(operation.changed_at.unix_nanos());
         let is_recent = u128::try_from(age).is_ok_and(|age| age < ABORT_GRACE.as_nanos());
-        let mut waiting = self.waiting.lock();
-        if operation.kind == Kind::Pin
-            && (operation.phase == Phase::InProgress || was_requested && is_recent)
-            && waiting.cids.len() < MAX_WAITING
-        {
-            if !waiting.cids.insert(operation.pin.cid) {
-                waiting
-                    .by_deadline
-                    .retain(|(_, cid)| *cid != operation.pin.cid);
-            }
-            waiting
-                .by_deadline
-                .push_back((Instant::now() + ABORT_GRACE, operation.pin.cid));
-            self.added.notify_one();
+        let may_complete = operation.phase == Phase::InProgress || was_requested && is_recent;
+        if operation.kind != Kind::Pin || !may_complete {
+            return;
         }
+
+        let mut waiting = self.waiting.lock();
+        if waiting.cids.len() >= MAX_WAITING {
+            return;
+        }
+
+        let cid = operation.pin.cid;
+        if !waiting.cids.insert(cid) {
+            waiting.by_deadline.retain(|(_, other)| *other != cid);
+        }
+        waiting
+            .by_deadline
+            .push_back((Instant::now() + ABORT_GRACE, cid));
+        self.added.notify_one();
     }
 
     /// Whether the daemon may still complete an aborted pin of this CID.
@@ -79,12 +82,12 @@ impl AbortedPins {
                 continue;
             };
             sleep_until(deadline).await;
+
             let mut waiting = self.waiting.lock();
-            if waiting
+            let unchanged = waiting
                 .by_deadline
-                .pop_front_if(|front| *front == (deadline, cid))
-                .is_some()
-            {
+                .pop_front_if(|front| *front == (deadline, cid));
+            if unchanged.is_some() {
                 waiting.cids.remove(&cid);
                 return cid;
             }

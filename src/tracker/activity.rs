@@ -24,6 +24,7 @@ impl Tracker {
         if !before.is_empty() {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
+
         let seconds = began.elapsed().as_secs_f64();
         let before: HashMap<Cid, u64> = before
             .into_iter()
@@ -36,15 +37,14 @@ impl Tracker {
                 .saturating_sub(before.get(&pin.cid).copied().unwrap_or(0));
             pin.blocks_per_second = n_new as f64 / seconds;
         }
+
         let (waiting, next_retry) = {
             let state = shared.lock();
             (state.ops.waiting(), state.ops.next_retry())
         };
-        let peer = shared.peer;
-        let peername = shared.peername.clone();
         Activity {
-            peer,
-            peername,
+            peer: shared.peer,
+            peername: shared.peername.clone(),
             error: String::new(),
             fetching,
             waiting,
@@ -59,22 +59,20 @@ impl Shared {
         let state = self.lock();
         let mut ids: Vec<_> = state.running.keys().copied().collect();
         ids.sort_unstable();
+
         let pins = ids.into_iter().filter_map(|id| {
             let operation = state
                 .ops
                 .by_id(id)
                 .filter(|operation| operation.kind == Kind::Pin)?;
+            let progress = &state.running.get(&id)?.progress;
+
             Some(FetchedPin {
                 cid: operation.pin.cid,
                 name: operation.pin.options.name.clone(),
                 since: operation.changed_at,
                 attempt: operation.n_attempts,
-                blocks: state
-                    .running
-                    .get(&id)?
-                    .progress
-                    .n_blocks
-                    .load(Ordering::Relaxed),
+                blocks: progress.n_blocks.load(Ordering::Relaxed),
                 blocks_per_second: 0.0,
             })
         });

@@ -74,6 +74,7 @@ impl DaemonWatch {
             error!(target: "pintracker", "reading the ID of the IPFS daemon: {cause}");
             None
         });
+
         Self {
             observed: Mutex::new(Observed {
                 confirmed_by,
@@ -102,12 +103,15 @@ impl Tracker {
         let mut observed = watch.observed.lock();
         let was_down = std::mem::replace(&mut observed.is_down, id.is_none());
         let Some(id) = id else { return };
+
         match observed.id.replace(id).or(observed.confirmed_by) {
             Some(before) if before == id && was_down => watch.check_due.notify_one(),
             Some(before) if before == id => {}
             Some(before) => {
-                warn!(target: "pintracker", "the ID of the IPFS daemon has changed from {before} \
-                    to {id}: checking all pins");
+                warn!(
+                    target: "pintracker",
+                    "the ID of the IPFS daemon has changed from {before} to {id}: checking all pins"
+                );
                 watch.withdraw();
             }
             None => watch.withdraw(),
@@ -118,13 +122,15 @@ impl Tracker {
     /// comparison.
     pub(super) async fn check_daemon(&self) -> Result<(), Error> {
         let shared = &self.shared;
-        let watch = &self.shared.daemon_watch;
+        let watch = &shared.daemon_watch;
         let daemon = shared.ipfs.id().await;
         self.on_daemon_id(daemon.as_ref().ok().and_then(|daemon| daemon.id));
         daemon.map_err(Error::Listing)?;
+
         if !watch.withdrawals().is_active() && self.suspects_losses().await? {
             watch.withdraw();
         }
+
         let mut withdrawals = watch.withdrawals.subscribe();
         let _ = timeout(
             COMPARISON_WAIT,
@@ -149,10 +155,18 @@ impl Tracker {
             let (page, next) = scrub::page(shared, after, PAGE_PINS).await?;
             sample.extend(page.into_iter().filter(|pin| shared.is_confirmed(pin)));
             after = next;
-            if sample.len() >= SAMPLE_PINS || after.is_none() && !std::mem::take(&mut may_wrap) {
+
+            if sample.len() >= SAMPLE_PINS {
                 break;
             }
+            if after.is_none() {
+                if !may_wrap {
+                    break;
+                }
+                may_wrap = false;
+            }
         }
+
         shared.daemon_watch.observed.lock().cursor = after;
         Ok(!self.lost_among(&sample).await?.is_empty())
     }
@@ -167,20 +181,23 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let watch = &shared.daemon_watch;
     loop {
         let _ = timeout(SAMPLE_EVERY, watch.check_due.notified()).await;
+
         let is_up = {
             let observed = watch.observed.lock();
             observed.id.is_some() && !observed.is_down
         };
-        if is_up
-            && !watch.withdrawals().is_active()
-            && matches!(tracker.sample_has_losses().await, Ok(true))
-        {
+        let may_sample = is_up && !watch.withdrawals().is_active();
+        if may_sample && matches!(tracker.sample_has_losses().await, Ok(true)) {
             warn!(target: "pintracker", "the IPFS daemon has lost pins: checking all pins");
             watch.withdraw();
         }
+
         while watch.withdrawals().is_active() {
             if let Err(cause) = compare(&shared).await {
-                warn!(target: "pintracker", "comparing the daemon's pins with the pinset: {cause}");
+                warn!(
+                    target: "pintracker",
+                    "comparing the daemon's pins with the pinset: {cause}"
+                );
                 sleep(shared.probe_interval.to_std()).await;
             }
         }
@@ -192,16 +209,22 @@ async fn compare(shared: &Arc<Shared>) -> Result<(), Error> {
     let watch = &shared.daemon_watch;
     let n_begun = watch.withdrawals().n_begun;
     let id = watch.observed.lock().id;
+
     if !shared.pinset.is_empty()? {
         reconcile::requeue_all_lost(shared).await?;
     }
-    if let Some(id) = id.filter(|id| watch.observed.lock().confirmed_by != Some(*id)) {
+
+    let confirmed_by = watch.observed.lock().confirmed_by;
+    if let Some(id) = id
+        && confirmed_by != Some(id)
+    {
         shared.outbox.flush().await.map_err(state::Error::from)?;
         shared
             .write(move |t| t.put(Table::Meta, meta::TRACKER_DAEMON, &id.to_bytes()))
             .await?;
         watch.observed.lock().confirmed_by = Some(id);
     }
+
     watch
         .withdrawals
         .send_modify(|withdrawals| withdrawals.n_compared = n_begun);

@@ -62,6 +62,7 @@ impl Tracker {
             .checks
             .hashes_reads
             .store(true, Ordering::Relaxed);
+
         let shared = Arc::clone(&self.shared);
         self.shared
             .tasks
@@ -92,6 +93,7 @@ impl Shared {
     fn update_damaged(&self, roots: &[Cid], stop: &CancellationToken) {
         let listed: Arc<HashSet<Cid>> = Arc::new(roots.iter().copied().collect());
         let before = std::mem::replace(&mut self.lock().damaged, Arc::clone(&listed));
+
         for cid in listed
             .difference(&before)
             .take_while(|_| !stop.is_cancelled())
@@ -101,6 +103,7 @@ impl Shared {
         for cid in before.difference(&listed) {
             self.lock().ops.clear_damage(cid, Time::now());
         }
+
         self.next_retry_changed.notify_one();
     }
 
@@ -112,9 +115,11 @@ impl Shared {
             Ok(_) => return,
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         }
+
         if self.lock().ops.mark_damaged(cid) {
             return;
         }
+
         // If the pin has an outbox row, its operation must carry that row's version in order to
         // delete it later.
         self.sync_within(cid, None, usize::MAX);

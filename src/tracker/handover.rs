@@ -99,6 +99,7 @@ impl RetainedReplicas {
         if self.by_cid.is_empty() {
             return None;
         }
+
         let replica = self.by_cid.remove(cid)?;
         self.schedule.remove(&(replica.check_at, *cid));
         Some(replica.n_rechecks)
@@ -113,6 +114,7 @@ impl RetainedReplicas {
             .take_while(|(at, _)| *at <= now)
             .take(CHECKS_PER_ROUND);
         let due: Vec<Cid> = due.map(|(_, cid)| *cid).collect();
+
         for cid in &due {
             if let Some(replica) = self.by_cid.get_mut(cid) {
                 self.schedule.remove(&(replica.check_at, *cid));
@@ -179,10 +181,12 @@ impl Shared {
         let allocated = pin.allocations.as_deref().unwrap_or_default();
         let min = usize::try_from(pin.options.replication_factor_min).unwrap_or(1);
         let needed = min.min(allocated.len()).max(1);
+
         let confirmed = match self.replica_check.get() {
             Some(check) => check.confirm(&pin.cid, allocated).await,
             None => Vec::new(),
         };
+
         (confirmed.len() < needed).then(|| Retention {
             needed: needed as u64,
             confirmed: confirmed.len() as u64,
@@ -209,6 +213,7 @@ impl Shared {
             }
             state.lookups.remove(cid);
         }
+
         let _releasing = Releasing { shared: self, cid };
         self.ipfs.unpin(cid).await
     }
@@ -234,20 +239,18 @@ impl Shared {
             if is_idle {
                 self.replica_retained.notified().await;
             }
+
             tokio::time::sleep(CHECK_BACKOFF.first()).await;
             let now = Instant::now();
-            if self
-                .lock()
-                .retained
-                .rescan_at
-                .take_if(|at| *at <= now)
-                .is_some()
-            {
+            let rescan = self.lock().retained.rescan_at.take_if(|at| *at <= now);
+            if rescan.is_some() {
                 self.remotes_spilled.notify_one();
             }
+
             if self.lock().ops.n_remotes() > self.n_remotes_max() / 2 {
                 continue;
             }
+
             let due = self.lock().retained.take_due(now);
             for cid in due {
                 if self.is_remote_pin(&cid) && !matches!(self.outbox.get(&cid), Ok(None)) {

@@ -26,6 +26,7 @@ impl Entry {
         let next_at = retry_state
             .filter(|_| operation.phase == Phase::Failed)
             .and_then(|retry_state| retry_state.next_at);
+
         Self {
             kind: operation.kind,
             phase: operation.phase,
@@ -88,6 +89,7 @@ impl Index {
         if entry.phase == Phase::InProgress {
             self.n_running[entry.priority as usize] += 1;
         }
+
         self.n_remotes += usize::from(entry.kind == Kind::Remote);
         self.due.extend(entry.due_at.map(|at| (at, id)));
         self.failing
@@ -101,6 +103,7 @@ impl Index {
         if entry.phase == Phase::InProgress {
             self.n_running[entry.priority as usize] -= 1;
         }
+
         self.n_remotes -= usize::from(entry.kind == Kind::Remote);
         if let Some(at) = entry.due_at {
             self.due.remove(&(at, id));

@@ -277,7 +277,79 @@ impl Tracker {
                 pin_timeout: Duration(pin_timeout),
             },
         };
-        let shared = Arc::new(Shared {
+        let pace = Pace::of(&args.verify);
+        let trusts_go_cluster = args.verify.trust_go_cluster;
+
+        let shared = Arc::new(Shared::new(args, limits));
+        shared
+            .ipfs
+            .expect_go_cluster(Arc::clone(&shared.kv), trusts_go_cluster);
+        shared.start_tasks(n_pin_workers, pace);
+
+        Self { shared }
+    }
+
+    /// Handles a change of the pinset for one CID. Queues a pin if the CID is allocated to this
+    /// peer. Otherwise queues an unpin, which waits for the allocated peers if there are any. A
+    /// full queue is logged and appears in the pin's status.
+    pub fn sync(&self, cid: &Cid) {
+        debug!(target: "pintracker", %cid, "tracking");
+        self.shared.sync(cid, None);
+    }
+
+    /// Like [`Tracker::sync`], for a pin that has just been written. Until the operation finishes,
+    /// its status shows the pin as submitted, including the sub-second timestamp and empty fields
+    /// that the pinset does not store.
+    pub fn sync_written(&self, written: Pin) {
+        debug!(target: "pintracker", cid = %written.cid, "tracking");
+        let cid = written.cid;
+        self.shared.sync(&cid, Some(written));
+    }
+
+    /// Installs the callback for status changes. Later calls have no effect.
+    pub fn report_to(&self, reports: Reports) {
+        let _ = self.shared.reports.set(reports);
+    }
+
+    /// Returns the number of queued, running and failed pins.
+    pub fn counts(&self) -> Counts {
+        self.shared.lock().ops.counts()
+    }
+
+    /// Returns how many blocks the daemon has fetched for a running pin, or `None` if the CID is
+    /// not being pinned.
+    pub fn n_blocks(&self, cid: &Cid) -> Option<u64> {
+        let state = self.shared.lock();
+        if state.ops.get(cid)?.status() != TrackerStatus::PINNING {
+            return None;
+        }
+
+        let running = state.running.get(&state.ops.id(cid)?)?;
+        Some(running.progress.n_blocks.load(Ordering::Relaxed))
+    }
+
+    /// Returns the number of pins that wait for a worker. The number is approximate while some of
+    /// them are queued only on disk.
+    pub fn pin_queue_size(&self) -> u64 {
+        let state = self.shared.lock();
+        let n_queued = state.ops.n_queued_pins() as u64;
+        let are_all = !state.spill.has_spilled;
+        drop(state);
+
+        // While some pins are queued only on disk, estimate their number from the size of the
+        // outbox, since most of its rows are then pins.
+        if are_all {
+            n_queued
+        } else {
+            n_queued.max(self.shared.outbox.len().unwrap_or(0))
+        }
+    }
+}
+
+impl Shared {
+    /// Performs blocking I/O.
+    fn new(args: TrackerArgs, limits: Limits) -> Self {
+        Self {
             n_queued_max: limits.n_queued_max,
             peer: args.peer,
             peername: args.peername,
@@ -321,122 +393,45 @@ impl Tracker {
             replica_retained: Notify::new(),
             aborted_pins: aborted::AbortedPins::default(),
             released: Notify::new(),
-            tasks: args.tasks.clone(),
-        });
-        shared
-            .ipfs
-            .expect_go_cluster(Arc::clone(&shared.kv), args.verify.trust_go_cluster);
-        let had_pins = shared.pinset.len().is_ok_and(|n_pins| n_pins > 0);
-        args.tasks.spawn_until_stopped(
-            "tracker lower cluster",
-            lower::run(Arc::clone(&shared), had_pins),
-        );
-        worker::start(&shared, &args.tasks, n_pin_workers);
-        args.tasks.spawn(
+            tasks: args.tasks,
+        }
+    }
+
+    fn start_tasks(self: &Arc<Self>, n_pin_workers: usize, pace: Pace) {
+        let tasks = &self.tasks;
+        let shared = || Arc::clone(self);
+
+        let had_pins = self.pinset.len().is_ok_and(|n_pins| n_pins > 0);
+        tasks.spawn_until_stopped("tracker lower cluster", lower::run(shared(), had_pins));
+        worker::start(self, tasks, n_pin_workers);
+        tasks.spawn(
             "tracker journal",
-            Arc::clone(&shared.outbox).run(args.tasks.token()),
+            Arc::clone(&self.outbox).run(tasks.token()),
         );
-        args.tasks.spawn(
-            "tracker verify",
-            scrub::run(
-                Arc::clone(&shared),
-                Pace::of(&args.verify),
-                args.tasks.token(),
-            ),
-        );
-        args.tasks.spawn(
-            "tracker audit",
-            reconcile::run(Arc::clone(&shared), args.tasks.token()),
-        );
-        args.tasks.spawn(
-            "tracker remotes",
-            remotes::run(Arc::clone(&shared), args.tasks.token()),
-        );
-        args.tasks.spawn(
-            "tracker waiting",
-            spill::run(Arc::clone(&shared), args.tasks.token()),
-        );
-        args.tasks
-            .spawn_until_stopped("tracker aborted pins", aborted::run(Arc::clone(&shared)));
-        args.tasks.spawn_until_stopped(
-            "tracker daemon watch",
-            daemon_watch::run(Arc::clone(&shared)),
-        );
-        let rechecking = Arc::clone(&shared);
-        args.tasks
-            .spawn_until_stopped("tracker handover", async move {
-                rechecking.recheck_retained().await
-            });
+        tasks.spawn("tracker verify", scrub::run(shared(), pace, tasks.token()));
+        tasks.spawn("tracker audit", reconcile::run(shared(), tasks.token()));
+        tasks.spawn("tracker remotes", remotes::run(shared(), tasks.token()));
+        tasks.spawn("tracker waiting", spill::run(shared(), tasks.token()));
+        tasks.spawn_until_stopped("tracker aborted pins", aborted::run(shared()));
+        tasks.spawn_until_stopped("tracker daemon watch", daemon_watch::run(shared()));
+
+        let rechecking = shared();
+        tasks.spawn_until_stopped("tracker handover", async move {
+            rechecking.recheck_retained().await;
+        });
+
         // A scan that starts late would queue new pins a second time, so it runs only if there is
         // something to find.
-        if !matches!(shared.outbox.len(), Ok(0)) {
-            let resuming = Arc::clone(&shared);
-            let stop = args.tasks.token();
-            args.tasks.spawn("tracker resume", async move {
+        if !matches!(self.outbox.len(), Ok(0)) {
+            let resuming = shared();
+            let stop = tasks.token();
+            tasks.spawn("tracker resume", async move {
                 // The blocking task is cancelled if the runtime is shutting down.
                 let _ = base::task::spawn_blocking(move || resuming.resume(&stop)).await;
             });
         }
-        Self { shared }
     }
 
-    /// Handles a change of the pinset for one CID. Queues a pin if the CID is allocated to this
-    /// peer. Otherwise queues an unpin, which waits for the allocated peers if there are any. A
-    /// full queue is logged and appears in the pin's status.
-    pub fn sync(&self, cid: &Cid) {
-        debug!(target: "pintracker", %cid, "tracking");
-        self.shared.sync(cid, None);
-    }
-
-    /// Like [`Tracker::sync`], for a pin that has just been written. Until the operation finishes,
-    /// its status shows the pin as submitted, including the sub-second timestamp and empty fields
-    /// that the pinset does not store.
-    pub fn sync_written(&self, written: Pin) {
-        debug!(target: "pintracker", cid = %written.cid, "tracking");
-        let cid = written.cid;
-        self.shared.sync(&cid, Some(written));
-    }
-
-    /// Installs the callback for status changes. Later calls have no effect.
-    pub fn report_to(&self, reports: Reports) {
-        let _ = self.shared.reports.set(reports);
-    }
-
-    /// Returns the number of queued, running and failed pins.
-    pub fn counts(&self) -> Counts {
-        self.shared.lock().ops.counts()
-    }
-
-    /// Returns how many blocks the daemon has fetched for a running pin, or `None` if the CID is
-    /// not being pinned.
-    pub fn n_blocks(&self, cid: &Cid) -> Option<u64> {
-        let state = self.shared.lock();
-        let operation = state
-            .ops
-            .get(cid)
-            .filter(|operation| operation.status() == TrackerStatus::PINNING);
-        let running = operation.and_then(|_| state.running.get(&state.ops.id(cid)?))?;
-        Some(running.progress.n_blocks.load(Ordering::Relaxed))
-    }
-
-    /// Returns the number of pins that wait for a worker. The number is approximate while some of
-    /// them are queued only on disk.
-    pub fn pin_queue_size(&self) -> u64 {
-        let state = self.shared.lock();
-        let n_queued = state.ops.n_queued_pins() as u64;
-        let are_all = !state.spill.has_spilled;
-        drop(state);
-        // While some pins are queued only on disk, estimate their number from the size of the
-        // outbox, since most of its rows are then pins.
-        if are_all {
-            n_queued
-        } else {
-            n_queued.max(self.shared.outbox.len().unwrap_or(0))
-        }
-    }
-}
-
-impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
@@ -474,16 +469,23 @@ impl Shared {
                     return error!(target: "pintracker", "reading what was left to do: {cause}");
                 }
             };
-            cids.iter()
-                .for_each(|cid| self.sync_within(cid, None, self.reload_target()));
+
+            for cid in &cids {
+                self.sync_within(cid, None, self.reload_target());
+            }
             n_left += cids.len();
+
             after = last;
             if after.is_none() {
                 break;
             }
         }
+
         if n_left > 0 {
-            info!(target: "pintracker", "going on with {n_left} pins and unpins of the last run");
+            info!(
+                target: "pintracker",
+                "going on with {n_left} pins and unpins of the last run"
+            );
         }
     }
 
@@ -504,6 +506,7 @@ impl Shared {
             Ok(None) => return,
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         };
+
         let (kind, pin) = match self.pinset.get(cid) {
             Ok(Some(pin)) if pin.pin_type == PinType::Meta => {
                 return self.outbox.ack(cid, row.noted_by);
@@ -525,6 +528,7 @@ impl Shared {
             Ok(None) => (Kind::Unpin, Pin::new(*cid)),
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         };
+
         match row.failure {
             Some(failure) if failure.kind == kind.number() => {
                 let mut state = self.lock();
@@ -554,6 +558,7 @@ impl Shared {
             self.sync_lock.is_locked(),
             "callers hold `sync_lock` while they read the pinset"
         );
+
         let cid = pin.cid;
         let mut state = self.lock();
         if kind != Kind::Remote {
@@ -567,9 +572,10 @@ impl Shared {
         if kind == Kind::Unpin {
             state.lookups.invalidate(&cid);
         }
-        state.was_idle =
-            (kind == Kind::Pin && state.ops.get(&cid).is_none() && !state.spill.has_spilled)
-                .then_some(cid);
+        let is_idle_pin =
+            kind == Kind::Pin && state.ops.get(&cid).is_none() && !state.spill.has_spilled;
+        state.was_idle = is_idle_pin.then_some(cid);
+
         let Change { aborted, outcome } = state.ops.add(kind, Arc::new(pin), noted_by, Time::now());
         if state.damaged.contains(&cid) {
             state.ops.mark_damaged(&cid);
@@ -577,10 +583,14 @@ impl Shared {
         if let Some(running) = aborted.and_then(|id| state.running.remove(&id)) {
             running.abort.cancel();
         }
-        if let Some(operation) = state.ops.get(&cid).filter(|_| outcome != Outcome::Absorbed) {
+
+        if outcome != Outcome::Absorbed
+            && let Some(operation) = state.ops.get(&cid)
+        {
             self.report(operation);
         }
         let seen = state.ops.get(&cid).map(inspect);
+
         match outcome {
             Outcome::Queued(lane) => self.waiters(lane).notify_one(),
             Outcome::Absorbed => {}
@@ -596,10 +606,8 @@ impl Shared {
     /// Passes an operation's status to the status callback. Operations for other peers' pins are
     /// not reported.
     fn report(&self, operation: &Operation) {
-        if let Some(reports) = self
-            .reports
-            .get()
-            .filter(|_| operation.kind != Kind::Remote)
+        if operation.kind != Kind::Remote
+            && let Some(reports) = self.reports.get()
         {
             reports(&operation.pin, operation.status(), operation.error());
         }

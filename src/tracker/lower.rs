@@ -34,7 +34,10 @@ pub(super) async fn run(shared: Arc<Shared>, had_pins: bool) {
     let started_at = Time::now();
     shared.ipfs.kind_changed().await;
     if let Err(cause) = adopt_earlier_pins(&shared, had_pins.then_some(started_at)).await {
-        warn!(target: "pintracker", "recording this peer's pins in the lower cluster: {cause}");
+        warn!(
+            target: "pintracker",
+            "recording this peer's pins in the lower cluster: {cause}"
+        );
     }
 
     // The pauses grow from the last pin that this peer has added to a Go cluster. Once nothing is
@@ -97,29 +100,28 @@ async fn read_through_proxy(shared: &Shared, pins: &[Pin]) {
 async fn list_unconfirmed(shared: &Shared, checks_roots: bool) -> Result<Vec<Pin>, Error> {
     let mut listed = shared.ipfs.pin_ls(&["recursive"]);
     let mut pins = Vec::new();
-    while let Some((cid, status)) = listed
-        .try_next()
-        .await?
-        .filter(|_| pins.len() < MAX_PER_CHECK)
-    {
+
+    while let Some((cid, status)) = listed.try_next().await? {
+        if pins.len() >= MAX_PER_CHECK {
+            break;
+        }
+
         let status = status.to_tracker_status();
-        let is_go = shared.ipfs.is_go_cluster();
-        if !is_go && status != TrackerStatus::UNEXPECTEDLY_UNPINNED {
+        if !shared.ipfs.is_go_cluster() && status != TrackerStatus::UNEXPECTEDLY_UNPINNED {
             continue;
         }
-        let Some(pin) = shared
-            .pinset
-            .get(&cid)?
-            .filter(|pin| shared.status_by_pin(pin).is_none())
-        else {
+        let pin = shared.pinset.get(&cid)?;
+        let Some(pin) = pin.filter(|pin| shared.status_by_pin(pin).is_none()) else {
             continue;
         };
-        if status != TrackerStatus::PINNED
-            || checks_roots && !shared.ipfs.recheck_root(&cid).await?
-        {
+
+        let is_confirmed = status == TrackerStatus::PINNED
+            && (!checks_roots || shared.ipfs.recheck_root(&cid).await?);
+        if !is_confirmed {
             pins.push(pin);
         }
     }
+
     Ok(pins)
 }
 
@@ -132,7 +134,10 @@ async fn adopt_earlier_pins(shared: &Arc<Shared>, started_at: Option<Time>) -> R
     if is_done.map_err(state::Error::from)? {
         return Ok(());
     }
-    if let Some(started_at) = started_at.filter(|_| shared.ipfs.is_go_cluster()) {
+
+    if let Some(started_at) = started_at
+        && shared.ipfs.is_go_cluster()
+    {
         let mut pages = shared.pinset.pages();
         while let Some(page) = pages.try_next().await? {
             let own = page
@@ -144,6 +149,7 @@ async fn adopt_earlier_pins(shared: &Arc<Shared>, started_at: Option<Time>) -> R
                 .await?;
         }
     }
+
     Ok(shared
         .write(|t| t.put(Table::Meta, meta::LOWER_PINS_ADOPTED, b""))
         .await?)

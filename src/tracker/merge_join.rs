@@ -126,10 +126,12 @@ impl MergeJoin {
     /// Sets aside a pin that the daemon has not listed yet, to be emitted again later. Returns
     /// false, and does nothing, if the daemon's listing has ended.
     pub(super) fn defer(&mut self, cid: &Cid) -> bool {
-        self.listed.is_some() && {
-            self.waiting.insert(*cid);
-            true
+        if self.listed.is_none() {
+            return false;
         }
+
+        self.waiting.insert(*cid);
+        true
     }
 
     /// Abandons the daemon's listing and discards its buffered entries.
@@ -146,12 +148,14 @@ impl MergeJoin {
         let Some(listed) = &mut self.listed else {
             return self.next_after_listing(shared).await;
         };
+
         let may_begin = !self.is_joining && !self.first.is_empty();
         // The clock is checked directly, because the timer below may not fire while the daemon
         // sends without a pause.
         if may_begin && Instant::now() >= self.join_at {
             return self.begin_join(shared);
         }
+
         let reads_pinset =
             self.is_joining && self.pages.is_some() && self.waiting.len() < MAX_WAITING;
         let is_ahead = self.held.len() >= READ_AHEAD_PINS;
@@ -167,6 +171,7 @@ impl MergeJoin {
                 None => None,
             }
         };
+
         tokio::select! {
             biased;
             () = tokio::time::sleep_until(self.join_at), if may_begin => self.begin_join(shared),
@@ -188,6 +193,7 @@ impl MergeJoin {
             .listed
             .take()
             .map(|listed| shared.tasks.read_ahead("tracker list", listed, PAGES_AHEAD));
+
         // Those that do not fit into this step are emitted when the pinset scan reaches them.
         let next = read(shared, &mut std::mem::take(&mut self.first));
         if let Next::Pins(pins) = &next {
@@ -213,6 +219,7 @@ impl MergeJoin {
             self.listed = None;
             return Next::Progress;
         };
+
         for item in items {
             let (cid, status) = match item {
                 Ok(item) => item,
@@ -226,6 +233,7 @@ impl MergeJoin {
                 self.found.push(cid);
             }
         }
+
         self.n_held_max = self.n_held_max.max(self.held.len());
         Next::Progress
     }
@@ -238,6 +246,7 @@ impl MergeJoin {
                 .extend(std::iter::from_fn(|| self.waiting.pop_first()).take(N_PER_PAGE));
             return read(shared, &mut self.found);
         }
+
         let Some(pages) = &mut self.pages else {
             return Next::End;
         };
@@ -254,13 +263,19 @@ fn read(shared: &Shared, cids: &mut Vec<Cid>) -> Next {
     let mut pins = Vec::new();
     let mut n_read = 0;
     let mut n_excess_bytes = 0;
+
     while n_read < cids.len() && n_excess_bytes < MAX_EXCESS_BYTES {
         match shared.pinset.get(&cids[n_read]) {
-            Ok(pin) => pins.extend(pin.inspect(|pin| n_excess_bytes += pin.excess_bytes())),
+            Ok(Some(pin)) => {
+                n_excess_bytes += pin.excess_bytes();
+                pins.push(pin);
+            }
+            Ok(None) => {}
             Err(cause) => return Next::PinsetFailed(cause),
         }
         n_read += 1;
     }
+
     cids.drain(..n_read);
     Next::Pins(pins)
 }

@@ -159,6 +159,7 @@ impl Operation {
                 next_at: retry_state.next_at.map_or(0, Time::unix_nanos),
                 reason: retry_state.message.clone(),
             });
+
         outbox::Row {
             noted_by: self.noted_by.unwrap_or(0),
             failure,
@@ -181,6 +182,7 @@ impl Resumed {
             reason: Reason::from_message(&failure.reason),
             message: failure.reason,
         };
+
         Self {
             noted_by,
             n_attempts: failure.n_attempts,

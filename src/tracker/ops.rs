@@ -188,6 +188,7 @@ impl Ops {
             aborted = (operation.phase == Phase::InProgress).then_some(id);
             before = self.remove(id);
         }
+
         let row_before = before.as_ref().and_then(|before| before.noted_by);
         let before = before.filter(|before| before.kind == kind);
         let n_attempts = before.as_ref().map_or(0, |before| before.n_attempts);
@@ -203,6 +204,7 @@ impl Ops {
         operation.noted_by = noted_by.or(row_before);
         operation.is_damaged = is_damaged;
         operation.confirmed_in = confirmed_in;
+
         let id = self.next_id();
         let outcome = match self.queue.push(operation.slot, id) {
             Ok(()) => Outcome::Queued(Lane::of(kind)),
@@ -219,6 +221,7 @@ impl Ops {
                 Outcome::Refused
             }
         };
+
         self.insert(id, operation);
         Change { aborted, outcome }
     }
@@ -228,6 +231,7 @@ impl Ops {
         if self.by_cid.contains_key(&pin.cid) {
             return;
         }
+
         // The stored retry time is capped, in case the clock was wrong when it was written.
         let latest = if super::damage::was_listed(&row) {
             now
@@ -238,6 +242,7 @@ impl Ops {
             .retry_state
             .next_at
             .map(|at| if at < latest { at } else { latest });
+
         self.n_failures += 1;
         let retry_state = RetryState {
             next_at,
@@ -245,12 +250,14 @@ impl Ops {
             ..row.retry_state
         };
         let changed_at = retry_state.failed_at;
+
         let mut operation =
             self.operation(kind, pin, row.n_attempts, Some(Box::new(retry_state)), now);
         operation.phase = Phase::Failed;
         operation.changed_at = changed_at;
         operation.noted_by = Some(row.noted_by);
         operation.is_damaged = row.is_damaged;
+
         let id = self.next_id();
         self.insert(id, operation);
     }
@@ -267,6 +274,7 @@ impl Ops {
         if self.by_cid.contains_key(&pin.cid) {
             return false;
         }
+
         let mut operation = self.operation(Kind::Pin, pin, 0, None, now);
         operation.noted_by = Some(0);
         operation.is_damaged = true;
@@ -275,6 +283,7 @@ impl Ops {
         self.limits
             .retry
             .fail(&mut operation, failure, self.n_failures, now, jitter);
+
         let id = self.next_id();
         self.insert(id, operation);
         true
@@ -312,25 +321,23 @@ impl Ops {
     pub(super) fn retry_due(&mut self, limit: usize, now: Time) -> (Vec<Lane>, Option<Time>) {
         let mut lanes = Vec::new();
         for _ in 0..limit {
-            let Some((_, id)) = self
-                .index
-                .next_due()
-                .filter(|(at, _)| *at <= now.unix_nanos())
-            else {
+            let Some((due_at, id)) = self.index.next_due() else {
                 break;
             };
+            if due_at > now.unix_nanos() {
+                break;
+            }
             let Some(operation) = self.by_id.get(&id) else {
                 break;
             };
+
             let kind = operation.kind;
-            let is_priority = operation.is_priority;
-            let is_young = self.is_priority(kind, &operation.pin, operation.n_attempts, now);
-            let slot = self.queue.slot(self.priority(
-                kind,
-                &operation.pin,
-                operation.retry_state.as_deref(),
-                now,
-            ));
+            let is_priority = operation.is_priority
+                && self.is_priority(kind, &operation.pin, operation.n_attempts, now);
+            let priority =
+                self.priority(kind, &operation.pin, operation.retry_state.as_deref(), now);
+            let slot = self.queue.slot(priority);
+
             let is_queued = self.queue.push(slot, id).is_ok();
             let retry = self.limits.retry;
             self.change(id, |operation| {
@@ -338,21 +345,18 @@ impl Ops {
                     operation.phase = Phase::Queued;
                     operation.changed_at = now;
                     operation.slot = slot;
-                    operation.is_priority = is_priority && is_young;
+                    operation.is_priority = is_priority;
                 } else if let Some(retry_state) = &mut operation.retry_state {
                     retry_state.next_at = retry.next_at(Cause::NotTried, 0, now, 1.0);
                 }
             });
+
             if is_queued && !lanes.contains(&Lane::of(kind)) {
                 lanes.push(Lane::of(kind));
             }
         }
-        (
-            lanes,
-            self.index
-                .next_due()
-                .map(|(at, _)| Time::from_unix_nanos(at)),
-        )
+
+        (lanes, self.next_retry())
     }
 
     /// Returns whether a pin is recent and has had few attempts.
@@ -394,11 +398,13 @@ impl Ops {
             self.n_queued_pins() as u64,
             "each queued pin is in one queue"
         );
+
         let (id, slot) = match lane {
             Lane::Pins => self.queue.pop_pin(),
             Lane::Unpins => self.queue.pop(Priority::Unpins),
             Lane::Remotes => self.queue.pop(Priority::Remotes),
         }?;
+
         self.change(id, |operation| {
             debug_assert_eq!(
                 operation.phase,
@@ -411,13 +417,12 @@ impl Ops {
                 operation.n_attempts += 1;
                 operation.changed_at = now;
             }
-            let kind = operation.kind;
-            let is_damaged = operation.is_damaged;
+
             Job {
                 id,
-                kind,
+                kind: operation.kind,
                 pin: Arc::clone(&operation.pin),
-                is_damaged,
+                is_damaged: operation.is_damaged,
             }
         })
     }
@@ -464,23 +469,26 @@ impl Ops {
         let Some(operation) = self.by_id.get(&id) else {
             return false;
         };
+
         let priority = operation.slot.priority;
-        let waits_up_to = |last: Priority| {
-            PIN_PRIORITIES
-                .into_iter()
-                .any(|priority| priority <= last && self.queue.len(priority) > 0)
-        };
+        let n_quadruplings = operation.n_yields.min(8);
         let own_slice = Duration(
             self.time_slice()
                 .0
-                .saturating_mul(1 << (2 * operation.n_yields.min(8))),
+                .saturating_mul(1 << (2 * n_quadruplings)),
         );
-        if ran_for >= own_slice && waits_up_to(priority.max(Priority::Retries)) {
+
+        let highest_queued = PIN_PRIORITIES
+            .into_iter()
+            .find(|other| self.queue.len(*other) > 0);
+        let Some(highest_queued) = highest_queued else {
+            return false;
+        };
+        if ran_for >= own_slice && highest_queued <= priority.max(Priority::Retries) {
             return true;
         }
-        let has_better = PIN_PRIORITIES
-            .into_iter()
-            .any(|other| other < priority && self.queue.len(other) > 0);
+
+        let has_better = highest_queued < priority;
         ran_for >= self.time_slice()
             && has_better
             && self.index.n_running(priority) > priority.share(self.limits.n_pin_workers)
@@ -496,10 +504,12 @@ impl Ops {
             (Kind::Pin, Phase::InProgress),
             "only running pins yield"
         );
+
         let was = operation.slot;
         self.queue.switch_end(was);
         let slot = self.queue.slot(was.priority.max(Priority::Retries));
         self.queue.push_unbounded(slot, id);
+
         self.change(id, |operation| {
             operation.phase = Phase::Queued;
             operation.changed_at = now;
@@ -525,6 +535,7 @@ impl Ops {
             Phase::InProgress,
             "only running operations finish"
         );
+
         if let Some(failure) = failure {
             let retry = self.limits.retry;
             self.n_failures += 1;
@@ -537,6 +548,7 @@ impl Ops {
             });
             return Finished::Failed;
         }
+
         let done = self.remove(id);
         if let Some(pin) = done.as_ref().filter(|done| done.kind == Kind::Pin)
             && self.n_lists > 0
@@ -544,6 +556,7 @@ impl Ops {
         {
             self.finished.insert(pin.pin.cid);
         }
+
         Finished::Done {
             noted_by: done.and_then(|done| done.noted_by),
         }
@@ -587,6 +600,7 @@ impl Ops {
     ) -> (Vec<T>, Option<OpId>) {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut items = Vec::new();
+
         for (n_seen, (id, operation)) in self.by_id.range((start, Bound::Unbounded)).enumerate() {
             if operation.status().matches(filter) {
                 items.push(map(operation));
@@ -649,6 +663,7 @@ impl Ops {
             !self.by_cid.contains_key(&operation.pin.cid),
             "a CID has at most one operation"
         );
+
         self.index.add(id, Entry::of(&operation));
         self.by_cid.insert(operation.pin.cid, id);
         self.by_id.insert(id, operation);
@@ -660,6 +675,7 @@ impl Ops {
         let before = Entry::of(operation);
         let result = change(operation);
         let after = Entry::of(operation);
+
         if before != after {
             self.index.remove(id, before);
             self.index.add(id, after);
@@ -689,6 +705,7 @@ impl Operation {
             self.slot.priority,
             Priority::Retries | Priority::RetriesExceeded
         ) && noted_by.is_some();
+
         match self.phase {
             // A running replica removal does not cover later pinset changes, because the IPFS
             // daemon may have pinned the CID after the removal looked it up.
@@ -715,6 +732,7 @@ impl RetryPolicy {
         let n_failures =
             before.as_ref().map_or(0, |before| before.n_failures) + u64::from(is_counted);
         let next_at = self.next_at(failure.cause, n_failures, now, jitter);
+
         operation.retry_state = Some(Box::new(RetryState {
             number,
             cause: failure.cause,
@@ -725,6 +743,7 @@ impl RetryPolicy {
             reason: failure.reason,
             message: self.message(failure, operation.n_attempts, next_at),
         }));
+
         operation.phase = Phase::Failed;
         operation.changed_at = now;
         operation.n_yields = 0;

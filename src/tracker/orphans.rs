@@ -48,33 +48,41 @@ impl Tracker {
                     .right_stream()
             }
         };
+
         let orphans = listed.map_err(Error::Listing).try_filter_map(move |cid| {
             let shared = Arc::clone(&shared);
-            async move {
-                // A replica that is kept until its allocated peers have the content is not listed
-                // as an orphan. A request to remove it by CID gets an explanation.
-                if wanted.cid.is_none() && shared.lock().retained.get(&cid).is_some() {
-                    return Ok(None);
-                }
-                let Some(orphan) = shared.orphan(&cid)? else {
-                    return Ok(None);
-                };
-                match (wanted.removes, orphan.from_cluster) {
-                    (false, _) => Ok(Some(orphan)),
-                    (true, true) => shared.remove_orphan(orphan).await.map(Some),
-                    (true, false) if wanted.cid.is_some() => Ok(Some(Orphan {
-                        error: NOT_FROM_CLUSTER.into(),
-                        ..orphan
-                    })),
-                    (true, false) => Ok(None),
-                }
-            }
+            async move { shared.handle_orphan(cid, wanted).await }
         });
         orphans.boxed()
     }
 }
 
 impl Shared {
+    /// Lists or removes one daemon pin, as `wanted` asks. Returns `None` if it is not to be listed.
+    async fn handle_orphan(&self, cid: Cid, wanted: Wanted) -> Result<Option<Orphan>, Error> {
+        // A replica that is kept until its allocated peers have the content is not listed as an
+        // orphan. A request to remove it by CID gets an explanation.
+        if wanted.cid.is_none() && self.lock().retained.get(&cid).is_some() {
+            return Ok(None);
+        }
+        let Some(orphan) = self.orphan(&cid)? else {
+            return Ok(None);
+        };
+
+        if !wanted.removes {
+            Ok(Some(orphan))
+        } else if orphan.from_cluster {
+            self.remove_orphan(orphan).await.map(Some)
+        } else if wanted.cid.is_some() {
+            Ok(Some(Orphan {
+                error: NOT_FROM_CLUSTER.into(),
+                ..orphan
+            }))
+        } else {
+            Ok(None)
+        }
+    }
+
     /// Describes a daemon pin that is not allocated to this peer. Returns `None` if the daemon is
     /// supposed to have the pin.
     fn orphan(&self, cid: &Cid) -> Result<Option<Orphan>, Error> {
@@ -82,6 +90,7 @@ impl Shared {
         if self.ipfs.is_temp_pin(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {
             return Ok(None);
         }
+
         let key = key::of_cid(cid);
         let candidate = kv::read(&*self.kv, |view| {
             let value = orphan_candidates::get(view, key.as_bytes())?;
@@ -92,6 +101,7 @@ impl Shared {
             .map_err(state::Error::from)?
             .filter(|pin| !pin.is_remote(&self.peer));
         let is_pending = self.outbox.get(cid).map_err(state::Error::from)?.is_some();
+
         Ok(Some(Orphan {
             cid: Some(*cid),
             from_cluster: (is_pending || candidate.is_some()) && !self.ipfs.is_foreign_pin(cid)?,
@@ -106,6 +116,7 @@ impl Shared {
         let Some(cid) = orphan.cid else {
             return Ok(orphan);
         };
+
         let read = self.pinset.get(&cid)?;
         if let Some(pin) = &read
             && let Some(retention) = self.retention_of(pin).await
@@ -116,6 +127,7 @@ impl Shared {
             );
             return Ok(Orphan { error, ..orphan });
         }
+
         if let Some(pin) = &read {
             match self.ipfs.is_shared_pin(pin).await {
                 Ok(false) => {}
@@ -133,20 +145,27 @@ impl Shared {
                 }
             }
         }
+
         let is_unwanted = |_: &_| {
             self.pinset
                 .get(&cid)
                 .is_ok_and(|now| now.is_none() || read.is_some() && self.is_remote_pin(&cid))
         };
         if let Err(cause) = self.release(&cid, is_unwanted).await {
-            warn!(target: "pintracker", %cid, "removing a pin that the pinset does not have: {cause}");
+            warn!(
+                target: "pintracker",
+                %cid,
+                "removing a pin that the pinset does not have: {cause}"
+            );
             return Ok(Orphan {
                 error: cause.to_string(),
                 ..orphan
             });
         }
+
         info!(target: "pintracker", "removed the pin of {cid}, which the pinset does not have");
         self.outbox.on_orphan_removed(&cid);
+
         // The CID may have been added to the pinset during the unpin.
         if let Some(pin) = self
             .pinset

@@ -74,9 +74,11 @@ impl Unwritten {
                 }
             }
         }
+
         for key in &self.first_downloads {
             t.put(Table::Meta, &first_download_key(key.as_bytes()), b"")?;
         }
+
         for key in self.lost.iter().map(String::as_bytes) {
             if t.has(Table::Meta, meta::TRACKER_DAEMON)? {
                 t.put(Table::Meta, &lost_key(key), b"")?;
@@ -220,6 +222,7 @@ impl Outbox {
         let mut rows = Vec::new();
         let mut n_seen = 0;
         let mut last = None;
+
         kv::read(&*self.kv, |view| {
             let mut damaged = None;
             view.scan(Table::Pending, b"", after, &mut |key, value| {
@@ -228,6 +231,7 @@ impl Outbox {
                     (None, _) => {}
                     (_, Err(cause)) => damaged = Some(cause),
                 }
+
                 n_seen += 1;
                 if n_seen < limit && damaged.is_none() {
                     return ControlFlow::Continue(());
@@ -281,6 +285,7 @@ impl Outbox {
             unwritten.lost.remove(&key);
             unwritten.first_downloads.remove(&key);
         }
+
         // A lost pin that was restored at once must not displace the acknowledgement of its first
         // download.
         if outcome != Outcome::Ack(0)
@@ -311,6 +316,7 @@ impl Outbox {
                     .await;
             }
         }
+
         // A failure has been logged, and the operations are repeated after the restart.
         let _ = self.flush().await;
     }
@@ -325,13 +331,20 @@ impl Outbox {
         if n_changes == 0 {
             return Ok(());
         }
+
         let written =
             base::task::spawn_blocking(move || kv::write(&*kv, |t| batch.apply(t)).map(|()| batch));
         // The blocking task is cancelled if the runtime is shutting down.
-        let batch =
-            written.await.map_err(|cause| Error::Database(cause.to_string()))?.inspect_err(|cause| {
-                error!(target: "pintracker", "writing down the state of {n_changes} operations: {cause}");
-            })?;
+        let written = written
+            .await
+            .map_err(|cause| Error::Database(cause.to_string()))?;
+        let batch = written.inspect_err(|cause| {
+            error!(
+                target: "pintracker",
+                "writing down the state of {n_changes} operations: {cause}"
+            );
+        })?;
+
         let mut unwritten = self.lock();
         unwritten
             .outcomes
@@ -340,6 +353,7 @@ impl Outbox {
         unwritten
             .first_downloads
             .retain(|key| !batch.first_downloads.contains(key));
+
         unwritten.first_downloads.shrink_to_fit();
         unwritten.outcomes.shrink_to_fit();
         unwritten.lost.shrink_to_fit();

@@ -52,6 +52,7 @@ impl Lookups {
                 self.0.clear();
             }
         }
+
         self.0.insert(
             cid,
             Lookup {
@@ -66,16 +67,17 @@ impl Lookups {
     /// Caches how much of a CID's content the daemon has, unless the CID was unpinned during the
     /// query.
     fn finish(&mut self, cid: &Cid, content: LocalContent) {
-        self.0
-            .entry(*cid)
-            .and_modify(|lookup| lookup.content = (!lookup.is_stale).then_some(content));
+        if let Some(lookup) = self.0.get_mut(cid) {
+            lookup.content = (!lookup.is_stale).then_some(content);
+        }
     }
 
     /// Invalidates the cached result for a CID that is about to be unpinned.
     pub(super) fn invalidate(&mut self, cid: &Cid) {
-        self.0
-            .entry(*cid)
-            .and_modify(|lookup| (lookup.content, lookup.is_stale) = (None, true));
+        if let Some(lookup) = self.0.get_mut(cid) {
+            lookup.content = None;
+            lookup.is_stale = true;
+        }
     }
 
     pub(super) fn remove(&mut self, cid: &Cid) {
@@ -88,6 +90,7 @@ impl Lookups {
         if self.0.is_empty() {
             return None;
         }
+
         let lookup = self.0.remove(&pin.cid)?;
         let is_valid =
             lookup.at.elapsed() < LOOKUP_LIFETIME && lookup.is_direct == (pin.max_depth == 0);
@@ -103,12 +106,18 @@ impl Tracker {
         let shared = &self.shared;
         let cid = &pin.cid;
         let _ = tokio::time::timeout(UNPIN_TIMEOUT, shared.wait_for_unpin(cid)).await;
+
         shared.lock().lookups.begin(*cid, pin.max_depth == 0);
-        let content = shared.ipfs.pin_local(pin).await;
-        let content = content
-            .inspect_err(|cause| debug!(target: "pintracker", %cid, "not protected yet: {cause}"));
-        shared.lock().lookups.finish(cid, *content.as_ref().ok()?);
-        content.ok()
+        let content = match shared.ipfs.pin_local(pin).await {
+            Ok(content) => content,
+            Err(cause) => {
+                debug!(target: "pintracker", %cid, "not protected yet: {cause}");
+                return None;
+            }
+        };
+
+        shared.lock().lookups.finish(cid, content);
+        Some(content)
     }
 
     /// Like [`Tracker::protect`], but the content is pinned only when the tracker processes the
@@ -138,6 +147,7 @@ impl Tracker {
         pinning: impl Future<Output = Result<bool, E>>,
     ) -> Result<(), E> {
         let shared = &self.shared;
+
         let unpins = async {
             for root in roots {
                 shared.wait_for_unpin(root).await;
@@ -146,6 +156,7 @@ impl Tracker {
         };
         // A root that is not reached in time gets no cache entry, so its worker asks the daemon.
         let _ = tokio::time::timeout(UNPIN_TIMEOUT, unpins).await;
+
         let pinned = pinning.await;
         let lookups = &mut shared.lock().lookups;
         for root in roots {
@@ -170,7 +181,11 @@ impl Tracker {
                 .map(|()| tracker.sync(&cid))
         });
         if let Ok(Err(cause)) = enqueued.await {
-            warn!(target: "pintracker", %cid, "the IPFS daemon may keep a surplus replica: {cause}");
+            warn!(
+                target: "pintracker",
+                %cid,
+                "the IPFS daemon may keep a surplus replica: {cause}"
+            );
         }
     }
 
@@ -185,15 +200,21 @@ impl Tracker {
                 })
             })
         };
+
         if !is_unneeded() {
             return self.resync(*cid).await;
         }
+
         let mut restored = shared.release(cid, |_| is_unneeded()).await;
         if was_direct && restored.is_ok() {
             restored = shared.ipfs.pin_offline(cid, 0).await;
         }
         if let Err(cause) = restored {
-            warn!(target: "pintracker", %cid, "the IPFS daemon's pin could not be restored after a refused write: {cause}");
+            warn!(
+                target: "pintracker",
+                %cid,
+                "the IPFS daemon's pin could not be restored after a refused write: {cause}"
+            );
         }
     }
 }
@@ -206,6 +227,7 @@ impl Shared {
         {
             self.sync(cid, None);
         }
+
         let is_unpinning = || {
             self.lock()
                 .ops
@@ -221,15 +243,11 @@ impl Shared {
     /// Tries again to pin content that the daemon already has, if an earlier [`Tracker::protect`]
     /// for this CID did not succeed.
     pub(super) async fn protect_late(&self, pin: &Pin) -> Result<(), kubo::Error> {
-        if self
-            .lock()
-            .lookups
-            .0
-            .get(&pin.cid)
-            .is_some_and(|lookup| lookup.content.is_none())
-        {
+        let lookup = self.lock().lookups.0.get(&pin.cid).copied();
+        if lookup.is_some_and(|lookup| lookup.content.is_none()) {
             self.ipfs.pin_local(pin).await?;
         }
+
         self.lock().lookups.remove(&pin.cid);
         Ok(())
     }

@@ -140,9 +140,11 @@ impl Queue {
             waiting.by_number.pop_first()
         };
         let (number, id) = popped?;
+
         if waiting.by_number.is_empty() {
             waiting.serves_new_end = false;
         }
+
         Some((
             id,
             Slot {

@@ -60,7 +60,10 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
                 _ => round(&shared).await,
             };
             if let Err(cause) = compared {
-                warn!(target: "pintracker", "comparing the daemon's pins with the pinset: {cause}; it goes on later");
+                warn!(
+                    target: "pintracker",
+                    "comparing the daemon's pins with the pinset: {cause}; it goes on later"
+                );
             }
         }
     };
@@ -83,6 +86,7 @@ pub(super) async fn requeue_all_lost(shared: &Arc<Shared>) -> Result<u64, Error>
     };
     let mut n_lost = 0;
     let mut has_spilled = false;
+
     let requeued = async {
         let mut lost = tracker.status_all(TrackerStatus::UNEXPECTEDLY_UNPINNED);
         while let Some(pin) = lost.next().await.transpose()? {
@@ -97,11 +101,13 @@ pub(super) async fn requeue_all_lost(shared: &Arc<Shared>) -> Result<u64, Error>
         Ok::<_, Error>(())
     };
     let requeued = requeued.await;
+
     if has_spilled {
         let flushed = shared.outbox.flush().await;
         tracker.sync_pending();
         flushed.map_err(state::Error::from)?;
     }
+
     requeued?;
     shared.has_seen_loss.store(false, Ordering::Relaxed);
     Ok(n_lost)
@@ -112,12 +118,14 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
     let tracker = Tracker {
         shared: Arc::clone(shared),
     };
+
     let cursor = kv::read(&*shared.kv, |view| {
         Ok(view.get(Table::Meta, CURSOR_KEY)?.map(<[u8]>::to_vec))
     });
     let mut after = cursor
         .map_err(|cause: store::Error| Error::State(cause.into()))?
         .map(Cursor::from_bytes);
+
     let mut saved_at = Instant::now();
     let mut n_lost = 0;
     loop {
@@ -128,12 +136,17 @@ pub(super) async fn round(shared: &Arc<Shared>) -> Result<(), Error> {
             save(shared, after).await;
         }
         n_lost += lost?;
+
         after = next;
         if after.is_none() {
             save(shared, None).await;
-            info!(target: "pintracker", "compared the pinset with the daemon: {n_lost} pins were lost");
+            info!(
+                target: "pintracker",
+                "compared the pinset with the daemon: {n_lost} pins were lost"
+            );
             return Ok(());
         }
+
         if saved_at.elapsed() >= SAVE_EVERY {
             save(shared, after.clone()).await;
             saved_at = Instant::now();
@@ -150,7 +163,10 @@ async fn save(shared: &Arc<Shared>, cursor: Option<Cursor>) {
         None => t.delete(Table::Meta, CURSOR_KEY).map(drop),
     });
     if let Err(cause) = saved.await {
-        warn!(target: "pintracker", "noting how far the comparison with the daemon is: {cause}");
+        warn!(
+            target: "pintracker",
+            "noting how far the comparison with the daemon is: {cause}"
+        );
     }
 }
 
@@ -185,23 +201,17 @@ impl Tracker {
             .iter()
             .filter(|pin| shared.is_confirmed(pin))
             .partition(|pin| pin.max_depth == 0);
+
         for (pins, depth) in [(direct, 0), (recursive, -1)] {
             let cids: Vec<Cid> = pins.iter().map(|pin| pin.cid).collect();
-            if shared
-                .ipfs
-                .holds_all(&cids, depth)
-                .await
-                .map_err(Error::Listing)?
-            {
+            let held = shared.ipfs.holds_all(&cids, depth).await;
+            if held.map_err(Error::Listing)? {
                 continue;
             }
+
             for cid in cids {
-                let (held, _) = shared
-                    .ipfs
-                    .pin_state(&cid, depth)
-                    .await
-                    .map_err(Error::Listing)?;
-                if held.to_tracker_status() == TrackerStatus::UNPINNED {
+                let held = shared.ipfs.pin_ls_cid(&cid, depth).await;
+                if held.map_err(Error::Listing)?.to_tracker_status() == TrackerStatus::UNPINNED {
                     shared.has_seen_loss.store(true, Ordering::Relaxed);
                     lost.push(cid);
                 }

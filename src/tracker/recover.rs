@@ -51,6 +51,7 @@ impl Tracker {
         if !self.reconciles_incrementally() {
             return Self::until_error(unpins.chain(self.retry_listed(RECOVERABLE)));
         }
+
         // Failed pins are in the table, so their retry need not wait for the comparison of a large
         // pinset with the daemon.
         let tracker = self.clone();
@@ -65,6 +66,7 @@ impl Tracker {
                 .retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED)
                 .boxed()
         });
+
         Self::until_error(
             unpins
                 .chain(self.retry_failed(TrackerStatus::PIN_ERROR))
@@ -97,6 +99,7 @@ impl Tracker {
                 Some((stream::iter(cids), (tracker, next.map(Some))))
             },
         );
+
         pages.flatten().then(move |cid| {
             let tracker = tracker.clone();
             async move { tracker.retry(&cid, status).await.transpose() }
@@ -136,6 +139,7 @@ impl Tracker {
             *has_failed = matches!(item, Some(Err(_)));
             futures::future::ready(item)
         });
+
         until_error
             .map(|item| item.map_err(|e| Error::RecoverAll(Box::new(e))))
             .boxed()
@@ -177,11 +181,13 @@ impl Tracker {
             TrackerStatus::UNPIN_ERROR => (Kind::Unpin, Pin::new(*cid)),
             _ => return Ok(Retried::Healthy),
         };
+
         if status == TrackerStatus::UNEXPECTEDLY_UNPINNED {
             self.shared.on_lost(cid);
         }
         let word = if kind == Kind::Pin { "pin" } else { "unpin" };
         info!(target: "pintracker", "Restarting {word} operation for {cid}");
+
         let queued = self
             .shared
             .submit(kind, pin, None, |operation| me.operation_info(operation))?;

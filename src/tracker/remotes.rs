@@ -32,16 +32,14 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// Processes pins that are allocated to other peers and were left on disk because the operation
 /// table was full. Runs until `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
-    while stop
-        .run_until_cancelled(shared.remotes_spilled.notified())
-        .await
-        .is_some()
-    {
-        if stop
-            .run_until_cancelled(shared.drain_remotes())
-            .await
-            .is_none()
-        {
+    loop {
+        let spilled = shared.remotes_spilled.notified();
+        if stop.run_until_cancelled(spilled).await.is_none() {
+            return;
+        }
+
+        let work = shared.drain_remotes();
+        if stop.run_until_cancelled(work).await.is_none() {
             return;
         }
     }
@@ -83,6 +81,7 @@ impl Shared {
                 }
             }
         };
+
         let mut after = None;
         loop {
             self.wait_for_remotes().await;
@@ -101,6 +100,7 @@ impl Shared {
                 Err(_) => break,
             }
         }
+
         drop(listing);
     }
 
@@ -113,7 +113,9 @@ impl Shared {
                 self.remote_finished.notified().await;
             }
         };
-        if tokio::time::timeout(DRAIN_TIMEOUT, fewer_than(self.n_remotes_max().div_ceil(2)))
+
+        let half_free = fewer_than(self.n_remotes_max().div_ceil(2));
+        if tokio::time::timeout(DRAIN_TIMEOUT, half_free)
             .await
             .is_err()
         {
@@ -143,6 +145,7 @@ impl Shared {
         let mut acked = Vec::new();
         let mut stopped_at = None;
         let mut before = after.map(<[u8]>::to_vec);
+
         for (key, cid, row) in rows {
             if row.failure.is_none() && self.is_remote_pin(&cid) {
                 let state = self.lock();
@@ -150,18 +153,19 @@ impl Shared {
                 let has_capacity = state.ops.n_remotes() < self.n_remotes_max();
                 let may_be_held = held.get(&cid).is_some() || state.ops.may_have_finished(&cid);
                 drop(state);
-                match (is_known, may_be_held) {
-                    (true, _) => {}
-                    (false, false) => acked.push((key.clone(), row.noted_by)),
-                    (false, true) if has_capacity => self.sync(&cid, None),
-                    (false, true) => {
-                        stopped_at = Some(before.unwrap_or_default());
-                        break;
-                    }
+
+                if !is_known && !may_be_held {
+                    acked.push((key.clone(), row.noted_by));
+                } else if !is_known && has_capacity {
+                    self.sync(&cid, None);
+                } else if !is_known {
+                    stopped_at = Some(before.unwrap_or_default());
+                    break;
                 }
             }
             before = Some(key);
         }
+
         self.outbox.ack_now(&acked)?;
         Ok(stopped_at.or(last))
     }

@@ -55,6 +55,7 @@ impl HistoryStart {
                     .and_then(parse),
             )
         });
+
         // Without the row, every pin that exists now counts as inherited, which claims the least.
         stored.ok().flatten().unwrap_or(Self {
             at: Time::now().unix(),
@@ -158,13 +159,14 @@ impl Tracker {
         else {
             return;
         };
+
         let written = self
             .shared
             .write(move |t| t.put(Table::Meta, meta::TRACKER_HISTORY_START, &at.to_be_bytes()));
         match written.await {
             Ok(()) => self.shared.history_start.lock().is_synced = true,
             Err(cause) => {
-                warn!(target: "pintracker", "recording the first synchronisation: {cause}")
+                warn!(target: "pintracker", "recording the first synchronisation: {cause}");
             }
         }
     }
@@ -184,6 +186,7 @@ impl Tracker {
         {
             self.shared.outbox.mark_first_download(cid);
         }
+
         let mut state = self.shared.lock();
         if state.was_idle.take() == Some(*cid) && was_allocated {
             state.ops.keep_confirmation(cid, n_withdrawals);
@@ -206,6 +209,7 @@ impl Tracker {
                     .unwrap_or_else(|cause| failed(*cid, cause))
             })
             .collect();
+
         let is_batched =
             |lookup: &Lookup| matches!(lookup.question, Question::Confirmed(depth) if depth != 0);
         let batch: Vec<Cid> = lookups
@@ -214,6 +218,7 @@ impl Tracker {
             .map(|lookup| lookup.cid)
             .collect();
         let holds_batch = batch.len() > 1 && shared.holds_all(&batch).await;
+
         let replicas = stream::iter(lookups).map(|lookup| async move {
             if holds_batch && is_batched(&lookup) {
                 Evidence::new(Replica::Confirmed, TrackerStatus::PINNED)
@@ -231,37 +236,20 @@ impl Tracker {
     /// is the one that gave the other confirmations.
     pub async fn unconfirmed(&self) -> Result<UnconfirmedPins, Error> {
         self.check_daemon().await?;
+
         let shared = self.shared.clone();
         let before = self.shared.daemon_watch.withdrawals();
         let listed = base::task::spawn_blocking(move || shared.list_unconfirmed()).await;
         let (mut pins, is_complete) =
             listed.map_err(|cause| state::Error::Aborted(cause.to_string()))??;
-        let mut n_unobserved = 0;
-        if self.shared.ipfs.is_cluster() {
-            let listed: HashSet<Cid> = pins.iter().map(|pin| pin.cid).collect();
-            let filter = UNFINISHED.union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
-            let mut below = self.status_all(filter).take(MAX_UNCONFIRMED + 1);
-            while let Some(info) = below.try_next().await? {
-                let (replica, has_failed) = match info.short.status {
-                    _ if listed.contains(&info.cid) => continue,
-                    TrackerStatus::UNEXPECTEDLY_UNPINNED => (Replica::Lost, false),
-                    TrackerStatus::PIN_ERROR => (Replica::Missing, true),
-                    _ if self.shared.ipfs.is_go_cluster() => {
-                        n_unobserved += 1;
-                        continue;
-                    }
-                    _ => (Replica::Pending, false),
-                };
-                pins.push(Unconfirmed {
-                    cid: info.cid,
-                    replica,
-                    has_failed,
-                });
-            }
-        }
-        let gap = if before.is_active()
-            || self.shared.daemon_watch.withdrawals().n_begun != before.n_begun
-        {
+        let n_unobserved = if self.shared.ipfs.is_cluster() {
+            self.add_unconfirmed_below(&mut pins).await?
+        } else {
+            0
+        };
+
+        let n_withdrawals = self.shared.daemon_watch.withdrawals().n_begun;
+        let gap = if before.is_active() || n_withdrawals != before.n_begun {
             "its IPFS daemon is being checked for lost pins".to_owned()
         } else if !is_complete || pins.len() > MAX_UNCONFIRMED {
             format!("it has more than {MAX_UNCONFIRMED} unfinished pins")
@@ -273,8 +261,38 @@ impl Tracker {
         } else {
             String::new()
         };
+
         pins.truncate(MAX_UNCONFIRMED);
         Ok(UnconfirmedPins { pins, gap })
+    }
+
+    /// Adds the pins that the lower cluster lacks to `pins`. Returns the number of further pins
+    /// that a lower Go cluster lists but has not shown.
+    async fn add_unconfirmed_below(&self, pins: &mut Vec<Unconfirmed>) -> Result<u64, Error> {
+        let listed: HashSet<Cid> = pins.iter().map(|pin| pin.cid).collect();
+        let filter = UNFINISHED.union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
+        let mut below = self.status_all(filter).take(MAX_UNCONFIRMED + 1);
+
+        let mut n_unobserved = 0;
+        while let Some(info) = below.try_next().await? {
+            let (replica, has_failed) = match info.short.status {
+                _ if listed.contains(&info.cid) => continue,
+                TrackerStatus::UNEXPECTEDLY_UNPINNED => (Replica::Lost, false),
+                TrackerStatus::PIN_ERROR => (Replica::Missing, true),
+                _ if self.shared.ipfs.is_go_cluster() => {
+                    n_unobserved += 1;
+                    continue;
+                }
+                _ => (Replica::Pending, false),
+            };
+            pins.push(Unconfirmed {
+                cid: info.cid,
+                replica,
+                has_failed,
+            });
+        }
+
+        Ok(n_unobserved)
     }
 }
 
@@ -331,21 +349,23 @@ impl Shared {
         noted_by: u64,
         progress: Option<&Progress>,
     ) -> Result<Replica, state::Error> {
-        let is_older = self.history_start.lock().is_after(pin);
-        Ok(
-            if progress.is_some_and(|progress| progress.is_damaged)
-                || self.outbox.is_lost(&pin.cid)?
-            {
-                Replica::Lost
-            } else if progress.is_some_and(|progress| progress.confirmed_in.is_some())
-                || noted_by == 0
-                || is_older && !self.outbox.is_first_download(&pin.cid)?
-            {
-                Replica::Missing
-            } else {
-                Replica::Pending
-            },
-        )
+        let is_inherited = self.history_start.lock().is_after(pin);
+
+        let is_damaged = progress.is_some_and(|progress| progress.is_damaged);
+        if is_damaged || self.outbox.is_lost(&pin.cid)? {
+            return Ok(Replica::Lost);
+        }
+
+        // A row with version 0 restores a pin, and was not added by a change to the pinset.
+        let was_confirmed = progress.is_some_and(|progress| progress.confirmed_in.is_some());
+        let may_have_had = was_confirmed
+            || noted_by == 0
+            || is_inherited && !self.outbox.is_first_download(&pin.cid)?;
+        Ok(if may_have_had {
+            Replica::Missing
+        } else {
+            Replica::Pending
+        })
     }
 
     fn look_up_replica(&self, cid: Cid) -> Result<Lookup, state::Error> {
@@ -467,10 +487,12 @@ impl Shared {
         let mut seen = HashSet::new();
         let mut after = None;
         let mut has_rows = true;
+
         loop {
             for cid in cids.into_iter().filter(|cid| seen.insert(*cid)) {
                 pins.extend(self.describe_unconfirmed(cid)?);
             }
+
             is_complete &= pins.len() <= MAX_UNCONFIRMED && seen.len() <= MAX_SCANNED_ROWS;
             if !is_complete || !has_rows {
                 return Ok((pins, is_complete));
@@ -488,6 +510,7 @@ impl Shared {
         else {
             return Ok(None);
         };
+
         let progress = Progress::of(&self.lock(), &cid);
         let row = self.outbox.open_row(&cid)?;
         let has_failed = match &progress {
@@ -495,17 +518,19 @@ impl Shared {
             None => row.as_ref().is_some_and(|row| row.failure.is_some()),
             Some(progress) => progress.has_failed,
         };
+
         let replica = self.lacking(&pin, row.map_or(0, |row| row.noted_by), progress.as_ref())?;
         let is_stalled = progress
             .as_ref()
             .is_some_and(|progress| progress.is_stalled);
         let n_withdrawals = self.daemon_watch.withdrawals().n_begun;
-        let stands = |progress: Progress| {
+        let keeps_confirmation = progress.is_some_and(|progress| {
             progress.confirmed_in == Some(n_withdrawals) && !progress.has_fetched
-        };
-        if replica != Replica::Lost && !has_failed && !is_stalled && progress.is_some_and(stands) {
+        });
+        if keeps_confirmation && replica != Replica::Lost && !has_failed && !is_stalled {
             return Ok(None);
         }
+
         // Preempted pins can go without a failure for hours, which must not hide that their content
         // has no source.
         let timeout =
@@ -541,6 +566,7 @@ impl Progress {
             .ops
             .get(cid)
             .filter(|operation| operation.kind == Kind::Pin)?;
+
         let running = state.ops.id(cid).and_then(|id| state.running.get(&id));
         let has_fetched =
             running.is_some_and(|running| running.progress.has_begun.load(Ordering::Relaxed));
@@ -550,6 +576,7 @@ impl Progress {
             .retry_state
             .as_ref()
             .is_some_and(|retry| retry.cause != Cause::NotTried);
+
         Some(Self {
             status: operation.status(),
             n_attempts: operation.n_attempts,

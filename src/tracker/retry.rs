@@ -121,6 +121,7 @@ impl RetryPolicy {
                 i64::try_from(BACKOFF.delay(n_earlier).as_nanos()).unwrap_or(i64::MAX)
             }
         };
+
         let half = pause.min(self.max_pause.0) / 2;
         Some(now.add(Duration(half + (half as f64 * jitter) as i64)))
     }
@@ -145,6 +146,7 @@ impl RetryPolicy {
             ),
             Cause::NotTried | Cause::Forbidden | Cause::Refused => return failure.text,
         };
+
         let attempt = if n_attempts > 0 {
             format!(", attempt {n_attempts}")
         } else {

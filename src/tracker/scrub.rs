@@ -113,6 +113,7 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
         warn!(target: "pintracker", "checking pins from the first one on: {cause}");
         None
     });
+
     let mut round = match saved {
         Some(round) => round,
         // A new peer has only just fetched its pins, so its first scrub starts after a full
@@ -128,6 +129,7 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
             .await
         }
     };
+
     loop {
         if round.after.is_none() {
             let since = Time::now()
@@ -145,34 +147,38 @@ async fn rounds(shared: &Arc<Shared>, pace: Pace) {
 async fn finish_round(shared: &Arc<Shared>, pace: Pace, mut round: Round) -> Round {
     let mut saved_at = Instant::now();
     loop {
-        match page(shared, round.after.clone(), N_PER_PAGE).await {
-            Ok((pins, next)) => {
-                for pin in pins {
-                    let mut start = Instant::now();
-                    let mut check = shared.scrub(&pin).await;
-                    while check == Check::Failed {
-                        tokio::time::sleep(FAILURE_PAUSE).await;
-                        start = Instant::now();
-                        check = shared.scrub(&pin).await;
-                    }
-                    if check == Check::Ran {
-                        tokio::time::sleep(pace.pause(start.elapsed())).await;
-                    }
-                }
-                round.after = next;
-            }
+        let (pins, next) = match page(shared, round.after.clone(), N_PER_PAGE).await {
+            Ok(page) => page,
             Err(cause) => {
                 error!(target: "pintracker", "checking pins: {cause}");
                 tokio::time::sleep(FAILURE_PAUSE).await;
                 continue;
             }
+        };
+
+        for pin in pins {
+            check_at_pace(shared, pace, &pin).await;
         }
+
+        round.after = next;
         if round.after.is_none() {
             return round;
         }
         if saved_at.elapsed() >= SAVE_EVERY {
             round = save(shared, round).await;
             saved_at = Instant::now();
+        }
+    }
+}
+
+/// Checks one pin, as soon as the daemon can be reached, and then pauses for the daily budget.
+async fn check_at_pace(shared: &Shared, pace: Pace, pin: &Pin) {
+    loop {
+        let start = Instant::now();
+        match shared.scrub(pin).await {
+            Check::Ran => return tokio::time::sleep(pace.pause(start.elapsed())).await,
+            Check::Skipped => return,
+            Check::Failed => tokio::time::sleep(FAILURE_PAUSE).await,
         }
     }
 }
@@ -197,6 +203,7 @@ async fn save(shared: &Arc<Shared>, round: Round) -> Round {
         kv::write(&*kv, |t| t.put(Table::Meta, ROUND_KEY, &row))
     })
     .await;
+
     if let Ok(Err(cause)) = saved {
         warn!(target: "pintracker", "noting how far the check of pins is: {cause}");
     }
@@ -214,6 +221,7 @@ impl Shared {
         if is_elsewhere || self.ipfs.is_cluster() || self.lock().ops.get(&cid).is_some() {
             return Check::Skipped;
         }
+
         match self.verify(pin).await {
             // A pin that the daemon has lost entirely is not handled here; background
             // reconciliation pins it again.
@@ -250,7 +258,12 @@ impl Shared {
             Ok(_) => return,
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         };
-        error!(target: "pintracker", %cid, "blocks of a pin are missing or damaged: {}", failure.text);
+        error!(
+            target: "pintracker",
+            %cid,
+            "blocks of a pin are missing or damaged: {}",
+            failure.text
+        );
 
         let jitter = base::task::jitter();
         let mut state = self.lock();

@@ -56,16 +56,14 @@ pub(super) fn n_pins_in(memory_bytes: u64) -> usize {
 /// Loads waiting pins from the on-disk outbox into the queues as capacity becomes available, until
 /// `stop` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
-    while stop
-        .run_until_cancelled(shared.pins_spilled.notified())
-        .await
-        .is_some()
-    {
-        if stop
-            .run_until_cancelled(shared.reload_pins())
-            .await
-            .is_none()
-        {
+    loop {
+        let spilled = shared.pins_spilled.notified();
+        if stop.run_until_cancelled(spilled).await.is_none() {
+            return;
+        }
+
+        let work = shared.reload_pins();
+        if stop.run_until_cancelled(work).await.is_none() {
             return;
         }
     }
@@ -141,6 +139,7 @@ impl Shared {
         let (rows, last) = self
             .outbox
             .rows(after, ROWS_PER_PAGE.min(self.capacity().div_ceil(2)))?;
+
         for (_, cid, row) in rows {
             let in_table = self
                 .lock()
@@ -152,17 +151,20 @@ impl Shared {
                 // daemon.
                 continue;
             }
+
             if in_table != Some(row.noted_by)
                 && !self.outbox.has_pending_outcome(&cid, row.noted_by)
             {
                 self.sync_within(&cid, None, self.capacity());
             }
         }
+
         Ok(last)
     }
 
     async fn reload_pins(self: &Arc<Self>) {
         self.lock().spill.needs_rescan = false;
+
         let mut after = None;
         loop {
             self.wait_for_capacity().await;
@@ -178,6 +180,7 @@ impl Shared {
                 Err(_) => return,
             }
         }
+
         let mut state = self.lock();
         state.spill.has_spilled = state.spill.needs_rescan;
     }

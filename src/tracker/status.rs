@@ -64,12 +64,14 @@ impl Tracker {
         let shared = &self.shared;
         let me = &self.shared.me();
         let local: Vec<LocalStatus> = cids.iter().map(|cid| shared.look_up(me, cid)).collect();
+
         let recursive = local.iter().filter_map(|local| match local {
             LocalStatus::Pin(pin) if pin.max_depth != 0 => Some(pin.cid),
             _ => None,
         });
         let recursive: Vec<Cid> = recursive.collect();
         let are_held = shared.holds_all(&recursive).await;
+
         let statuses = local.into_iter().map(|local| match local {
             LocalStatus::Status(info) => future::ready(info).left_future(),
             LocalStatus::Pin(pin) if are_held && pin.max_depth != 0 => {
@@ -112,6 +114,7 @@ impl Shared {
             }
             (!state.spill.has_spilled, retained)
         };
+
         LocalStatus::Status(match self.pinset.get(cid) {
             Ok(Some(pin)) => match self.status_by_pin(&pin) {
                 Some(status) => with_retention(me.pin_info(pin, status), retained),
@@ -250,6 +253,7 @@ impl List {
         } else {
             Stage::Pinset(shared.pinset.pages())
         };
+
         let listing = ListingGuard::begin(Arc::clone(&shared));
         let me = shared.me();
         Self {
@@ -277,45 +281,23 @@ impl List {
     async fn next_page(&mut self) -> Option<Page> {
         match &mut self.stage {
             Stage::Operations(after) => {
-                let state = self.shared.lock();
-                let (page, next) = state
-                    .ops
-                    .page(*after, N_PER_PAGE, self.filter, |operation| {
-                        Ok(self.me.operation_info(operation))
-                    });
-                self.listed_until = Some(state.ops.newest());
-                let waits_on_disk = state.spill.has_spilled;
-                drop(state);
-                self.stage = match next {
-                    Some(id) => Stage::Operations(Some(id)),
-                    None if self.shared.ipfs.is_cluster()
-                        && self.filter.matches(NEEDS_NESTED_CLUSTER) =>
-                    {
-                        Stage::merge_join(&self.shared)
-                    }
-                    None if waits_on_disk && self.filter.matches(TrackerStatus::PIN_QUEUED) => {
-                        Stage::merge_join(&self.shared)
-                    }
-                    None => Stage::Done,
-                };
-                Some(page)
+                let after = *after;
+                Some(self.page_of_operations(after))
             }
             Stage::MergeJoin(join) => match join.next(&self.shared).await {
                 Next::Progress => Some(Vec::new()),
                 Next::Pins(pins) => {
-                    let me = &self.me;
-                    let filter = self.filter;
                     let mut page = self.shared.statuses_of_page(
-                        me,
-                        filter,
+                        &self.me,
+                        self.filter,
                         Some(&mut **join),
                         pins,
                         self.listed_until,
                     );
                     if let Some(cause) = &self.daemon_failure {
-                        page.iter_mut()
-                            .flatten()
-                            .for_each(|info| without_daemon(info, cause));
+                        for info in page.iter_mut().flatten() {
+                            without_daemon(info, cause);
+                        }
                     }
                     Some(page)
                 }
@@ -326,6 +308,7 @@ impl List {
                         join.abandon_listing();
                         return Some(Vec::new());
                     }
+
                     self.stage = Stage::Done;
                     Some(vec![Err(Error::Listing(e))])
                 }
@@ -349,6 +332,29 @@ impl List {
             },
             Stage::Done => None,
         }
+    }
+
+    /// Lists a page of the operation table, and chooses the next stage.
+    fn page_of_operations(&mut self, after: Option<OpId>) -> Page {
+        let state = self.shared.lock();
+        let (page, next) = state.ops.page(after, N_PER_PAGE, self.filter, |operation| {
+            Ok(self.me.operation_info(operation))
+        });
+        self.listed_until = Some(state.ops.newest());
+        let has_spilled = state.spill.has_spilled;
+        drop(state);
+
+        // The table lacks the unfinished pins of a lower cluster, and those queued only on disk.
+        let needs_daemon =
+            self.shared.ipfs.is_cluster() && self.filter.matches(NEEDS_NESTED_CLUSTER);
+        let needs_pinset = has_spilled && self.filter.matches(TrackerStatus::PIN_QUEUED);
+        self.stage = match next {
+            Some(id) => Stage::Operations(Some(id)),
+            None if needs_daemon || needs_pinset => Stage::merge_join(&self.shared),
+            None => Stage::Done,
+        };
+
+        page
     }
 
     /// Ends the listing with an error from reading the pinset.
@@ -383,6 +389,7 @@ impl Shared {
         let state = self.lock();
         let no_operations = state.ops.is_empty();
         let mut items = Vec::with_capacity(pins.len());
+
         for pin in pins {
             if !no_operations && let Some(operation) = state.ops.get(&pin.cid) {
                 // If a pin has an operation, the operation alone determines its status.
@@ -395,6 +402,7 @@ impl Shared {
                 }
                 continue;
             }
+
             let listed = || join.as_mut().and_then(|join| join.take(&pin.cid));
             let status = match self.status_by_pin(&pin).or_else(listed) {
                 Some(status) => status,
@@ -408,6 +416,7 @@ impl Shared {
             if !status.matches(filter) {
                 continue;
             }
+
             items.push(Ok(match status {
                 TrackerStatus::UNEXPECTEDLY_UNPINNED => self.lost_pin_info(me, pin),
                 TrackerStatus::PIN_ERROR => {
@@ -420,6 +429,7 @@ impl Shared {
                 status => me.pin_info(pin, status),
             }));
         }
+
         items
     }
 }

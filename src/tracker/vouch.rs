@@ -58,10 +58,12 @@ impl Checks {
             .is_whole
             .borrow()
             .is_none_or(|is_whole| is_whole && check.asked_at.elapsed() < FORGET_AFTER);
-        is_current.then(|| {
-            check.asked_at = Instant::now();
-            check.is_whole.clone()
-        })
+        if !is_current {
+            return None;
+        }
+
+        check.asked_at = Instant::now();
+        Some(check.is_whole.clone())
     }
 
     fn insert(&self, cid: Cid, is_whole: watch::Receiver<Option<bool>>) {
@@ -69,6 +71,7 @@ impl Checks {
         if by_cid.len() >= MAX_KEPT {
             by_cid.retain(|_, check| check.is_whole.borrow().is_none());
         }
+
         by_cid.insert(
             cid,
             Check {
@@ -92,41 +95,58 @@ impl Tracker {
         if !Replica::of(&self.status(cid).await.short).counts() {
             return false;
         }
-        let checks = &self.shared.checks;
-        let is_whole = async {
-            match self.shared.ipfs.ensure_marker(&self.shared.peer).await {
-                Ok(true) => {}
-                Ok(false) => return None,
-                Err(cause) => {
-                    warn!(target: "pintracker", "pinning this peer's marker in the lower cluster: {cause}");
-                    return None;
-                }
+
+        let is_whole = timeout(RESPONSE_TIMEOUT, self.check_replica(cid)).await;
+        is_whole == Ok(Some(true))
+    }
+
+    /// Waits for a check of the replica, and returns whether it is whole. Returns `None` if no
+    /// check could run.
+    async fn check_replica(&self, cid: &Cid) -> Option<bool> {
+        match self.shared.ipfs.ensure_marker(&self.shared.peer).await {
+            Ok(true) => {}
+            Ok(false) => return None,
+            Err(cause) => {
+                warn!(
+                    target: "pintracker",
+                    "pinning this peer's marker in the lower cluster: {cause}"
+                );
+                return None;
             }
-            let mut result = match checks.current(cid) {
-                Some(result) => result,
-                None => {
-                    let pin = self.shared.pinset.get(cid).ok()??;
-                    let slot = Arc::clone(&checks.slots).acquire_owned().await.ok()?;
-                    let shared = Arc::clone(&self.shared);
-                    let (done, result) = watch::channel(None);
-                    checks.insert(*cid, result.clone());
-                    self.shared
-                        .tasks
-                        .spawn_until_stopped("tracker replica check", async move {
-                            let is_whole = shared.verify(&pin).await;
-                            // The list of a Go cluster is no evidence, even if its proxy refuses to
-                            // read the DAG.
-                            let is_excused = |cause: kubo::Error| {
-                                cause.is_unverifiable() && !shared.ipfs.is_cluster()
-                            };
-                            done.send_replace(Some(is_whole.unwrap_or_else(is_excused)));
-                            drop(slot);
-                        });
-                    result
-                }
-            };
-            *result.wait_for(Option::is_some).await.ok()?
+        }
+
+        let mut result = match self.shared.checks.current(cid) {
+            Some(result) => result,
+            None => self.start_check(cid).await?,
         };
-        timeout(RESPONSE_TIMEOUT, is_whole).await == Ok(Some(true))
+        *result.wait_for(Option::is_some).await.ok()?
+    }
+
+    /// Starts to read a replica in the background, as soon as a slot is free. Returns `None` if its
+    /// pin cannot be read from the pinset.
+    async fn start_check(&self, cid: &Cid) -> Option<watch::Receiver<Option<bool>>> {
+        let checks = &self.shared.checks;
+        let pin = self.shared.pinset.get(cid).ok()??;
+        let slot = Arc::clone(&checks.slots).acquire_owned().await.ok()?;
+
+        let (done, result) = watch::channel(None);
+        checks.insert(*cid, result.clone());
+
+        let shared = Arc::clone(&self.shared);
+        let check = async move {
+            let is_whole = match shared.verify(&pin).await {
+                Ok(is_whole) => is_whole,
+                // The list of a Go cluster is no evidence, even if its proxy refuses to read the
+                // DAG.
+                Err(cause) => cause.is_unverifiable() && !shared.ipfs.is_cluster(),
+            };
+            done.send_replace(Some(is_whole));
+            drop(slot);
+        };
+        self.shared
+            .tasks
+            .spawn_until_stopped("tracker replica check", check);
+
+        Some(result)
     }
 }

@@ -15,7 +15,7 @@ use tracing::{debug, info};
 use super::operation::Kind;
 use super::ops::{Finished, Job, Lane};
 use super::retry::{Cause, Failure};
-use super::{Running, Shared, damage};
+use super::{Running, Shared, State, damage};
 
 /// Number of workers for pins that are allocated to other peers. The Go implementation runs these
 /// unpins in its event handlers without a limit. The limit keeps a burst of allocations from
@@ -51,6 +51,7 @@ pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
             tasks.spawn_until_stopped(format!("tracker {lane:?} {i}"), worker.run());
         }
     }
+
     let retrying = Arc::clone(shared);
     let stop = tasks.token();
     tasks.spawn("tracker retries", async move {
@@ -71,11 +72,13 @@ impl Shared {
                 continue;
             }
             self.is_daemon_unreachable.store(false, Ordering::Relaxed);
+
             let now = Time::now();
             let (lanes, next_at) = self.lock().ops.retry_due(N_RETRIES_PER_PAGE, now);
-            lanes
-                .into_iter()
-                .for_each(|lane| self.waiters(lane).notify_one());
+            for lane in lanes {
+                self.waiters(lane).notify_one();
+            }
+
             let pause = next_at.map_or(MAX_SLEEP.0, |at| at.unix_nanos() - now.unix_nanos());
             let pause = Duration(pause.clamp(0, MAX_SLEEP.0)).to_std();
             tokio::select! {
@@ -147,6 +150,7 @@ impl Worker {
             () = self.has_to_yield(job, run) => return self.on_yield(job),
             () = self.blocks_others(run), if job.kind == Kind::Pin => return self.on_yield(job),
         };
+
         if matches!(result, Ok(WorkResult::HandedOver)) {
             let released = Box::pin(
                 self.shared
@@ -155,10 +159,11 @@ impl Worker {
             .await;
             result = released.map(|()| WorkResult::Done);
         }
+
         match result {
             Ok(WorkResult::Retained(retention)) => self.on_retained(job, retention),
             Ok(WorkResult::Damaged) => {
-                self.on_done(job, Some(damage::failure(&self.shared.ipfs)), run)
+                self.on_done(job, Some(damage::failure(&self.shared.ipfs)), run);
             }
             result => self.on_done(job, result.err().map(Failure::from), run),
         }
@@ -167,27 +172,32 @@ impl Worker {
     async fn next_job(&self) -> (Job, Running) {
         let waiters = self.shared.waiters(self.lane);
         loop {
-            {
-                let mut state = self.shared.lock();
-                if let Some(job) = state.ops.take(self.lane, Time::now()) {
-                    if state.ops.has_jobs(self.lane) {
-                        waiters.notify_one();
-                    }
-                    if state.spill.has_spilled
-                        && state.ops.n_queued_pins() == self.shared.reload_target() / 2
-                    {
-                        self.shared.pins_drained.notify_one();
-                    }
-                    if let Some(operation) = state.ops.get(&job.pin.cid) {
-                        self.shared.report(operation);
-                    }
-                    let running = Running::default();
-                    state.running.insert(job.id, running.clone());
-                    return (job, running);
-                }
+            if let Some(taken) = self.take_job() {
+                return taken;
             }
             waiters.notified().await;
         }
+    }
+
+    /// Takes a queued job and registers its request. Wakes another worker if more jobs are queued.
+    fn take_job(&self) -> Option<(Job, Running)> {
+        let shared = &self.shared;
+        let mut state = shared.lock();
+        let job = state.ops.take(self.lane, Time::now())?;
+
+        if state.ops.has_jobs(self.lane) {
+            shared.waiters(self.lane).notify_one();
+        }
+        if state.spill.has_spilled && state.ops.n_queued_pins() == shared.reload_target() / 2 {
+            shared.pins_drained.notify_one();
+        }
+        if let Some(operation) = state.ops.get(&job.pin.cid) {
+            shared.report(operation);
+        }
+
+        let running = Running::default();
+        state.running.insert(job.id, running.clone());
+        Some((job, running))
     }
 
     /// Runs the abortable part of a job. Rare paths are boxed to keep the future small, because it
@@ -196,6 +206,7 @@ impl Worker {
         let ipfs = &self.shared.ipfs;
         let cid = &job.pin.cid;
         debug!(target: "pintracker", %cid, kind = ?job.kind, "asking the daemon");
+
         self.shared.wait_for_release(cid).await;
         let is_listed = self.shared.lock().damaged.contains(cid);
         match job.kind {
@@ -228,9 +239,11 @@ impl Worker {
             shared.ipfs.on_unpinned(&pin.cid);
             return Ok(WorkResult::Done);
         }
+
         if let Some(retention) = shared.retention_of(pin).await {
             return Ok(WorkResult::Retained(retention));
         }
+
         // This comes after the confirmations, because a peer pins its marker before it confirms.
         if shared.ipfs.is_shared_pin(pin).await? {
             shared.ipfs.on_unpinned(&pin.cid);
@@ -261,6 +274,7 @@ impl Worker {
         let mut state = shared.lock();
         state.running.remove(&job.id);
         shared.remote_finished.notify_one();
+
         let had_failed = state
             .ops
             .by_id(job.id)
@@ -268,7 +282,8 @@ impl Worker {
         let Finished::Done { noted_by } = state.ops.finish(job.id, None, Time::now(), 0.0) else {
             return;
         };
-        if let Some(noted_by) = noted_by.filter(|_| had_failed) {
+
+        if had_failed && let Some(noted_by) = noted_by {
             shared.outbox.update(
                 &cid,
                 Row {
@@ -277,6 +292,7 @@ impl Worker {
                 },
             );
         }
+
         let waits_for = retention.describe(ToString::to_string);
         if state.retained.insert(cid, retention, Instant::now()) {
             info!(target: "pintracker", "retaining the replica of {cid}: {waits_for}");
@@ -290,6 +306,7 @@ impl Worker {
         loop {
             let time_slice = self.shared.lock().ops.time_slice();
             tokio::time::sleep(time_slice.to_std()).await;
+
             let mut state = self.shared.lock();
             if run.progress.has_begun.load(Ordering::Relaxed) {
                 if !run.is_counted.swap(true, Ordering::Relaxed) {
@@ -315,82 +332,100 @@ impl Worker {
     }
 
     fn on_done(&self, job: &Job, failure: Option<Failure>, run: &Run) {
-        let is_unreachable = failure
-            .as_ref()
-            .is_some_and(|failure| failure.cause == Cause::NotTried);
-        let has_tried = failure
-            .as_ref()
-            .is_some_and(|failure| matches!(failure.cause, Cause::Stalled | Cause::Refused));
-        self.shared
+        let shared = &self.shared;
+        let cid = &job.pin.cid;
+        let cause = failure.as_ref().map(|failure| failure.cause);
+        let is_unreachable = cause == Some(Cause::NotTried);
+        shared
             .is_daemon_unreachable
             .store(is_unreachable, Ordering::Relaxed);
+
         let jitter = base::task::jitter();
-        let mut state = self.shared.lock();
+        let mut state = shared.lock();
         state.running.remove(&job.id);
-        // A running pin absorbs changes to its options, but a lower cluster learns a new name only
-        // from a new request.
-        let is_renamed = state
-            .ops
-            .by_id(job.id)
-            .is_some_and(|now| now.pin.options.name != job.pin.options.name);
-        if is_renamed
-            && job.kind == Kind::Pin
-            && failure.is_none()
-            && self.shared.ipfs.merges_pins()
-        {
+        if failure.is_none() && self.must_send_new_name(&state, job) {
             return state.ops.yielded(job.id, Time::now());
         }
+
         if job.kind == Kind::Remote {
-            self.shared.remote_finished.notify_one();
+            shared.remote_finished.notify_one();
         }
         if failure.is_none() && !run.is_counted.load(Ordering::Relaxed) {
             state.ops.record_first_block_time(run.lasted());
         }
-        let cid = &job.pin.cid;
+
         // The node's list of damaged pins may have changed while the job ran.
         let is_listed = job.kind == Kind::Pin && state.damaged.contains(cid);
-        let is_repaired = !is_listed
-            && failure
-                .as_ref()
-                .is_some_and(|failure| failure.cause == Cause::Damaged);
-        let failure = failure.or_else(|| is_listed.then(|| damage::failure(&self.shared.ipfs)));
+        let failure = match failure {
+            None if is_listed => Some(damage::failure(&shared.ipfs)),
+            failure => failure,
+        };
+
         match state.ops.finish(job.id, failure, Time::now(), jitter) {
-            Finished::Done { noted_by } => {
-                match noted_by {
-                    // A lost pin is queued before it has its row, which has version 0.
-                    _ if job.kind == Kind::Pin => {
-                        self.shared.outbox.ack(cid, noted_by.unwrap_or(0))
-                    }
-                    Some(_) if self.shared.aborted_pins.contains(cid) => {}
-                    Some(noted_by) => self.shared.outbox.ack_unpin(cid, noted_by),
-                    None => {}
-                }
-                let status = match job.kind {
-                    Kind::Pin => TrackerStatus::PINNED,
-                    Kind::Unpin => TrackerStatus::UNPINNED,
-                    Kind::Remote => {
-                        state.retained.remove(cid);
-                        return;
-                    }
-                };
-                if let Some(reports) = self.shared.reports.get() {
-                    reports(&job.pin, status, "");
-                }
-            }
+            Finished::Done { noted_by } => self.on_success(&mut state, job, noted_by),
             Finished::Failed => {
+                let is_repaired = !is_listed && cause == Some(Cause::Damaged);
                 if is_repaired {
                     state.ops.clear_damage(cid, Time::now());
                 }
-                if let Some(operation) = state.ops.get(cid) {
-                    self.shared.report(operation);
-                    self.shared.outbox.update(cid, operation.to_row());
-                    if operation.confirmed_in.is_some() && has_tried {
-                        self.shared.outbox.mark_lost(cid);
-                    }
-                }
-                self.shared.on_failure(state);
+                self.record_failure(&state, job, cause);
+                shared.on_failure(state);
             }
             Finished::Replaced => {}
+        }
+    }
+
+    /// Returns whether a finished pin must be requested again. A running pin absorbs changes to its
+    /// options, but a lower cluster learns a new name only from a new request.
+    fn must_send_new_name(&self, state: &State, job: &Job) -> bool {
+        let operation = state.ops.by_id(job.id);
+        let is_renamed = operation.is_some_and(|now| now.pin.options.name != job.pin.options.name);
+
+        is_renamed && job.kind == Kind::Pin && self.shared.ipfs.merges_pins()
+    }
+
+    /// Acknowledges the outbox row of a job that has succeeded, and reports the new status.
+    fn on_success(&self, state: &mut State, job: &Job, noted_by: Option<u64>) {
+        let shared = &self.shared;
+        let cid = &job.pin.cid;
+
+        if job.kind == Kind::Pin {
+            // A lost pin is queued before it has its row, which has version 0.
+            shared.outbox.ack(cid, noted_by.unwrap_or(0));
+        } else if let Some(noted_by) = noted_by
+            && !shared.aborted_pins.contains(cid)
+        {
+            shared.outbox.ack_unpin(cid, noted_by);
+        }
+
+        let status = match job.kind {
+            Kind::Pin => TrackerStatus::PINNED,
+            Kind::Unpin => TrackerStatus::UNPINNED,
+            Kind::Remote => {
+                state.retained.remove(cid);
+                return;
+            }
+        };
+        if let Some(reports) = shared.reports.get() {
+            reports(&job.pin, status, "");
+        }
+    }
+
+    /// Reports and stores the failure of a job. A replica that was confirmed before is lost if the
+    /// daemon has tried in vain to pin it.
+    fn record_failure(&self, state: &State, job: &Job, cause: Option<Cause>) {
+        let shared = &self.shared;
+        let cid = &job.pin.cid;
+        let Some(operation) = state.ops.get(cid) else {
+            return;
+        };
+
+        shared.report(operation);
+        shared.outbox.update(cid, operation.to_row());
+
+        let has_tried = matches!(cause, Some(Cause::Stalled | Cause::Refused));
+        if operation.confirmed_in.is_some() && has_tried {
+            shared.outbox.mark_lost(cid);
         }
     }
 }

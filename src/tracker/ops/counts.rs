@@ -65,6 +65,7 @@ impl Ops {
                 .map(|priority| self.queue.len(priority) as u64)
                 .sum()
         };
+
         Waiting {
             new: n([Priority::New, Priority::Old]),
             retries: n([Priority::Retries, Priority::RetriesExceeded]),
