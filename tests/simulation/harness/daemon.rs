@@ -374,7 +374,9 @@ impl InProcessDaemon for Api {
         let has_dag = can_fetch(BLOCKS_PER_DAG);
         let root_block = world.root_blocks.get(dag).cloned().filter(|_| has_root);
         let response = match (name, &mut world.daemons[self.at]) {
-            (_, daemon) if daemon.run.is_cancelled() => Err(std::io::Error::other("connect: connection refused")),
+            (_, daemon) if daemon.run.is_cancelled() => {
+                Err(std::io::Error::other("connect: connection refused"))
+            }
             ("id", daemon) => body(200, format!(r#"{{"ID":"{}","Addresses":[]}}"#, daemon.repo.id)),
             ("swarm/peers", _) => {
                 let peers = world.daemons.iter().map(|daemon| json!({ "Peer": daemon.repo.id.to_string() }));
