@@ -231,7 +231,7 @@ mod tests {
                 result.push(RepoGcKey {
                     key: Some(Cid::default()),
                     error: error.into(),
-                })
+                });
             });
         }
         let keys = result.into_keys();

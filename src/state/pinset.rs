@@ -296,22 +296,25 @@ impl Pinset {
 
     /// Streams all pins in key order, in pages. The next page is prefetched on a blocking thread.
     pub fn pages(&self) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
-        let pages = stream::unfold(
-            Some((self.clone(), None::<base::task::Blocking<PageRead>>)),
-            |reading| async move {
-                let (pinset, ahead) = reading?;
-                let ahead = ahead.unwrap_or_else(|| pinset.read_ahead(None));
-                match ahead.await {
-                    Ok(Ok((pins, cursor))) => {
-                        let next = cursor
-                            .map(|cursor| (pinset.clone(), Some(pinset.read_ahead(Some(cursor)))));
-                        Some((Ok(pins), next))
-                    }
-                    Ok(Err(cause)) => Some((Err(cause), None)),
-                    Err(cause) => Some((Err(Error::Aborted(cause.to_string())), None)),
-                }
-            },
-        );
+        // The state has the read of the next page, once the stream is polled. It is `None` at the
+        // end.
+        let start = Some((self.clone(), None::<base::task::Blocking<PageRead>>));
+
+        let pages = stream::unfold(start, |reading| async move {
+            let (pinset, ahead) = reading?;
+            let ahead = ahead.unwrap_or_else(|| pinset.read_ahead(None));
+            let (pins, cursor) = match ahead.await {
+                Ok(Ok(page)) => page,
+                Ok(Err(cause)) => return Some((Err(cause), None)),
+                Err(cause) => return Some((Err(Error::Aborted(cause.to_string())), None)),
+            };
+
+            let next = cursor.map(|cursor| {
+                let ahead = pinset.read_ahead(Some(cursor));
+                (pinset, Some(ahead))
+            });
+            Some((Ok(pins), next))
+        });
         pages.boxed()
     }
 

@@ -507,27 +507,32 @@ impl Shared {
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         };
 
-        let (kind, pin) = match self.pinset.get(cid) {
+        let (kind, mut pin) = match self.pinset.get(cid) {
             Ok(Some(pin)) if pin.pin_type == PinType::Meta => {
                 return self.outbox.ack(cid, row.noted_by);
             }
-            Ok(Some(pin)) if pin.is_remote(&self.peer) => {
-                if row.failure.is_none() && self.spill_remote_if_full(cid) {
-                    return;
-                }
-                (Kind::Remote, pin)
-            }
-            Ok(Some(_)) if row.failure.is_none() && self.spill_pin_if_full(cid, n_waiting_max) => {
-                return;
-            }
-            Ok(Some(pin)) => {
-                let written =
-                    written.filter(|written| pin_pb::encode(written) == pin_pb::encode(&pin));
-                (Kind::Pin, written.unwrap_or(pin))
-            }
+            Ok(Some(pin)) if pin.is_remote(&self.peer) => (Kind::Remote, pin),
+            Ok(Some(pin)) => (Kind::Pin, pin),
             Ok(None) => (Kind::Unpin, Pin::new(*cid)),
             Err(cause) => return error!(target: "pintracker", %cid, "{cause}"),
         };
+
+        // Unpins and failed operations always enter the table.
+        let is_spilled = match kind {
+            Kind::Pin => row.failure.is_none() && self.spill_pin_if_full(cid, n_waiting_max),
+            Kind::Remote => row.failure.is_none() && self.spill_remote_if_full(cid),
+            Kind::Unpin => false,
+        };
+        if is_spilled {
+            return;
+        }
+
+        if kind == Kind::Pin
+            && let Some(written) = written
+            && pin_pb::encode(&written) == pin_pb::encode(&pin)
+        {
+            pin = written;
+        }
 
         match row.failure {
             Some(failure) if failure.kind == kind.number() => {

@@ -318,7 +318,8 @@ impl Worker {
                 return;
             }
         }
-        std::future::pending().await
+
+        std::future::pending::<()>().await;
     }
 
     fn on_yield(&self, job: &Job) {

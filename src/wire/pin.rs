@@ -197,7 +197,7 @@ mod tests {
             match title {
                 // Go writes map entries in random order, so only the lengths can be compared.
                 "metadata" | "everything at once" => {
-                    assert_eq!(written.len(), data.len(), "{title}")
+                    assert_eq!(written.len(), data.len(), "{title}");
                 }
                 // `PinType` cannot represent a bitmask with several types.
                 "all types at once" => assert_eq!(pin.pin_type, PinType::Shard),

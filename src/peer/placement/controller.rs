@@ -610,7 +610,7 @@ impl Controller {
             let removed = listed(&removed);
             match &attempt.failure {
                 Some(failure) => {
-                    warn!(target: "cluster", "{cid} has moved out of {removed}; {failure}")
+                    warn!(target: "cluster", "{cid} has moved out of {removed}; {failure}");
                 }
                 None => info!(target: "cluster", "{cid} has moved out of {removed}"),
             }

@@ -419,7 +419,9 @@ mod tests {
         fn new(n: usize) -> Self {
             let peers: Vec<_> = (0..n).map(|_| PeerId::random()).collect();
             let mut detector = FailureDetector::new(PING, Duration::ZERO, at(0));
-            peers.iter().for_each(|peer| detector.add_member(*peer));
+            for peer in &peers {
+                detector.add_member(*peer);
+            }
             Self {
                 detector,
                 peers,

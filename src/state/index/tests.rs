@@ -202,7 +202,9 @@ fn scanned(pins: &[Pin], query: &PinQuery) -> Vec<String> {
     let mut found = Vec::new();
     loop {
         let mut shortlist = Shortlist::new(&query).unwrap();
-        pins.iter().for_each(|pin| shortlist.push(pin.clone()));
+        for pin in pins {
+            shortlist.push(pin.clone());
+        }
         let page = shortlist.finish();
         found.extend(page.items.iter().map(|pin| pin.cid.to_string()));
         match page.next {
@@ -231,8 +233,9 @@ fn check(db: &Db, random: &mut StdRng, what: &str) {
         let rows: BTreeSet<_> = schema::of(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(pin))
             .into_iter()
             .collect();
-        rows.into_iter()
-            .for_each(|row| *all.entry(row).or_default() += 1);
+        for row in rows {
+            *all.entry(row).or_default() += 1;
+        }
         all
     });
     let mut found = BTreeMap::new();

@@ -39,8 +39,9 @@ async fn retry_state_survives_restart() {
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
     let failing = |lab: &Lab| {
         let mut all = lab.tracker.failing_after(FailureCursor::default(), 9);
-        all.iter_mut()
-            .for_each(|failing| failing.mark = FailureCursor::default());
+        for failing in &mut all {
+            failing.mark = FailureCursor::default();
+        }
         all.sort_by_key(|failing| failing.cid);
         all
     };

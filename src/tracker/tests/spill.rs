@@ -59,7 +59,7 @@ async fn bulk_load_larger_than_queue_is_not_rejected() {
         lab.stall(pins.clone());
         pins.clone().for_each(|n| {
             lab.pinset
-                .change(&if n % 4 == 0 { remote_pin(n) } else { pin(n) })
+                .change(&if n % 4 == 0 { remote_pin(n) } else { pin(n) });
         });
         lab.tracker.expect_pending();
         assert_eq!(lab.status(pins.end - 1).await, TrackerStatus::PIN_QUEUED);

@@ -174,17 +174,8 @@ impl<'a> Reader<'a> {
             other => return Err(mismatch(start, other, "a time")),
         };
 
-        let (secs, nanos) = match *bytes {
-            [a, b, c, d] => (i64::from(u32::from_be_bytes([a, b, c, d])), 0),
-            [a, b, c, d, e, f, g, h] => {
-                let both = u64::from_be_bytes([a, b, c, d, e, f, g, h]);
-                ((both & 0x3_ffff_ffff) as i64, (both >> 34) as u32)
-            }
-            [n0, n1, n2, n3, a, b, c, d, e, f, g, h] => (
-                i64::from_be_bytes([a, b, c, d, e, f, g, h]),
-                u32::from_be_bytes([n0, n1, n2, n3]),
-            ),
-            _ => return Err(self.invalid(format!("a time of {} bytes", bytes.len()))),
+        let Some((secs, nanos)) = split_timestamp(bytes) else {
+            return Err(self.invalid(format!("a time of {} bytes", bytes.len())));
         };
 
         // As in Go, excess nanoseconds are carried into the seconds.
@@ -447,6 +438,23 @@ impl<'a> Reader<'a> {
             0xdf => Head::Map(self.len32()?),
             0xe0..=0xff => Head::Int(i64::from(kind as i8)),
         })
+    }
+}
+
+/// Returns the Unix seconds and the nanoseconds of a timestamp in one of msgpack's three layouts.
+fn split_timestamp(bytes: &[u8]) -> Option<(i64, u32)> {
+    match bytes.len() {
+        4 => Some((i64::from(u32::from_be_bytes(*bytes.first_chunk()?)), 0)),
+        8 => {
+            let both = u64::from_be_bytes(*bytes.first_chunk()?);
+            Some(((both & 0x3_ffff_ffff) as i64, (both >> 34) as u32))
+        }
+        12 => {
+            let nanos = u32::from_be_bytes(*bytes.first_chunk()?);
+            let secs = i64::from_be_bytes(*bytes.last_chunk()?);
+            Some((secs, nanos))
+        }
+        _ => None,
     }
 }
 

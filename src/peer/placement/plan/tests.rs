@@ -76,9 +76,9 @@ impl World {
     }
 
     fn plan(&mut self, (min, max): (i64, i64), replicas: &[(usize, Health)]) -> Step {
-        replicas
-            .iter()
-            .for_each(|(n, health)| self.healths[*n] = *health);
+        for (n, health) in replicas {
+            self.healths[*n] = *health;
+        }
         let pin = pin(
             min,
             max,
