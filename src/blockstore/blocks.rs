@@ -42,8 +42,8 @@ use super::Stat;
 use super::files::{self, Ballast};
 use super::group_commit::GroupCommit;
 use super::record::MAX_DATA_BYTES;
-use crate::Error;
 use crate::lease::{Leases, key};
+use crate::{Error, Fault};
 
 /// The codecs for which a record's flags can say that the block has no links. The flags are the
 /// position plus one.
@@ -181,7 +181,7 @@ impl Blocks {
     }
 
     /// Describes the failed write of the index, unless one has succeeded since.
-    pub(crate) fn index_fault(&self) -> Option<String> {
+    pub(crate) fn index_fault(&self) -> Option<Fault> {
         self.index
             .checkpoint_fault
             .get()
@@ -190,7 +190,7 @@ impl Blocks {
 
     /// Returns a fault if every directory that takes new blocks is out of use. Freeing space does
     /// not help then.
-    pub(crate) fn outage(&self) -> Option<String> {
+    pub(crate) fn outage(&self) -> Option<Fault> {
         let outages = self
             .disks
             .iter()
@@ -200,17 +200,17 @@ impl Blocks {
     }
 
     /// Describes the directories that are out of use, cannot be emptied or have read errors.
-    pub fn faults(&self) -> Vec<String> {
+    pub fn faults(&self) -> Vec<Fault> {
         let mut faults = Vec::from_iter(self.disks.iter().filter_map(Disk::fault));
         for (i, disk) in self.disks.iter().enumerate() {
             let n_left = self.used_on(i);
             if disk.max_bytes == 0 && n_left > self.space() {
                 let dir = disk.dir.display();
                 let n_left = cluster_compat::go::size::bytes(n_left);
-                faults.push(format!(
+                faults.push(Fault::other(format!(
                     "The other block directories lack space for the {n_left} in {dir}. Raise \
                      their limits."
-                ));
+                )));
             }
         }
         let packs = self.index.packs();
@@ -226,9 +226,9 @@ impl Blocks {
             .find(|pack| pack.unindexed.is_some() || !pack.unreadable.is_empty())
         {
             let dir = self.disks[pack.disk].dir.display();
-            faults.push(format!(
+            faults.push(Fault::other(format!(
                 "The disk of {dir} reports read errors. Check or replace it."
-            ));
+            )));
         }
         faults
     }
@@ -503,7 +503,7 @@ impl Blocks {
             is_new = pack.open_fault.replace(fault.clone()).is_none()
         });
         if is_new {
-            error!(target: "node", "{fault}");
+            error!(target: "node", "{}", fault.text);
             self.health.record_loss(0);
         }
     }

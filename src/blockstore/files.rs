@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
+use crate::Fault;
+
 /// Size of the file that is deleted to let unpins and collections write on a full disk.
 pub(crate) const BALLAST_BYTES: u64 = 16 << 20;
 /// How long opening a repository waits for its lock.
@@ -181,24 +183,24 @@ pub(crate) fn evict(file: &File, offset: u64, n_bytes: u64) {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn evict(_file: &File, _offset: u64, _n_bytes: u64) {}
 
-/// The message for the operator about a failed write of the catalog or the index, until such a
-/// write succeeds.
+/// The fault after a failed write of the catalog or the index, until such a write succeeds.
 #[derive(Default)]
-pub(crate) struct WriteFault(Mutex<Option<String>>);
+pub(crate) struct WriteFault(Mutex<Option<Fault>>);
 
 impl WriteFault {
     /// Records the result of a write of `what` in `dir`. `cause` is `None` if it has succeeded.
     pub(crate) fn record(&self, what: &str, dir: &Path, cause: Option<&io::Error>) {
         *self.0.lock() = cause.map(|cause| {
             let dir = dir.display();
-            format!(
+            let text = format!(
                 "Writing the {what} in {dir} failed: {cause}. The node offers no space. Check \
                 its file system."
-            )
+            );
+            Fault::of_failed_write(cause, text)
         });
     }
 
-    pub(crate) fn get(&self) -> Option<String> {
+    pub(crate) fn get(&self) -> Option<Fault> {
         self.0.lock().clone()
     }
 }

@@ -25,6 +25,7 @@
 pub mod blocks;
 mod catalog;
 mod error;
+mod fault;
 mod files;
 pub mod gc;
 mod group_commit;
@@ -55,6 +56,7 @@ use self::blocks::compaction::Remover;
 use self::blocks::{Blocks, disk, recovery};
 use self::catalog::{Catalog, LOSS_KEY};
 pub use self::error::Error;
+pub use self::fault::{Fault, FaultKind};
 use self::files::Ballast;
 use self::gc::Collector;
 use self::lease::{Leases, key};
@@ -175,7 +177,8 @@ impl Repo {
         recovery::maintain(&inner.blocks, false)?;
         match inner.blocks.faults().first() {
             Some(fault) => Err(Error::message(format!(
-                "the index was rebuilt, but lacks some blocks. {fault}"
+                "the index was rebuilt, but lacks some blocks. {}",
+                fault.text
             ))),
             None => Ok(inner.blocks.stat()),
         }
@@ -391,7 +394,7 @@ impl Repo {
 
     /// Describes the failed write of the catalog or the index, unless one has succeeded since. It
     /// does not block.
-    pub fn write_fault(&self) -> Option<String> {
+    pub fn write_fault(&self) -> Option<Fault> {
         self.inner
             .catalog
             .fault

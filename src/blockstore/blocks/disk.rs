@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 use super::index::LEGACY_PACK;
-use crate::files;
+use crate::{Fault, files};
 
 /// The subdirectory that holds the pack files.
 const PACKS: &str = "packs";
@@ -25,15 +25,15 @@ pub(super) struct Disk {
     faults: Mutex<Faults>,
 }
 
-/// What is wrong with a directory, as messages for the operator.
+/// What is wrong with a directory.
 #[derive(Default)]
 struct Faults {
     /// The last listing has failed.
-    offline: Option<String>,
+    offline: Option<Fault>,
     /// A write has failed, and none has succeeded since.
-    write: Option<String>,
+    write: Option<Fault>,
     /// The last listing has left out a pack. The directory stays in use.
-    pack: Option<String>,
+    pack: Option<Fault>,
 }
 
 /// Returns the directory of the LMDB file of an earlier release while it is being converted.
@@ -149,16 +149,19 @@ impl Disk {
             // it.
             Ok(packs) => match self.check_owner() {
                 Ok(()) => (packs, None),
-                Err(cause) => (Vec::new(), Some(format!("The block directory {cause}."))),
+                Err(cause) => (
+                    Vec::new(),
+                    Some(Fault::other(format!("The block directory {cause}."))),
+                ),
             },
             Err(cause) if files::is_shortage(&cause) => return Err(cause),
             Err(cause) => {
-                let fault = format!(
+                let text = format!(
                     "The block directory {dir} is offline: {cause}. Mount its disk again, or \
                      create {} on a new disk.",
                     packs_dir.display()
                 );
-                (Vec::new(), Some(fault))
+                (Vec::new(), Some(Fault::offline(text)))
             }
         };
         if offline.is_none() && files::is_read_only(&packs_dir) {
@@ -171,12 +174,12 @@ impl Disk {
     }
 
     /// Returns the most serious fault.
-    pub(super) fn fault(&self) -> Option<String> {
+    pub(super) fn fault(&self) -> Option<Fault> {
         self.outage().or_else(|| self.faults.lock().pack.clone())
     }
 
     /// Returns the fault that has taken the directory out of use, if any.
-    pub(super) fn outage(&self) -> Option<String> {
+    pub(super) fn outage(&self) -> Option<Fault> {
         let Faults { offline, write, .. } = &*self.faults.lock();
         offline.as_ref().or(write.as_ref()).cloned()
     }
@@ -184,8 +187,8 @@ impl Disk {
     /// Takes the directory out of use until [`Self::probe`] succeeds.
     pub(super) fn record_failed_write(&self, cause: &io::Error) {
         let dir = self.dir.display();
-        let fault =
-            format!("Writing to the block directory {dir} failed: {cause}. Check its disk.");
+        let text = format!("Writing to the block directory {dir} failed: {cause}. Check its disk.");
+        let fault = Fault::of_failed_write(cause, text);
         set_fault(&mut self.faults.lock().write, Some(fault));
     }
 
@@ -221,22 +224,22 @@ impl Disk {
 }
 
 /// Replaces a fault, and logs it if it is new.
-fn set_fault(current: &mut Option<String>, fault: Option<String>) {
+fn set_fault(current: &mut Option<Fault>, fault: Option<Fault>) {
     if let Some(fault) = fault
         .as_ref()
         .filter(|fault| current.as_ref() != Some(*fault))
     {
-        tracing::error!(target: "node", "{fault}");
+        tracing::error!(target: "node", "{}", fault.text);
     }
     *current = fault;
 }
 
 /// Describes a pack of which nothing can be read.
-pub(super) fn unreadable_pack(path: &Path, cause: &dyn std::fmt::Display) -> String {
-    format!(
+pub(super) fn unreadable_pack(path: &Path, cause: &dyn std::fmt::Display) -> Fault {
+    Fault::other(format!(
         "The pack file {} cannot be read: {cause}. Check its file system, or remove the file.",
         path.display()
-    )
+    ))
 }
 
 /// Opens a pack in order to cut it short or to punch holes into it.

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::health::Doubt;
+use crate::Fault;
 use crate::files::WriteFault;
 use crate::lsm::{Lsm, run_path};
 use crate::record::checksum;
@@ -126,7 +127,7 @@ pub(super) struct Pack {
     pub(super) unindexed: Option<Location>,
     /// The fault, while the file cannot be opened. All of its blocks count as missing, but their
     /// entries stay.
-    pub(super) open_fault: Option<String>,
+    pub(super) open_fault: Option<Fault>,
 }
 
 impl Pack {

@@ -392,7 +392,7 @@ fn no_space(store: &Blocks, job: &Job) -> NoSpace {
     if let Some(fault) = store.outage() {
         return NoSpace {
             n_bytes,
-            error: Error::Write(fault),
+            error: Error::Write(fault.text),
         };
     }
     let keys = match store.disks.len() {

@@ -53,7 +53,8 @@ fn lost_disk_costs_only_its_blocks_and_they_return_with_it() {
     drop(repo);
     let repo = open_paused(&args);
     assert!(
-        repo.blocks().faults()[0].contains("is offline") && repo.blocks().health.needs_pin_check()
+        repo.blocks().faults()[0].text.contains("is offline")
+            && repo.blocks().health.needs_pin_check()
     );
     assert!(
         repo.put(&[noise(99, 10)]).is_err() && files_in(&other).is_empty(),
@@ -132,7 +133,11 @@ fn disk_of_another_node_that_is_mounted_later_is_not_used() {
     // The write comes before the next listing, and may be refused.
     let _ = repo.put(&[noise(99, 10)]);
     maintain_once(&repo);
-    assert!(repo.blocks().faults()[0].contains("holds the blocks of the IPFS node stranger"));
+    assert!(
+        repo.blocks().faults()[0]
+            .text
+            .contains("holds the blocks of the IPFS node stranger")
+    );
     assert!(repo.get(&noise(0, 10_000).cid).unwrap().is_none());
     assert_eq!(files_in(&ours.join("packs")).len(), n_files);
 }

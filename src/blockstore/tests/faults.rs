@@ -100,7 +100,9 @@ fn pack_that_cannot_be_opened_is_reported_until_it_returns() {
         assert_eq!(repo.size(&blocks[1].cid).unwrap(), None, "{finder}");
         assert!(repo.blocks().health.needs_pin_check(), "{finder}");
         assert!(
-            repo.blocks().faults()[0].contains(&*pack.to_string_lossy()),
+            repo.blocks().faults()[0]
+                .text
+                .contains(&*pack.to_string_lossy()),
             "{finder}"
         );
         repo.put(&blocks[..1]).unwrap();
@@ -113,7 +115,7 @@ fn pack_that_cannot_be_opened_is_reported_until_it_returns() {
                 .all(|block| repo.get(&block.cid).unwrap().is_some()),
             "{finder}"
         );
-        assert_eq!(repo.blocks().faults(), [""; 0], "{finder}");
+        assert_eq!(repo.blocks().faults(), [], "{finder}");
         assert_counted(&repo);
     }
 }
@@ -168,10 +170,11 @@ fn write_fault_lasts_until_a_write_succeeds() {
     // the write.
     fs::create_dir_all(packs.join("probe")).unwrap();
     maintain_once(&repo);
-    assert!(repo.blocks().faults()[0].starts_with("Writing to") && repo.blocks().space() == 0);
+    assert!(repo.blocks().faults()[0].text.starts_with("Writing to") && repo.blocks().space() == 0);
+    assert_eq!(repo.blocks().faults()[0].kind, FaultKind::WriteFailed);
     fs::remove_dir(packs.join("probe")).unwrap();
     maintain_once(&repo);
-    assert_eq!(repo.blocks().faults(), [""; 0]);
+    assert_eq!(repo.blocks().faults(), []);
     repo.put(&[noise(1, 10)]).unwrap();
 }
 
