@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use blockstore::blocks::Coverage;
-use blockstore::{Repo, RepoArgs, WeakRepo, gc};
+use blockstore::{Fault, FaultKind, Repo, RepoArgs, WeakRepo, gc};
 use cluster_compat::config::{Blockstore, Embedded};
 use cluster_compat::types::Cid;
 use tokio::sync::watch;
@@ -36,6 +36,8 @@ pub struct StoreStatus {
     /// Current faults, such as an offline directory. Each consists of complete sentences and
     /// includes a remedy.
     pub faults: Vec<String>,
+    /// The kind of each of the `faults`, in the same order.
+    pub fault_kinds: Vec<FaultKind>,
 }
 
 /// What the repair has found and done.
@@ -87,16 +89,20 @@ impl StoreMonitor {
         let mut faults = blocks.faults();
         faults.extend(repo.write_fault());
         if repo.collector().has_kept_garbage() {
-            faults.extend(gc::describe_obstacles(
-                damage.obstacles.lock().iter().copied(),
-            ));
+            faults.extend(
+                gc::describe_obstacles(damage.obstacles.lock().iter().copied()).map(Fault::other),
+            );
         }
         faults.extend(
             conditions
                 .into_iter()
                 .filter(|(holds, _)| *holds)
-                .map(|(_, text)| text.to_owned()),
+                .map(|(_, text)| Fault::other(text)),
         );
+        let (fault_kinds, faults) = faults
+            .into_iter()
+            .map(|fault| (fault.kind, fault.text))
+            .unzip();
         StoreStatus {
             n_corrupt_blocks: health.n_corrupt_blocks.load(Relaxed),
             n_damaged_pins: damage.pins.borrow().len() as u64
@@ -108,6 +114,7 @@ impl StoreMonitor {
             scrubbed_bytes: health.scrubbed_bytes.load(Relaxed),
             unconverted_bytes: blocks.unconverted_bytes(),
             faults,
+            fault_kinds,
         }
     }
 
