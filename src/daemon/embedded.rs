@@ -4,7 +4,7 @@
 use cluster_compat::config::Config;
 use node::{Node, NodeArgs, NodeOptions, StoreStatus};
 use tracing::{info, warn};
-use wire::health::StoreReport;
+use wire::health::{FaultKind, StoreFault, StoreReport};
 
 use super::{Error, RunArgs};
 
@@ -48,13 +48,25 @@ pub(super) fn store_report(status: StoreStatus) -> StoreReport {
         n_damaged_pins,
         n_repaired_pins,
         faults,
+        fault_kinds,
         ..
     } = status;
+
+    let faults = faults.into_iter().zip(fault_kinds).map(|(text, kind)| {
+        let kind = match kind {
+            blockstore::FaultKind::Offline => FaultKind::Offline,
+            blockstore::FaultKind::WriteFailed => FaultKind::WriteFailed,
+            blockstore::FaultKind::DiskFull => FaultKind::DiskFull,
+            blockstore::FaultKind::Other => FaultKind::Other,
+        };
+        StoreFault { kind, text }
+    });
+
     StoreReport {
         n_corrupt_blocks,
         n_damaged_pins,
         n_repaired_pins,
-        faults,
+        faults: faults.collect(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! The reply of `Cluster.Health`, a peer's report about itself for the health summary. Only Rust
 //! peers have this call.
 
+use cluster_compat::api::is_no_space;
 use cluster_compat::types::{Cid, IpfsRepoStat, Replica};
 
 use super::Error;
@@ -74,8 +75,57 @@ pub struct StoreReport {
     pub n_damaged_pins: u64,
     /// Number of damaged pins that became complete again since the peer started.
     pub n_repaired_pins: u64,
-    /// Current faults, each as complete sentences with a remedy.
-    pub faults: Vec<String>,
+    /// Current faults.
+    pub faults: Vec<StoreFault>,
+}
+
+/// A fault of a block store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreFault {
+    pub kind: FaultKind,
+    /// Complete sentences for the operator, with a remedy.
+    pub text: String,
+}
+
+/// What a [`StoreFault`] means for writes. The numbers are those on the wire.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FaultKind {
+    /// Any other fault, including a kind that only a newer peer knows.
+    Other = 0,
+    /// A block directory cannot be listed.
+    Offline = 1,
+    /// A write has failed for another reason than a lack of space.
+    WriteFailed = 2,
+    /// A write has failed because its file system is full.
+    DiskFull = 3,
+}
+
+impl FaultKind {
+    fn from_number(number: u64) -> Self {
+        match number {
+            1 => Self::Offline,
+            2 => Self::WriteFailed,
+            3 => Self::DiskFull,
+            _ => Self::Other,
+        }
+    }
+
+    /// Classifies the fault of an older peer, which sends only the text.
+    fn from_text(text: &str) -> Self {
+        let kind = if text.starts_with("Writing ") {
+            Self::WriteFailed
+        } else if text.contains(" is offline: ") {
+            Self::Offline
+        } else {
+            return Self::Other;
+        };
+
+        if is_no_space(text) {
+            Self::DiskFull
+        } else {
+            kind
+        }
+    }
 }
 
 /// An allocated pin whose replica a peer has not confirmed.
@@ -149,10 +199,10 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
             "g" => report.gap = read_text(r)?,
             "s" => report.is_database_full = r.bool()?,
             "m" => report.mfs_gaps = read_text(r)?,
-            "i" => report.ipns_fault = r.text()?.chars().take(MAX_FAULT_CHARS).collect(),
-            "l" => report.denylist_fault = r.text()?.chars().take(MAX_FAULT_CHARS).collect(),
+            "i" => report.ipns_fault = read_fault_text(r)?,
+            "l" => report.denylist_fault = read_fault_text(r)?,
             "k" => report.store = read_store(r)?,
-            "w" => report.network_fault = r.text()?.chars().take(MAX_FAULT_CHARS).collect(),
+            "w" => report.network_fault = read_fault_text(r)?,
             _ => r.skip()?,
         }
         Ok(())
@@ -172,37 +222,70 @@ fn write_store(out: &mut Writer, store: &StoreReport) {
     record.uint("c", store.n_corrupt_blocks);
     record.uint("d", store.n_damaged_pins);
     record.uint("r", store.n_repaired_pins);
+
     let list = record.field("f");
     list.list(store.faults.len());
-    store
-        .faults
-        .iter()
-        .for_each(|fault| list.raw(fault.as_bytes()));
+    for fault in &store.faults {
+        list.raw(fault.text.as_bytes());
+    }
+
+    if !store.faults.is_empty() {
+        let list = record.field("k");
+        list.list(store.faults.len());
+        for fault in &store.faults {
+            list.uint(fault.kind as u64);
+        }
+    }
     record.end();
 }
 
 fn read_store(reader: &mut Reader<'_>) -> Result<StoreReport, Error> {
     let mut store = StoreReport::default();
-    reader.record(&["c", "d", "r", "f"], |r, index| {
+    let mut texts = Vec::new();
+    let mut kinds = Vec::new();
+    reader.record(&["c", "d", "r", "f", "k"], |r, index| {
         match index {
             0 => store.n_corrupt_blocks = r.uint()?,
             1 => store.n_damaged_pins = r.uint()?,
             2 => store.n_repaired_pins = r.uint()?,
-            _ => {
-                r.list(|r| {
-                    let fault = r.text()?;
-                    if store.faults.len() < MAX_FAULTS {
-                        store
-                            .faults
-                            .push(fault.chars().take(MAX_FAULT_CHARS).collect());
-                    }
-                    Ok(())
-                })?;
-            }
+            3 => read_fault_texts(r, &mut texts)?,
+            _ => read_fault_kinds(r, &mut kinds)?,
         }
         Ok(())
     })?;
+
+    let mut kinds = kinds.into_iter();
+    for text in texts {
+        let kind = kinds.next().unwrap_or_else(|| FaultKind::from_text(&text));
+        store.faults.push(StoreFault { kind, text });
+    }
     Ok(store)
+}
+
+fn read_fault_texts(reader: &mut Reader<'_>, texts: &mut Vec<String>) -> Result<(), Error> {
+    reader.list(|r| {
+        let text = read_fault_text(r)?;
+        if texts.len() < MAX_FAULTS {
+            texts.push(text);
+        }
+        Ok(())
+    })?;
+    Ok(())
+}
+
+fn read_fault_kinds(reader: &mut Reader<'_>, kinds: &mut Vec<FaultKind>) -> Result<(), Error> {
+    reader.list(|r| {
+        let kind = FaultKind::from_number(r.uint()?);
+        if kinds.len() < MAX_FAULTS {
+            kinds.push(kind);
+        }
+        Ok(())
+    })?;
+    Ok(())
+}
+
+fn read_fault_text(reader: &mut Reader<'_>) -> Result<String, Error> {
+    Ok(reader.text()?.chars().take(MAX_FAULT_CHARS).collect())
 }
 
 fn read_text(reader: &mut Reader<'_>) -> Result<String, Error> {
@@ -251,6 +334,10 @@ mod tests {
             replica: Replica::Lost,
             has_failed: true,
         };
+        let offline = StoreFault {
+            kind: FaultKind::Offline,
+            text: "A disk is offline.".into(),
+        };
         let report = Report {
             name: "a".into(),
             build: "b".into(),
@@ -273,7 +360,7 @@ mod tests {
                 n_corrupt_blocks: 1,
                 n_damaged_pins: 2,
                 n_repaired_pins: 3,
-                faults: vec!["A disk is offline.".into(); MAX_FAULTS],
+                faults: vec![offline.clone(); MAX_FAULTS],
             },
         };
         assert_eq!(
@@ -285,9 +372,60 @@ mod tests {
             unconfirmed: Some(vec![lost; MAX_UNCONFIRMED + 5]),
             ..report.clone()
         };
-        long.store.faults.push("One too many.".into());
+        long.store.faults.push(offline);
         let cut = decode(&encode(&long)).unwrap();
         assert_eq!(cut.store, report.store);
         assert!(cut.unconfirmed == report.unconfirmed && !cut.gap.is_empty());
+    }
+
+    /// Decodes a store's report with one fault, and returns the kind of the fault.
+    fn decoded_kind(text: &str, number: Option<u64>) -> FaultKind {
+        let data = Writer::one(|out| {
+            let mut record = out.record();
+            if let Some(number) = number {
+                let kinds = record.field("k");
+                kinds.list(1);
+                kinds.uint(number);
+            }
+            let texts = record.field("f");
+            texts.list(1);
+            texts.raw(text.as_bytes());
+            record.end();
+        });
+        read_store(&mut Reader::new(&data)).unwrap().faults[0].kind
+    }
+
+    #[test]
+    fn fault_of_an_older_peer_is_classified_by_its_text() {
+        for (text, kind) in [
+            (
+                "Writing to the block directory /a failed: Input/output error.",
+                FaultKind::WriteFailed,
+            ),
+            (
+                "The block directory /a is offline: not found.",
+                FaultKind::Offline,
+            ),
+            (
+                "Writing the catalog in /a failed: No space left on device.",
+                FaultKind::DiskFull,
+            ),
+            ("The MFS has lost blocks.", FaultKind::Other),
+        ] {
+            assert_eq!(decoded_kind(text, None), kind, "{text}");
+        }
+    }
+
+    #[test]
+    fn kind_on_the_wire_overrides_the_text() {
+        for (number, kind) in [
+            (0, FaultKind::Other),
+            (1, FaultKind::Offline),
+            (2, FaultKind::WriteFailed),
+            (3, FaultKind::DiskFull),
+            (99, FaultKind::Other),
+        ] {
+            assert_eq!(decoded_kind("Writing failed.", Some(number)), kind);
+        }
     }
 }

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use cluster_compat::api::{SpaceRemedy, is_no_space};
+use cluster_compat::api::SpaceRemedy;
 use cluster_compat::go::size;
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{
     Cid, Drain, HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, PeerId,
     ProblemKind, Replica, Severity,
 };
-use wire::health::{Report, StoreReport};
+use wire::health::{FaultKind, Report, StoreReport};
 
 use super::census::Counts;
 use super::replicas::{Affected, CouldSpread, Holder, Replicas};
@@ -119,12 +119,15 @@ impl Member {
 }
 
 /// Returns whether an embedded node offers no space because it cannot write, and not because it is
-/// full. Reports have the faults of the block store only as sentences.
+/// full.
 fn is_closed_by_fault(report: &Report) -> bool {
-    let stops_writes = |fault: &String| {
-        (fault.starts_with("Writing ") || fault.contains(" is offline: ")) && !is_no_space(fault)
-    };
-    report.repo.repo_size >= report.repo.storage_max && report.store.faults.iter().any(stops_writes)
+    let offers_no_space = report.repo.repo_size >= report.repo.storage_max;
+    let cannot_write = report
+        .store
+        .faults
+        .iter()
+        .any(|fault| matches!(fault.kind, FaultKind::Offline | FaultKind::WriteFailed));
+    offers_no_space && cannot_write
 }
 
 /// Computes the health summary.
@@ -688,7 +691,7 @@ fn store_problems(name: &str, store: &StoreReport) -> Vec<HealthProblem> {
         ));
     }
     for fault in &store.faults {
-        let message = format!("The block store of {name} has a fault. {fault}");
+        let message = format!("The block store of {name} has a fault. {}", fault.text);
         problems.push(problem(
             ProblemKind::DiskFull,
             Severity::Warning,

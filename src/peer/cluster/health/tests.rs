@@ -7,7 +7,7 @@ use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{
     Cid, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, PinType, ProblemKind, Replica,
 };
-use wire::health::{Report, StoreReport, Unconfirmed};
+use wire::health::{FaultKind, Report, StoreFault, StoreReport, Unconfirmed};
 
 use super::assess::{Facts, Member, assess};
 use super::census::{Allocation, Census};
@@ -332,17 +332,23 @@ fn empty_peer_without_space_degrades_the_cluster() {
 
 #[test]
 fn peer_that_cannot_write_is_not_called_full() {
-    for (fault, is_full) in [
+    for (fault, kind, is_full) in [
         (
             "Writing to the block directory /a failed: Input/output error.",
+            FaultKind::WriteFailed,
             false,
         ),
-        ("The block directory /a is offline: not found.", false),
+        (
+            "The block directory /a is offline: not found.",
+            FaultKind::Offline,
+            false,
+        ),
         (
             "Writing the catalog in /a failed: No space left on device.",
+            FaultKind::DiskFull,
             true,
         ),
-        ("The MFS has lost blocks.", true),
+        ("The MFS has lost blocks.", FaultKind::Other, true),
     ] {
         let mut facts = facts(&[PeerId::random()], &[]);
         let report = Report {
@@ -351,7 +357,10 @@ fn peer_that_cannot_write_is_not_called_full() {
                 storage_max: 5,
             },
             store: StoreReport {
-                faults: vec![fault.into()],
+                faults: vec![StoreFault {
+                    kind,
+                    text: fault.into(),
+                }],
                 ..StoreReport::default()
             },
             ..report_with_space()
@@ -422,7 +431,10 @@ fn damaged_pins_and_faults_degrade_the_cluster_but_repaired_damage_does_not() {
     );
 
     let (state, message) = assessed(StoreReport {
-        faults: vec!["Mount /a.".into()],
+        faults: vec![StoreFault {
+            kind: FaultKind::Offline,
+            text: "Mount /a.".into(),
+        }],
         ..StoreReport::default()
     });
     assert_eq!(
