@@ -43,6 +43,7 @@ use super::files::{self, Ballast};
 use super::group_commit::GroupCommit;
 use super::record::MAX_DATA_BYTES;
 use crate::lease::{Leases, key};
+use crate::lsm::paged;
 use crate::{Error, Fault};
 
 /// The codecs for which a record's flags can say that the block has no links. The flags are the
@@ -97,26 +98,25 @@ impl Blocks {
         is_new: bool,
     ) -> io::Result<Self> {
         let (index, summary) = Index::open(&dir.join("index"))?;
-        let others = others
+
+        let own_disk = Disk::new(dir.to_owned(), max_bytes, None);
+        let other_disks = others
             .into_iter()
             .map(|(dir, limit)| Disk::new(dir, limit, Some(owner.to_owned())));
         let leases = Leases::new(summary.map_or(0, |summary| summary.stamp).max(LEGACY_PACK));
+        let doubt = summary.map(|summary| summary.doubt).unwrap_or_default();
         let store = Self {
-            disks: std::iter::once(Disk::new(dir.to_owned(), max_bytes, None))
-                .chain(others)
-                .collect(),
+            disks: std::iter::once(own_disk).chain(other_disks).collect(),
             index,
             writer: Mutex::default(),
             jobs: GroupCommit::new(),
             reclaiming: Mutex::new(()),
             legacy: RwLock::new(legacy.map(Arc::new)),
             ballast,
-            health: Health::new(
-                leases.clone(),
-                summary.map(|summary| summary.doubt).unwrap_or_default(),
-            ),
+            health: Health::new(leases.clone(), doubt),
             leases,
         };
+
         recovery::start(&store, summary, is_new)?;
         Ok(store)
     }
@@ -213,6 +213,7 @@ impl Blocks {
                 )));
             }
         }
+
         let packs = self.index.packs();
         faults.extend(
             packs
@@ -230,6 +231,7 @@ impl Blocks {
                 "The disk of {dir} reports read errors. Check or replace it."
             )));
         }
+
         faults
     }
 
@@ -243,11 +245,13 @@ impl Blocks {
                 Err(cause) if self.health.coverage() != Coverage::Damaged => return Err(cause),
                 entry => entry,
             };
+
             if coverage < Coverage::Complete
                 && let Some(entry) = conversion::find(self, key)
             {
                 return Ok(Lookup::Present(entry));
             }
+
             match entry {
                 Ok(entry) if coverage >= Coverage::Packs && self.health.coverage() == coverage => {
                     return Ok(entry.map_or(Lookup::Absent, Lookup::Lost));
@@ -259,14 +263,17 @@ impl Blocks {
 
     /// Looks up a block without waiting. It misses blocks while the index is incomplete or damaged.
     pub(crate) fn peek(&self, key: &[u8]) -> Option<Entry> {
-        let indexed = self
-            .entry(key)
-            .ok()
-            .flatten()
-            .filter(|entry| self.is_present(entry));
-        indexed.or_else(|| {
-            (self.health.coverage() < Coverage::Complete).then(|| conversion::find(self, key))?
-        })
+        if let Ok(Some(entry)) = self.entry(key)
+            && self.is_present(&entry)
+        {
+            return Some(entry);
+        }
+
+        if self.health.coverage() < Coverage::Complete {
+            conversion::find(self, key)
+        } else {
+            None
+        }
     }
 
     /// Reads a block, and verifies it by its checksum, or by its hash if it has none.
@@ -310,16 +317,17 @@ impl Blocks {
         uses_reserve: bool,
     ) -> Result<Option<NoSpace>, Error> {
         let generation = self.health.generation();
-        match self.try_put(blocks, uses_reserve) {
-            Err(_)
-                if self.health.coverage() == Coverage::Damaged
-                    || self.health.generation() != generation =>
-            {
-                self.wait_for(Coverage::Partial)
-                    .and_then(|()| self.try_put(blocks, uses_reserve))
-            }
-            stored => stored,
+        let stored = self.try_put(blocks, uses_reserve);
+
+        let has_index_changed = stored.is_err()
+            && (self.health.coverage() == Coverage::Damaged
+                || self.health.generation() != generation);
+        if !has_index_changed {
+            return stored;
         }
+
+        self.wait_for(Coverage::Partial)?;
+        self.try_put(blocks, uses_reserve)
     }
 
     fn try_put(&self, blocks: &[Block], uses_reserve: bool) -> Result<Option<NoSpace>, Error> {
@@ -334,15 +342,10 @@ impl Blocks {
                     "block {cid} exceeds the limit of {MAX_DATA_BYTES} bytes"
                 )));
             }
+
             let key = key(cid);
-            if let Some(Entry { location, .. }) =
-                self.entry(&key)?.filter(|entry| self.is_present(entry))
-            {
-                match self.read(location) {
-                    Ok(stored) if stored == *data => {}
-                    read => drop(self.drop_damaged(&key, location, read.err())?),
-                }
-            }
+            self.drop_if_different(&key, data)?;
+
             let leaf_flags = leaf_flags(cid.codec(), data);
             let checksum = crc32fast::hash(data);
             job.blocks.push(NewBlock {
@@ -353,8 +356,22 @@ impl Blocks {
                 moved_from: None,
             });
         }
+
         self.jobs
             .submit(job, &self.writer, |writer, jobs| writer.commit(self, &jobs))
+    }
+
+    /// Drops the stored copy of a block if it cannot be read or differs from `data`.
+    fn drop_if_different(&self, key: &[u8], data: &Bytes) -> Result<(), Error> {
+        let Some(entry) = self.entry(key)?.filter(|entry| self.is_present(entry)) else {
+            return Ok(());
+        };
+
+        let read = self.read(entry.location);
+        if !read.as_ref().is_ok_and(|stored| stored == data) {
+            self.drop_damaged(key, entry.location, read.err())?;
+        }
+        Ok(())
     }
 
     /// Records in the index that blocks are leaves, without storing them. Those that it lacks count
@@ -364,6 +381,7 @@ impl Blocks {
         if self.health.coverage() < Coverage::Complete {
             return Err(index_incomplete());
         }
+
         for Block { cid, data, .. } in leaves {
             let key = key(cid);
             let stamp = self.leases.next_stamp();
@@ -380,14 +398,12 @@ impl Blocks {
                 leaf_flags,
                 checksum: None,
             };
+
             let old = self.entry(&key)?;
-            writer.set(
-                self,
-                &key,
-                old,
-                Some(old.map_or(lost, |old| Entry { leaf_flags, ..old })),
-            );
+            let new = old.map_or(lost, |old| Entry { leaf_flags, ..old });
+            writer.set(self, &key, old, Some(new));
         }
+
         writer.checkpoint_if_due(self);
         Ok(())
     }
@@ -399,11 +415,21 @@ impl Blocks {
             .index
             .page(after)
             .map_err(|cause| self.index_failed(&cause))?;
+
         if self.health.coverage() == Coverage::Complete {
             Ok(page)
         } else {
             Err(index_incomplete())
         }
+    }
+
+    /// Iterates over all entries, including those of lost blocks. It ends with an error if the node
+    /// stops.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Result<(Vec<u8>, Entry), Error>> {
+        paged(Vec::new(), |after| {
+            self.check_running()?;
+            self.entries_after(after)
+        })
     }
 
     pub(crate) fn is_present(&self, entry: &Entry) -> bool {
@@ -491,6 +517,7 @@ impl Blocks {
                 Err(cause) => return Err(cause.into()),
             }
         }
+
         data.truncate(location.n_bytes as usize);
         Ok(data.into())
     }
@@ -502,6 +529,7 @@ impl Blocks {
         self.index.edit_pack(id, |pack| {
             is_new = pack.open_fault.replace(fault.clone()).is_none()
         });
+
         if is_new {
             error!(target: "node", "{}", fault.text);
             self.health.record_loss(0);
@@ -526,14 +554,17 @@ impl Blocks {
                 path.display()
             )));
         }
+
         // An incomplete index may point to a place from which the block was moved before a crash.
         if location.pack == LEGACY_PACK && self.health.coverage() < Coverage::Complete {
             return self.wait_for(Coverage::Complete).map(|()| false);
         }
+
         let mut writer = self.writer.lock();
         let Some(old) = self.entry(key)?.filter(|entry| entry.location == location) else {
             return Ok(false);
         };
+
         match &cause {
             Some(cause) if files::is_disk_error(cause) => {
                 if let Some(cause) = File::open(&path).err().filter(files::is_disk_error) {
@@ -547,10 +578,9 @@ impl Blocks {
             Some(cause) if cause.kind() == io::ErrorKind::NotFound => {
                 recovery::update_packs(self, &mut writer)
                     .map_err(|cause| Error::message(cause.to_string()))?;
-                return Ok(self
-                    .index
-                    .pack(location.pack)
-                    .is_none_or(|_| !self.pack_path(location.pack).exists()));
+                let is_missing = self.index.pack(location.pack).is_none()
+                    || !self.pack_path(location.pack).exists();
+                return Ok(is_missing);
             }
             _ => {
                 let lost = Entry {
@@ -563,11 +593,16 @@ impl Blocks {
                 writer.set(self, key, Some(old), Some(lost));
             }
         }
+
         let reason = cause.map_or_else(
             || "it does not match its hash".to_owned(),
             |cause| cause.to_string(),
         );
-        error!(target: "node", "block {name} in {} is corrupt and was dropped: {reason}", path.display());
+        error!(
+            target: "node",
+            "block {name} in {} is corrupt and was dropped: {reason}",
+            path.display()
+        );
         self.health.record_loss(1);
         Ok(true)
     }
@@ -580,13 +615,12 @@ fn index_incomplete() -> Error {
 /// Returns whether data has the multihash `key`. A hash function that this program lacks cannot be
 /// checked.
 fn is_intact(key: &[u8], data: &[u8]) -> bool {
-    let verify = |hash| {
-        !matches!(
-            ipld::hash::verify(&Cid::new_v1(ipld::RAW, hash), data),
-            Err(Some(_))
-        )
+    let Ok(hash) = Multihash::from_bytes(key) else {
+        return false;
     };
-    Multihash::from_bytes(key).is_ok_and(verify)
+
+    let verified = ipld::hash::verify(&Cid::new_v1(ipld::RAW, hash), data);
+    !matches!(verified, Err(Some(_)))
 }
 
 /// Returns whether a block has no links, and only its content or its index entry shows that.
@@ -604,6 +638,7 @@ fn leaf_flags(codec: u64, data: &[u8]) -> u8 {
         .position(|known| *known == codec)
         .unwrap_or(0);
     let cid = Cid::new_v1(LEAF_CODECS[position], Multihash::default());
+
     let is_leaf = ipld::each_link(&cid, data, &mut |_| Err(String::new())).is_ok();
     if is_leaf { position as u8 + 1 } else { 0 }
 }

@@ -77,9 +77,10 @@ pub(crate) struct Transaction<'a> {
 
 impl Transaction<'_> {
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        self.latest
-            .get(key)
-            .map_or_else(|| self.catalog.get(key), |i| Ok(self.changes[*i].1.clone()))
+        match self.latest.get(key) {
+            Some(i) => Ok(self.changes[*i].1.clone()),
+            None => self.catalog.get(key),
+        }
     }
 
     pub(crate) fn set(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
@@ -95,9 +96,14 @@ impl Catalog {
         let (rows, mut journal, has_loss) = load(dir)?;
         let is_new = journal.next_number == 0;
         if has_loss || (is_new && has_blocks) {
-            error!(target: "node", "both copies of the catalog in {} are damaged, so pins may be lost", dir.display());
+            error!(
+            target: "node",
+            "both copies of the catalog in {} are damaged, so pins may be lost",
+            dir.display()
+            );
             rows.set_and_spill(LOSS_KEY.to_vec(), Some(Vec::new()));
         }
+
         // A node on a full disk must still start. The rewrite is then tried again before the first
         // change.
         let fault = WriteFault::default();
@@ -107,25 +113,19 @@ impl Catalog {
             warn!(target: "node", "the catalog in {} cannot be rewritten: {cause}", dir.display());
             fault.record("catalog", dir, Some(&cause));
         }
-        let has_loss = AtomicBool::new(rows.get(LOSS_KEY)?.is_some());
-        let rows = RwLock::new(Arc::new(rows));
-        let journal = Mutex::new(journal);
-        let jobs = GroupCommit::new();
-        let dir = dir.to_owned();
-        let needs_reload = AtomicBool::new(false);
-        Ok((
-            Self {
-                dir,
-                rows,
-                journal,
-                jobs,
-                needs_reload,
-                has_loss,
-                ballast,
-                fault,
-            },
-            is_new,
-        ))
+
+        let has_loss = rows.get(LOSS_KEY)?.is_some();
+        let catalog = Self {
+            dir: dir.to_owned(),
+            rows: RwLock::new(Arc::new(rows)),
+            journal: Mutex::new(journal),
+            jobs: GroupCommit::new(),
+            needs_reload: AtomicBool::new(false),
+            has_loss: AtomicBool::new(has_loss),
+            ballast,
+            fault,
+        };
+        Ok((catalog, is_new))
     }
 
     /// Returns whether records were lost from both copies. It does not block.
@@ -167,6 +167,7 @@ impl Catalog {
                 };
                 let results: Vec<Result<(), Error>> =
                     jobs.into_iter().map(|job| job(&mut transaction)).collect();
+
                 let committed = self.commit(journal, transaction.changes);
                 results
                     .into_iter()
@@ -178,9 +179,9 @@ impl Catalog {
     /// Sets or deletes rows durably.
     pub(crate) fn set(&self, changes: Vec<Change>) -> Result<(), Error> {
         self.write(move |transaction| {
-            changes
-                .into_iter()
-                .for_each(|(key, value)| transaction.set(key, value));
+            for (key, value) in changes {
+                transaction.set(key, value);
+            }
             Ok(())
         })
     }
@@ -189,6 +190,7 @@ impl Catalog {
         if changes.is_empty() {
             return Ok(());
         }
+
         let rows = self.rows();
         let appended = self.ballast.spend(|| {
             if journal.needs_rewrite || !journal.has_its_length(0) {
@@ -196,17 +198,20 @@ impl Catalog {
             }
             journal.append(&changes)
         });
-        self.fault.record(
-            "catalog",
-            &self.dir,
-            appended.as_ref().map_or_else(Some, Option::as_ref),
-        );
+
+        // A failure of the second copy is a fault too, although the changes are durable.
+        let cause = match &appended {
+            Ok(of_mirror) => of_mirror.as_ref(),
+            Err(cause) => Some(cause),
+        };
+        self.fault.record("catalog", &self.dir, cause);
         appended.map_err(|cause| {
             Error::Write(format!(
                 "writing the catalog in {}: {cause}",
                 self.dir.display()
             ))
         })?;
+
         for (key, value) in changes {
             if key == LOSS_KEY {
                 self.has_loss.store(value.is_some(), Ordering::Relaxed);
@@ -229,6 +234,7 @@ impl Catalog {
             *journal = loaded;
             self.needs_reload.store(false, Ordering::Relaxed);
         }
+
         let written = self.write_what_is_due(&mut journal);
         self.fault
             .record("catalog", &self.dir, written.as_ref().err());
@@ -242,10 +248,12 @@ impl Catalog {
         if !is_intact || journal.ends[0] > journal.compact_at_bytes {
             journal.rewrite(&self.rows())?;
         } else if self.fault.get().is_some() {
-            journal
-                .append(&[(PROBE_KEY.to_vec(), None)])?
-                .map_or(Ok(()), Err)?;
+            let of_mirror = journal.append(&[(PROBE_KEY.to_vec(), None)])?;
+            if let Some(cause) = of_mirror {
+                return Err(cause);
+            }
         }
+
         if !journal.is_mirror_synced {
             // A second sync would succeed without writing what the first has lost.
             files::sync(&File::open(&journal.paths[1])?)
@@ -291,11 +299,12 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
     {
         return Err(cause);
     }
+
     let mut rows = Lsm::temporary(dir);
     let mut next_number = 0;
     let mut live_bytes = 0;
     let mut has_loss = false;
-    let mut differ = false;
+    let mut copies_differ = false;
     while let Some(number) = heads.iter().flatten().map(|(header, _)| header.stamp).min() {
         let mut record = None;
         for (head, copy) in heads.iter_mut().zip(&mut copies) {
@@ -305,15 +314,20 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
             {
                 record = record.or(std::mem::replace(head, copy.next()));
             } else {
-                differ = true;
+                copies_differ = true;
             }
         }
         let Some((header, value)) = record else { break };
+
         has_loss |= number != next_number || next_number == 0;
         next_number = number + 1;
         let n_bytes = Header::size(&header.key) + u64::from(header.n_bytes);
         match header.flags {
-            START => (rows, has_loss, live_bytes) = (Lsm::temporary(dir), false, 0),
+            START => {
+                rows = Lsm::temporary(dir);
+                has_loss = false;
+                live_bytes = 0;
+            }
             PUT => {
                 live_bytes += n_bytes;
                 rows.set_and_spill(header.key, Some(value));
@@ -325,15 +339,14 @@ fn load(dir: &Path) -> io::Result<(Lsm, Journal, bool)> {
         }
     }
     copies.iter_mut().try_for_each(Copy::finish)?;
+    let is_damaged = copies.iter().any(|copy| copy.is_damaged);
+
     let journal = Journal {
         ends: [copies[0].end, copies[1].end],
         paths,
         next_number,
         compact_at_bytes: MIN_COMPACTED_BYTES.max(2 * live_bytes),
-        needs_rewrite: differ
-            || has_loss
-            || next_number == 0
-            || copies.iter().any(|copy| copy.is_damaged),
+        needs_rewrite: copies_differ || has_loss || next_number == 0 || is_damaged,
         is_mirror_synced: false,
     };
     Ok((rows, journal, has_loss))
@@ -362,6 +375,7 @@ impl Copy {
             }
             Err(cause) => return Err(cause),
         };
+
         Ok(Self {
             is_damaged: scanner.is_none(),
             scanner,
@@ -431,6 +445,7 @@ impl Journal {
             !self.needs_rewrite && self.next_number > 0,
             "records follow an intact journal"
         );
+
         self.append_to(0, changes)?;
         let of_mirror = self.append_to(1, changes).err();
         self.needs_rewrite |= of_mirror.is_some();
@@ -444,23 +459,16 @@ impl Journal {
         let mut bytes = Vec::new();
         for (number, (key, value)) in (self.next_number..).zip(changes) {
             let flags = if value.is_some() { PUT } else { DELETE };
-            encode(
-                number,
-                flags,
-                key,
-                value.as_deref().unwrap_or_default(),
-                start,
-                &mut bytes,
-            );
+            let value = value.as_deref().unwrap_or_default();
+            encode(number, flags, key, value, start, &mut bytes);
         }
+
         let file = File::options().write(true).open(&self.paths[copy])?;
-        let written = file.write_all_at(&bytes, start).and_then(|()| {
-            if copy == 0 {
-                files::sync(&file)
-            } else {
-                Ok(())
-            }
-        });
+        let mut written = file.write_all_at(&bytes, start);
+        if written.is_ok() && copy == 0 {
+            written = files::sync(&file);
+        }
+
         match written {
             Ok(()) => self.ends[copy] += bytes.len() as u64,
             Err(_) => self.needs_rewrite |= file.set_len(start).is_err(),
@@ -473,36 +481,31 @@ impl Journal {
         // Numbers are not used twice, even if an earlier attempt has replaced one copy.
         let first = self.next_number + 1;
         self.needs_rewrite = true;
+
         for copy in 0..2 {
             let mut number = first;
             let mut end = 0;
             files::replace(&self.paths[copy], |file| {
                 let mut out = BufWriter::new(file);
                 let mut bytes = Vec::new();
-                let start = [Ok((Vec::new(), Vec::new()))];
-                for row in start
-                    .into_iter()
-                    .chain(paged(Vec::new(), |after| rows.page(after)))
-                {
+                let start = std::iter::once(Ok((Vec::new(), Vec::new())));
+                for row in start.chain(paged(Vec::new(), |after| rows.page(after))) {
                     let (key, value) = row?;
+                    let flags = if number == first { START } else { PUT };
+
                     bytes.clear();
-                    encode(
-                        number,
-                        if number == first { START } else { PUT },
-                        &key,
-                        &value,
-                        end,
-                        &mut bytes,
-                    );
+                    encode(number, flags, &key, &value, end, &mut bytes);
                     out.write_all(&bytes)?;
-                    number = number + 1;
-                    end = end + bytes.len() as u64;
+
+                    number += 1;
+                    end += bytes.len() as u64;
                 }
                 out.flush()
             })?;
             self.ends[copy] = end;
             self.next_number = number;
         }
+
         self.compact_at_bytes = MIN_COMPACTED_BYTES.max(2 * self.ends[0]);
         self.needs_rewrite = false;
         self.is_mirror_synced = true;

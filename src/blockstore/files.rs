@@ -22,6 +22,7 @@ pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
+
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -45,6 +46,7 @@ pub(crate) fn create(path: &Path) -> io::Result<File> {
 pub(crate) fn lock(dir: &Path) -> io::Result<File> {
     let handle = File::open(dir)?;
     let until = Instant::now() + LOCK_TIMEOUT;
+
     loop {
         match handle.try_lock() {
             Err(TryLockError::WouldBlock) if Instant::now() < until => {
@@ -71,11 +73,8 @@ pub(crate) fn sync(file: &File) -> io::Result<()> {
 
 /// Makes the name of a file durable.
 pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
-    let dir = File::open(
-        path.parent()
-            .filter(|dir| !dir.as_os_str().is_empty())
-            .unwrap_or(Path::new(".")),
-    )?;
+    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let dir = File::open(parent.unwrap_or(Path::new(".")))?;
     #[cfg(test)]
     super::tests::power_cut::on_sync(&dir);
     dir.sync_all()
@@ -93,6 +92,7 @@ pub(crate) fn replace(
         let _ = fs::remove_file(&temporary);
         return Err(cause);
     }
+
     sync_parent(path)
 }
 
@@ -230,15 +230,24 @@ impl Ballast {
         if self.path.exists() || !has_space {
             return;
         }
-        let fill = |mut file: File| {
-            rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, self.n_bytes)
-                .or_else(|_| {
-                    (0..self.n_bytes / 4096).try_for_each(|_| file.write_all(&[0xff; 4096]))
-                })
-        };
-        if create(&self.path).and_then(fill).is_err() {
+
+        if self.allocate().is_err() {
             let _ = fs::remove_file(&self.path);
         }
+    }
+
+    /// Creates the file. If the file system cannot preallocate, it writes the bytes.
+    fn allocate(&self) -> io::Result<()> {
+        let mut file = create(&self.path)?;
+        let flags = rustix::fs::FallocateFlags::empty();
+        if rustix::fs::fallocate(&file, flags, 0, self.n_bytes).is_ok() {
+            return Ok(());
+        }
+
+        for _ in 0..self.n_bytes / 4096 {
+            file.write_all(&[0xff; 4096])?;
+        }
+        Ok(())
     }
 
     /// Runs a write. If the disk is full, gives up the reserved space and runs it again.

@@ -88,19 +88,23 @@ pub fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), Error> {
     if collector.is_requested.swap(true, Ordering::SeqCst) {
         return Err(Error::Collecting);
     }
-    let mut run = || {
-        let _running = collector.running.lock();
-        let collection = Collection::mark(repo, None)?;
-        collection.sweep(FOREVER, &mut removed)?;
-        let gap = collection.end();
-        compact_packs(repo, WASTE_DIVISOR);
-        repo.pins().forget_unpins(repo.leases().stamp())?;
-        repo.forget_lost_pins()?;
-        gap.map_or(Ok(()), Err)
-    };
-    let result = run();
+
+    let result = collect_all(repo, &mut removed);
     collector.is_requested.store(false, Ordering::SeqCst);
     result
+}
+
+/// Runs a collection without a grace period, after any automatic one has ended.
+fn collect_all(repo: &Repo, removed: &mut dyn FnMut(Cid)) -> Result<(), Error> {
+    let _running = repo.collector().running.lock();
+    let collection = Collection::mark(repo, None)?;
+    collection.sweep(FOREVER, removed)?;
+    let gap = collection.end();
+
+    compact_packs(repo, WASTE_DIVISOR);
+    repo.pins().forget_unpins(repo.leases().stamp())?;
+    repo.forget_lost_pins()?;
+    gap.map_or(Ok(()), Err)
 }
 
 /// Marks the local blocks of a DAG as live if a garbage collection is running, because the DAG is
@@ -109,10 +113,12 @@ pub fn protect(repo: &Repo, root: Cid) -> Result<(), Error> {
     if !repo.leases().is_collecting() {
         return Ok(());
     }
+
     let mut walk = LocalWalk::new(repo, false, |cid: &Cid, (): &(), _| {
         repo.leases().mark([cid])
     });
-    walk.add(root, ()).and_then(|()| walk.finish())
+    walk.add(root, ())?;
+    walk.finish()
 }
 
 /// Converts a block's storage key to the raw-codec CID that garbage collection and `refs/local`
@@ -127,24 +133,26 @@ pub fn raw_cid(key: &[u8]) -> Option<Cid> {
 /// are none.
 pub fn describe_obstacles(pins: impl IntoIterator<Item = Cid>) -> Option<String> {
     let mut pins = pins.into_iter();
-    let named = Vec::from_iter(
-        pins.by_ref()
-            .take(MAX_NAMED_PINS)
-            .map(|pin| pin.to_string()),
-    )
-    .join(", ");
+    let named: Vec<String> = pins
+        .by_ref()
+        .take(MAX_NAMED_PINS)
+        .map(|pin| pin.to_string())
+        .collect();
+    if named.is_empty() {
+        return None;
+    }
+
+    let named = named.join(", ");
     let others = if pins.next().is_some() {
         " and others"
     } else {
         ""
     };
-    (!named.is_empty()).then(|| {
-        format!(
-            "Older garbage cannot be collected while these pins lack DAG nodes: {named}{others}. \
-             If no other node has them, add their content again or unpin them, and then run \
-             \"ipfs-cluster-ctl ipfs gc\"."
-        )
-    })
+    Some(format!(
+        "Older garbage cannot be collected while these pins lack DAG nodes: {named}{others}. \
+         If no other node has them, add their content again or unpin them, and then run \
+         \"ipfs-cluster-ctl ipfs gc\"."
+    ))
 }
 
 /// Compacts packs. A failure is not fatal, because the blocks are removed anyway.
@@ -152,7 +160,10 @@ fn compact_packs(repo: &Repo, waste_divisor: u64) {
     match compact(repo.blocks(), Some(waste_divisor)) {
         Ok(()) | Err(Error::Stopped) => {}
         Err(cause) => {
-            warn!(target: "node", "the space of some removed blocks is not returned yet: {cause}")
+            warn!(
+            target: "node",
+            "the space of some removed blocks is not returned yet: {cause}"
+            )
         }
     }
 }
@@ -167,6 +178,62 @@ enum Root {
     Leased,
     /// The DAG was unpinned at the stamp, and counts as written then.
     Unpinned(u64),
+}
+
+impl Root {
+    /// Returns the stamp until which the blocks of the DAG count as in use.
+    fn in_use_until(&self) -> u64 {
+        match self {
+            Self::Unpinned(stamp) => *stamp,
+            Self::Pin(..) | Self::Mfs(..) | Self::Leased => FOREVER,
+        }
+    }
+}
+
+/// The DAG nodes that the marking has found missing.
+#[derive(Default)]
+struct Gaps {
+    /// The latest stamp of an incomplete DAG, and the message that names its missing node.
+    newest: Option<(u64, String)>,
+    /// The incomplete pins, of which it keeps one more than a message names.
+    pins: BTreeSet<Cid>,
+}
+
+impl Gaps {
+    /// Records a missing block that may have links, unless its DAG is allowed to be incomplete.
+    fn record(&mut self, cid: &Cid, root: &Root, was_stored: bool) {
+        let (stamp, what) = match *root {
+            Root::Pin(pin, stamp) => {
+                if self.pins.len() <= MAX_NAMED_PINS {
+                    self.pins.insert(pin);
+                }
+                (stamp, format!("{pin}, which is pinned"))
+            }
+            Root::Mfs(mfs, stamp) if was_stored || mfs == *cid => {
+                (stamp, format!("{mfs}, which is the MFS root"))
+            }
+            Root::Mfs(..) | Root::Leased | Root::Unpinned(_) => return,
+        };
+
+        if self.newest.as_ref().is_none_or(|(other, _)| *other < stamp) {
+            let message = format!(
+                "could not walk {what}: ipld: could not find {cid}; garbage that is older than it \
+                 was kept, so add the content again or remove it"
+            );
+            self.newest = Some((stamp, message));
+        }
+    }
+
+    /// Returns the stamp up to which blocks may lie below a missing DAG node, and the error that
+    /// names this node.
+    fn into_gap(self, repaired_until: u64) -> Option<(u64, Error)> {
+        let (stamp, message) = self.newest?;
+        let message = match describe_obstacles(self.pins) {
+            Some(pins) => format!("{message}. {pins}"),
+            None => message,
+        };
+        Some((stamp.max(repaired_until), Error::message(message)))
+    }
 }
 
 /// A collection whose marking is done.
@@ -189,53 +256,24 @@ impl<'a> Collection<'a> {
         repo.collector()
             .n_collections
             .fetch_add(1, Ordering::Relaxed);
+
         let marks = Lsm::temporary(&repo.scratch_dir());
-        let mut gap = None::<(u64, String)>;
-        let mut obstacles = BTreeSet::new();
-        let mark = |cid: &Cid, until: u64| {
-            marks.set_and_spill(
-                [&key(cid)[..], &until.to_be_bytes()].concat(),
-                Some(Vec::new()),
-            )
-        };
+        let mut gaps = Gaps::default();
         let mut walk = LocalWalk::new(repo, false, |cid: &Cid, root: &Rc<Root>, found| {
-            mark(
-                cid,
-                if let Root::Unpinned(stamp) = **root {
-                    stamp
-                } else {
-                    FOREVER
-                },
-            );
-            let Found::Missing {
+            set_mark(&marks, cid, root.in_use_until());
+            if let Found::Missing {
                 was_stored,
                 may_have_links: true,
             } = found
-            else {
-                return;
-            };
-            let (stamp, what) = match **root {
-                Root::Pin(pin, stamp) => {
-                    obstacles.extend((obstacles.len() <= MAX_NAMED_PINS).then_some(pin));
-                    (stamp, format!("{pin}, which is pinned"))
-                }
-                Root::Mfs(mfs, stamp) if was_stored || mfs == *cid => {
-                    (stamp, format!("{mfs}, which is the MFS root"))
-                }
-                Root::Mfs(..) | Root::Leased | Root::Unpinned(_) => return,
-            };
-            if gap.as_ref().is_none_or(|(other, _)| *other < stamp) {
-                let message = format!(
-                    "could not walk {what}: ipld: could not find {cid}; garbage that is older \
-                     than it was kept, so add the content again or remove it"
-                );
-                gap = Some((stamp, message));
+            {
+                gaps.record(cid, root, was_stored);
             }
         });
+
         for pin in repo.pins().stamped() {
             let pin = pin?;
             match pin.pin.kind {
-                PinKind::Direct => mark(&pin.cid, FOREVER),
+                PinKind::Direct => set_mark(&marks, &pin.cid, FOREVER),
                 PinKind::Recursive => {
                     walk.add(pin.cid, Rc::new(Root::Pin(pin.cid, pin.complete_at)))?
                 }
@@ -244,33 +282,30 @@ impl<'a> Collection<'a> {
         // A DAG node is visited once, so each kind of root must be done before a weaker kind
         // starts.
         walk.finish()?;
+
         if let Some(mfs) = repo.mfs_root()? {
-            walk.add(mfs, Rc::new(Root::Mfs(mfs, repo.mfs_stamp()?)))
-                .and_then(|()| walk.finish())?;
+            walk.add(mfs, Rc::new(Root::Mfs(mfs, repo.mfs_stamp()?)))?;
+            walk.finish()?;
         }
-        start
-            .roots
-            .iter()
-            .try_for_each(|root| walk.add(*root, Rc::new(Root::Leased)))?;
+
+        for root in &start.roots {
+            walk.add(*root, Rc::new(Root::Leased))?;
+        }
         walk.finish()?;
-        for unpin in unpinned_since
-            .into_iter()
-            .flat_map(|_| repo.pins().unpins())
-        {
-            let (cid, stamp) = unpin?;
-            if Some(stamp) < unpinned_since {
-                break;
+
+        if let Some(since) = unpinned_since {
+            for unpin in repo.pins().unpins() {
+                let (cid, stamp) = unpin?;
+                if stamp < since {
+                    break;
+                }
+                walk.add(cid, Rc::new(Root::Unpinned(stamp)))?;
             }
-            walk.add(cid, Rc::new(Root::Unpinned(stamp)))?;
         }
         walk.finish()?;
         drop(walk);
-        let pins = describe_obstacles(obstacles)
-            .map(|text| format!(". {text}"))
-            .unwrap_or_default();
-        let repaired_until = repo.blocks().health.repaired_until();
-        let gap = gap
-            .map(|(stamp, message)| (stamp.max(repaired_until), Error::message(message + &pins)));
+
+        let gap = gaps.into_gap(repo.blocks().health.repaired_until());
         Ok(Self {
             repo,
             start,
@@ -285,57 +320,70 @@ impl<'a> Collection<'a> {
             self.repo.leases().is_collecting(),
             "other operations mark their blocks during a sweep"
         );
+
         let blocks = self.repo.blocks();
-        let horizon = self.start.horizon.min(before);
-        let is_old = |entry: &Entry| {
-            entry.touched < horizon
-                && self
-                    .gap
-                    .as_ref()
-                    .is_none_or(|(gap, _)| entry.created > *gap)
-        };
         let mut remover = Remover::new(blocks)?;
-        let mut remove = |keys: Vec<Vec<u8>>| {
-            for (key, n_bytes) in
-                remover.remove(keys, |entry, is_marked| !is_marked && is_old(entry))?
-            {
-                self.repo
-                    .collector()
-                    .collected_bytes
-                    .fetch_add(n_bytes, Ordering::Relaxed);
-                raw_cid(&key).map(&mut *removed);
-            }
-            Ok::<_, Error>(())
-        };
         let mut marks = paged(Vec::new(), |after| self.marks.page(after)).peekable();
         let mut garbage = Vec::new();
         let mut previous = Vec::new();
-        for row in paged(Vec::new(), |after| {
-            blocks
-                .check_running()
-                .and_then(|()| blocks.entries_after(after))
-        }) {
+
+        for row in blocks.entries() {
             let (key, entry) = row?;
             assert!(previous < key, "the merge join needs the index in order");
             previous.clone_from(&key);
-            let mut is_kept = !is_old(&entry);
+
+            let mut is_kept = !self.is_old(&entry, before);
             // No multihash is the start of another, so the marks are in the order of the index.
             let is_reached = |mark: &[u8]| mark <= &key[..] || mark.starts_with(&key);
             while let Some(mark) =
                 marks.next_if(|mark| mark.as_ref().ok().is_none_or(|(mark, _)| is_reached(mark)))
             {
-                let mark = mark.map_err(scratch_failed)?.0;
-                is_kept |= mark
-                    .strip_prefix(&key[..])
-                    .is_some_and(|until| until >= &before.to_be_bytes()[..]);
+                let (mark, _) = mark.map_err(scratch_failed)?;
+                let in_use_until = mark.strip_prefix(&key[..]);
+                is_kept |= in_use_until.is_some_and(|until| until >= &before.to_be_bytes()[..]);
             }
-            garbage.extend((!is_kept).then_some(key));
+
+            if !is_kept {
+                garbage.push(key);
+            }
             if garbage.len() == BATCH {
-                remove(std::mem::take(&mut garbage))?;
+                self.remove(&mut remover, std::mem::take(&mut garbage), before, removed)?;
             }
         }
-        remove(garbage)?;
+
+        self.remove(&mut remover, garbage, before, removed)?;
         remover.finish()
+    }
+
+    /// Returns whether a block's age allows its removal: it was last written before `before` and
+    /// before every lease, and it is too new to lie below a missing DAG node.
+    fn is_old(&self, entry: &Entry, before: u64) -> bool {
+        let may_be_below_gap = self
+            .gap
+            .as_ref()
+            .is_some_and(|(gap, _)| entry.created <= *gap);
+        entry.touched < self.start.horizon.min(before) && !may_be_below_gap
+    }
+
+    /// Removes those blocks of a batch that are still garbage under the write lock, and reports
+    /// them.
+    fn remove(
+        &self,
+        remover: &mut Remover<'_>,
+        keys: Vec<Vec<u8>>,
+        before: u64,
+        removed: &mut dyn FnMut(Cid),
+    ) -> Result<(), Error> {
+        let is_garbage = |entry: &Entry, is_marked: bool| !is_marked && self.is_old(entry, before);
+        let collected_bytes = &self.repo.collector().collected_bytes;
+
+        for (key, n_bytes) in remover.remove(keys, is_garbage)? {
+            collected_bytes.fetch_add(n_bytes, Ordering::Relaxed);
+            if let Some(cid) = raw_cid(&key) {
+                removed(cid);
+            }
+        }
+        Ok(())
     }
 
     /// Ends the collection, and returns the error about a missing DAG node.
@@ -345,12 +393,19 @@ impl<'a> Collection<'a> {
             .has_kept_garbage
             .store(self.gap.is_some(), Ordering::Relaxed);
         let (_, error) = self.gap?;
+
         // The repair may not know about the block yet.
         if !self.repo.blocks().health.needs_pin_check() {
             self.repo.blocks().health.request_pin_check();
         }
         Some(error)
     }
+}
+
+/// Records that a block was in use until a stamp.
+fn set_mark(marks: &Lsm, cid: &Cid, until: u64) {
+    let mark = [&key(cid)[..], &until.to_be_bytes()].concat();
+    marks.set_and_spill(mark, Some(Vec::new()));
 }
 
 #[cfg(test)]

@@ -31,15 +31,18 @@ impl<J, R> GroupCommit<J, R> {
     ) -> Result<R, Error> {
         let (reply, result) = sync_channel(1);
         self.waiting.lock().push((job, reply));
+
         let mut writer = writer.lock();
         if let Ok(result) = result.try_recv() {
             return result;
         }
+
         let (jobs, replies): (Vec<J>, Vec<Reply<R>>) = std::mem::take(&mut *self.waiting.lock())
             .into_iter()
             .unzip();
         let results = commit(&mut writer, jobs);
         assert_eq!(results.len(), replies.len(), "each job has one result");
+
         for (reply, result) in replies.into_iter().zip(results) {
             let _ = reply.send(result);
         }

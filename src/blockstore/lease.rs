@@ -130,15 +130,14 @@ impl Leases {
         let mut state = self.inner.state.lock();
         let id = state.next_id;
         state.next_id += 1;
-        let first_stamp = self.stamp() + 1;
-        state.leases.insert(
-            id,
-            LeaseEntry {
-                first_stamp,
-                root,
-                is_gc_lock: false,
-            },
-        );
+
+        let entry = LeaseEntry {
+            first_stamp: self.stamp() + 1,
+            root,
+            is_gc_lock: false,
+        };
+        state.leases.insert(id, entry);
+
         Lease {
             inner: Arc::clone(&self.inner),
             id,
@@ -149,12 +148,9 @@ impl Leases {
     /// GC lock does.
     pub fn lock_gc(&self) -> Lease {
         let lease = self.acquire(None);
-        self.inner
-            .state
-            .lock()
-            .leases
-            .entry(lease.id)
-            .and_modify(|entry| entry.is_gc_lock = true);
+        if let Some(entry) = self.inner.state.lock().leases.get_mut(&lease.id) {
+            entry.is_gc_lock = true;
+        }
         lease
     }
 
@@ -170,6 +166,7 @@ impl Leases {
                 .range(..next_id)
                 .any(|(_, lease)| lease.is_gc_lock)
         };
+
         while is_locked() && Instant::now() < until {
             sleep(LOCK_POLL_EVERY).await;
         }
@@ -192,6 +189,7 @@ impl Leases {
         if state.collection.is_some() {
             return None;
         }
+
         let horizon = state
             .leases
             .values()
@@ -202,6 +200,7 @@ impl Leases {
             .values()
             .filter_map(|lease| lease.root)
             .collect();
+
         state.collection = Some(HashSet::new());
         Some(CollectionStart {
             horizon,

@@ -30,51 +30,67 @@ const BATCH: usize = 8192;
 /// Moves the database aside if there is one, and opens it.
 pub(crate) fn open(dir: &Path) -> Result<Option<Reader>, Error> {
     let path = dir.join(DATA_FILE);
-    let aside = legacy_dir(dir);
-    let failed = |cause: io::Error| Error::Start(format!("converting {}: {cause}", path.display()));
-    let open = |dir: &Path| {
-        Reader::open(dir).map_err(|cause| {
-            Error::Start(format!(
-                "{cause}; move that file away to start without its blocks, which are then \
-                 fetched from other peers"
-            ))
-        })
-    };
     if path
         .metadata()
         .is_ok_and(|file| file.len() >= MIN_DATABASE_BYTES)
     {
-        if aside.join(DATA_FILE).exists() {
-            return Err(failed(io::Error::other(format!(
-                "{} holds another database; move one away",
-                aside.display()
-            ))));
-        }
-        open(dir)?;
-        info!(target: "node", "converting the blocks in {} to pack files in the background", path.display());
-        files::create_dir(&aside)
-            .and_then(|()| fs::rename(&path, aside.join(DATA_FILE)))
-            .map_err(failed)?;
-        files::sync_parent(&aside.join(DATA_FILE))
-            .and_then(|()| files::sync_parent(&path))
-            .map_err(failed)?;
-        let _ = fs::remove_file(dir.join("lock.mdb"));
-        // Earlier releases preallocate space beyond the end of the file, which a full disk needs
-        // for the import.
-        let _ = fs::File::options()
-            .write(true)
-            .open(aside.join(DATA_FILE))
-            .and_then(|file| file.set_len(file.metadata()?.len()));
+        move_aside(dir)?;
     }
+
     if !path.exists() {
         // On a full disk, the notice is written at a later start.
         let _ = files::replace(&path, |file| file.write_all(NOTICE.as_bytes()));
     }
-    aside
-        .join(DATA_FILE)
-        .exists()
-        .then(|| open(&aside))
-        .transpose()
+
+    let aside = legacy_dir(dir);
+    if !aside.join(DATA_FILE).exists() {
+        return Ok(None);
+    }
+    open_reader(&aside).map(Some)
+}
+
+/// Durably moves the database in `dir` to the legacy directory, unless it cannot be opened.
+fn move_aside(dir: &Path) -> Result<(), Error> {
+    let path = dir.join(DATA_FILE);
+    let aside = legacy_dir(dir);
+    let moved = aside.join(DATA_FILE);
+    let failed = |cause: io::Error| Error::Start(format!("converting {}: {cause}", path.display()));
+
+    if moved.exists() {
+        return Err(failed(io::Error::other(format!(
+            "{} holds another database; move one away",
+            aside.display()
+        ))));
+    }
+    open_reader(dir)?;
+
+    info!(
+    target: "node",
+    "converting the blocks in {} to pack files in the background",
+    path.display()
+    );
+    files::create_dir(&aside).map_err(failed)?;
+    fs::rename(&path, &moved).map_err(failed)?;
+    files::sync_parent(&moved).map_err(failed)?;
+    files::sync_parent(&path).map_err(failed)?;
+    let _ = fs::remove_file(dir.join("lock.mdb"));
+
+    // Earlier releases preallocate space beyond the end of the file, which a full disk needs for
+    // the import.
+    let _ = fs::File::options()
+        .write(true)
+        .open(&moved)
+        .and_then(|file| file.set_len(file.metadata()?.len()));
+    Ok(())
+}
+
+fn open_reader(dir: &Path) -> Result<Reader, Error> {
+    Reader::open(dir).map_err(|cause| {
+        Error::Start(format!(
+            "{cause}; move that file away to start without its blocks, which are then fetched \
+             from other peers"
+        ))
+    })
 }
 
 /// Returns whether the pins of the database in `legacy/` have been imported.
@@ -90,6 +106,7 @@ pub(crate) fn import(reader: Option<&Reader>, catalog: &Catalog, stamp: u64) -> 
         (None, true) => return catalog.set(vec![(IMPORTED_KEY.to_vec(), None)]),
         _ => return Ok(()),
     };
+
     let mut changes = Vec::<Change>::new();
     let mut is_damaged = false;
     for table in [Table::Pins, Table::Meta] {
@@ -98,6 +115,7 @@ pub(crate) fn import(reader: Option<&Reader>, catalog: &Catalog, stamp: u64) -> 
                 is_damaged = true;
                 return Ok(());
             };
+
             for row in rows {
                 let is_kept = row.key.len() <= 255
                     && [MFS_ROOT, NAMES, LIFETIMES]
@@ -112,6 +130,7 @@ pub(crate) fn import(reader: Option<&Reader>, catalog: &Catalog, stamp: u64) -> 
                 is_damaged |= change.is_none();
                 changes.extend(change);
             }
+
             if changes.len() >= BATCH {
                 catalog.set(std::mem::take(&mut changes))
             } else {
@@ -119,8 +138,12 @@ pub(crate) fn import(reader: Option<&Reader>, catalog: &Catalog, stamp: u64) -> 
             }
         })?;
     }
+
     if is_damaged {
-        error!(target: "node", "the database of the earlier release is damaged, so pins may be lost");
+        error!(
+            target: "node",
+            "the database of the earlier release is damaged, so pins may be lost"
+        );
         changes.push((LOSS_KEY.to_vec(), Some(Vec::new())));
     }
     changes.push((IMPORTED_KEY.to_vec(), Some(Vec::new())));

@@ -159,13 +159,15 @@ impl Repo {
     /// Opens or creates a repository, and starts the thread that maintains its index.
     pub fn open(args: &RepoArgs) -> Result<Self, Error> {
         let mut inner = Inner::open(args, false)?;
+
         let blocks = Arc::clone(&inner.blocks);
         let catalog = Arc::clone(&inner.catalog);
         let thread = std::thread::Builder::new()
             .name("block index".into())
             .spawn(move || maintain(&blocks, &catalog));
-        inner.maintenance =
-            Some(thread.map_err(|cause| Error::Start(format!("starting a thread: {cause}")))?);
+        let thread = thread.map_err(|cause| Error::Start(format!("starting a thread: {cause}")))?;
+        inner.maintenance = Some(thread);
+
         Ok(Self {
             inner: Arc::new(inner),
         })
@@ -175,6 +177,7 @@ impl Repo {
     pub fn rebuild_index(args: &RepoArgs) -> Result<Stat, Error> {
         let inner = Inner::open(args, true)?;
         recovery::maintain(&inner.blocks, false)?;
+
         match inner.blocks.faults().first() {
             Some(fault) => Err(Error::message(format!(
                 "the index was rebuilt, but lacks some blocks. {}",
@@ -234,7 +237,10 @@ impl Repo {
 
     /// Reads and verifies a block. The block of an identity CID is taken from the CID itself.
     pub fn get(&self, cid: &Cid) -> Result<Option<Bytes>, Error> {
-        inline_block(cid).map_or_else(|| self.blocks().get(&key(cid)), |block| Ok(Some(block)))
+        match inline_block(cid) {
+            Some(block) => Ok(Some(block)),
+            None => self.blocks().get(&key(cid)),
+        }
     }
 
     /// Looks up a block in the index. The block of an identity CID is not there.
@@ -256,10 +262,10 @@ impl Repo {
 
     /// Like [`Repo::size`], but does not wait for an incomplete index, and may then miss a block.
     pub fn peek_size(&self, cid: &Cid) -> Option<u64> {
-        let indexed = || self.blocks().peek(&key(cid)).map(|entry| entry.n_bytes());
-        inline_block(cid)
-            .map(|block| block.len() as u64)
-            .or_else(indexed)
+        match inline_block(cid) {
+            Some(block) => Some(block.len() as u64),
+            None => self.blocks().peek(&key(cid)).map(|entry| entry.n_bytes()),
+        }
     }
 
     /// Stores blocks durably. The caller must have verified them against their CIDs. If they do not
@@ -275,6 +281,7 @@ impl Repo {
         let (leaves, nodes): (Vec<Block>, Vec<Block>) =
             blocks.iter().cloned().partition(blocks::is_encoded_leaf);
         self.put_within(&nodes, true)?;
+
         if self.blocks().put(&leaves, false)?.is_some() {
             self.blocks().record_leaves(&leaves)?;
             self.collector().count_recorded_leaves();
@@ -291,9 +298,11 @@ impl Repo {
             all.extend(ipld::stored_apart(block));
             all.push(block.clone());
         }
+
         let Some(refusal) = self.blocks().put(&all, uses_reserve)? else {
             return Ok(());
         };
+
         gc::make_space(self, refusal.n_bytes);
         match self.blocks().put(&all, uses_reserve)? {
             Some(refusal) if self.collector().has_kept_garbage() => Err(Error::Write(format!(
@@ -302,7 +311,8 @@ impl Repo {
                  summary`)",
                 refusal.error
             ))),
-            refusal => refusal.map_or(Ok(()), |refusal| Err(refusal.error)),
+            Some(refusal) => Err(refusal.error),
+            None => Ok(()),
         }
     }
 
@@ -323,6 +333,7 @@ impl Repo {
                 return Ok(Vec::new());
             };
             after.clone_from(last);
+
             page.retain(|(_, entry)| self.blocks().is_present(entry));
             if !page.is_empty() {
                 return Ok(page
@@ -433,12 +444,11 @@ impl Repo {
             .catalog
             .scrub()
             .map_err(|cause| Error::message(format!("reading the catalog: {cause}")))?;
-        let page = |after: &[u8]| {
-            self.blocks()
-                .check_running()
-                .and_then(|()| self.blocks().entries_after(after))
-        };
-        lsm::paged(Vec::new(), page).try_for_each(|row| row.map(drop))
+
+        for row in self.blocks().entries() {
+            row?;
+        }
+        Ok(())
     }
 
     /// Returns a directory for temporary files.
@@ -456,29 +466,30 @@ impl Inner {
                 dir.display()
             ))
         };
+
         files::create_dir(&dir).map_err(failed)?;
         let _lock = files::lock(&dir).map_err(failed)?;
         if discards_index && dir.join("index").exists() {
             std::fs::remove_dir_all(dir.join("index")).map_err(failed)?;
         }
+
         let reader = legacy::open(&dir)?;
-        let ballast = Ballast::new(
-            &dir,
-            if cfg!(test) {
-                4096
-            } else {
-                files::BALLAST_BYTES
-            },
-        );
+        let ballast_bytes = if cfg!(test) {
+            4096
+        } else {
+            files::BALLAST_BYTES
+        };
+        let ballast = Ballast::new(&dir, ballast_bytes);
+
         let mut other_dirs = args
             .blockstore
             .directories
             .iter()
             .map(|other| args.config_dir.join(&other.path));
-        other_dirs
-            .clone()
-            .try_for_each(|other| disk::claim(&other, &args.owner))
-            .map_err(Error::Start)?;
+        for other in other_dirs.clone() {
+            disk::claim(&other, &args.owner).map_err(Error::Start)?;
+        }
+
         // A directory that cannot be created is reported as offline. If it is damaged, it may hide
         // packs.
         let may_hide_packs =
@@ -486,6 +497,7 @@ impl Inner {
         let has_packs = may_hide_packs
             || disk::has_packs(&dir)
             || other_dirs.any(|other| disk::has_packs(&other));
+
         let (catalog, is_first_start) =
             Catalog::open(&dir, has_packs, ballast.clone()).map_err(failed)?;
         let catalog = Arc::new(catalog);
@@ -495,37 +507,36 @@ impl Inner {
             .iter()
             .map(|other| prepare(args, other, &catalog));
         let others = others.collect::<Result<_, _>>()?;
+
         legacy::import(
             reader.as_ref(),
             &catalog,
             lease::stamp_before(Duration::ZERO),
         )?;
+
         let is_new = is_first_start && !has_packs && reader.is_none();
-        let blocks = Arc::new(
-            Blocks::open(
-                &dir,
-                args.max_bytes,
-                others,
-                &args.owner,
-                reader,
-                ballast,
-                is_first_start,
-            )
-            .map_err(failed)?,
-        );
+        let blocks = Blocks::open(
+            &dir,
+            args.max_bytes,
+            others,
+            &args.owner,
+            reader,
+            ballast,
+            is_first_start,
+        )
+        .map_err(failed)?;
+
         let pins = Pins::new(
             Arc::clone(&catalog),
             blocks.leases.clone(),
             args.blockstore.auto_gc,
         );
         let collector = Collector::new(&args.blockstore);
-        let dir = args.dir.clone();
-        let opened_at = blocks.leases.next_stamp();
         Ok(Self {
-            dir,
+            dir: args.dir.clone(),
             is_new,
-            opened_at,
-            blocks,
+            opened_at: blocks.leases.next_stamp(),
+            blocks: Arc::new(blocks),
             catalog,
             pins,
             collector,
@@ -543,28 +554,25 @@ fn prepare(
     catalog: &Catalog,
 ) -> Result<(PathBuf, u64), Error> {
     use sha2::Digest as _;
+
     let dir = args.config_dir.join(&directory.path);
-    let key = [
-        DIRECTORIES,
-        &sha2::Sha256::digest(directory.path.as_os_str().as_encoded_bytes()),
-    ]
-    .concat();
-    let is_same = |other: PathBuf| matches!((other.canonicalize(), dir.canonicalize()), (Ok(a), Ok(b)) if a == b);
     let earlier = args
         .blockstore
         .directories
         .iter()
         .take_while(|other| other.path != directory.path);
-    if earlier
+    let mut in_use = earlier
         .map(|other| args.config_dir.join(&other.path))
-        .chain([args.dir.join("blocks")])
-        .any(is_same)
-    {
+        .chain([args.dir.join("blocks")]);
+    if in_use.any(|other| is_same_dir(&other, &dir)) {
         return Err(Error::Start(format!(
             "blockstore.directories: {} is already in use by this node",
             dir.display()
         )));
     }
+
+    let path_hash = sha2::Sha256::digest(directory.path.as_os_str().as_encoded_bytes());
+    let key = [DIRECTORIES, &path_hash].concat();
     if catalog.get(&key)?.is_none() {
         disk::initialize(&dir).map_err(|cause| {
             Error::Start(format!(
@@ -578,32 +586,40 @@ fn prepare(
     Ok((dir, directory.max_bytes))
 }
 
+/// Returns whether two paths exist and lead to the same place.
+fn is_same_dir(a: &Path, b: &Path) -> bool {
+    matches!((a.canonicalize(), b.canonicalize()), (Ok(a), Ok(b)) if a == b)
+}
+
 /// The maintenance thread. Its work does not wait for other long jobs, such as a collection, which
 /// may depend on it.
 fn maintain(blocks: &Blocks, catalog: &Catalog) {
     let mut probed_at = Instant::now();
     let mut last_error = None;
+
     while !blocks.health.is_stopping() {
         blocks.health.sleep(MAINTAIN_EVERY);
         let probes = probed_at.elapsed() >= MAINTAIN_EVERY;
         if probes {
             probed_at = Instant::now();
         }
+
         let of_catalog = catalog
             .maintain()
             .map_err(|cause| Error::message(format!("writing the catalog: {cause}")));
         let result = recovery::maintain(blocks, probes).and(of_catalog);
-        let error = result
-            .err()
-            .filter(|cause| !matches!(cause, Error::Stopped))
-            .map(|cause| cause.to_string());
-        if let Some(error) = error
-            .as_ref()
-            .filter(|error| last_error.as_ref() != Some(*error))
+
+        let error = match result {
+            Ok(()) | Err(Error::Stopped) => None,
+            Err(cause) => Some(cause.to_string()),
+        };
+        if let Some(error) = &error
+            && last_error.as_ref() != Some(error)
         {
             warn!(target: "node", "maintaining the block store: {error}");
         }
         last_error = error;
+
         if !blocks.health.is_stopping() {
             std::thread::sleep(MAINTENANCE_PAUSE);
         }

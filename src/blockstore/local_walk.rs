@@ -49,14 +49,12 @@ pub struct LocalWalk<R, V> {
 
 impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
     pub fn new(repo: &Repo, looks_up_raw_blocks: bool, visit: V) -> Self {
-        let (repo, visited) = (repo.clone(), Arc::new(Lsm::temporary(&repo.scratch_dir())));
-        let follow: Follow<R> = |_, _, root| Some(root.clone());
         Self {
-            repo,
+            repo: repo.clone(),
             looks_up_raw_blocks,
             visit,
-            follow,
-            visited,
+            follow: |_, _, root| Some(root.clone()),
+            visited: Arc::new(Lsm::temporary(&repo.scratch_dir())),
             links: Vec::new(),
             nodes: Vec::new(),
         }
@@ -92,23 +90,23 @@ impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
         if self.links.is_empty() && self.nodes.is_empty() {
             return Ok(false);
         }
+
         self.look_up()?;
+
         while self.links.len() < BATCH
             && let Some((cid, root)) = self.nodes.pop()
         {
             self.repo.blocks().check_running()?;
             let Some(block) = self.repo.get(&cid)? else {
                 self.visited.set_and_spill(cid.to_bytes(), None);
-                (self.visit)(
-                    &cid,
-                    &root,
-                    Found::Missing {
-                        was_stored: true,
-                        may_have_links: true,
-                    },
-                );
+                let lost = Found::Missing {
+                    was_stored: true,
+                    may_have_links: true,
+                };
+                (self.visit)(&cid, &root, lost);
                 continue;
             };
+
             let Some(root) = (self.follow)(&cid, &block, &root) else {
                 continue;
             };
@@ -127,44 +125,44 @@ impl<R: Clone, V: FnMut(&Cid, &R, Found)> LocalWalk<R, V> {
         self.repo.blocks().check_running()?;
         self.links
             .sort_by(|(a, _), (b, _)| a.hash().digest().cmp(b.hash().digest()));
+
         for (cid, root) in self.links.drain(..) {
-            let is_raw = cid.codec() == ipld::RAW;
-            let (found, is_node) =
-                if inline_block(&cid).is_some() || (is_raw && !self.looks_up_raw_blocks) {
-                    (Found::Present, !is_raw)
-                } else {
-                    match self.repo.lookup(&cid)? {
-                        Lookup::Present(entry) => (Found::Present, !entry.is_leaf(cid.codec())),
-                        Lookup::Lost(entry) => (
-                            Found::Missing {
-                                was_stored: true,
-                                may_have_links: !entry.is_leaf(cid.codec()),
-                            },
-                            false,
-                        ),
-                        Lookup::Absent => (
-                            Found::Missing {
-                                was_stored: false,
-                                may_have_links: !is_raw,
-                            },
-                            false,
-                        ),
-                    }
-                };
+            let (found, is_node) = look_up_link(&self.repo, &cid, self.looks_up_raw_blocks)?;
             (self.visit)(&cid, &root, found);
-            if is_node
-                && self
-                    .visited
-                    .get(&cid.to_bytes())
-                    .map_err(scratch_failed)?
-                    .is_none()
-            {
-                self.visited.set_and_spill(cid.to_bytes(), Some(Vec::new()));
+            if !is_node {
+                continue;
+            }
+
+            let key = cid.to_bytes();
+            if self.visited.get(&key).map_err(scratch_failed)?.is_none() {
+                self.visited.set_and_spill(key, Some(Vec::new()));
                 self.nodes.push((cid, root));
             }
         }
         Ok(())
     }
+}
+
+/// Returns what the repository has of a block, and whether it must be read for its links.
+#[inline]
+fn look_up_link(repo: &Repo, cid: &Cid, looks_up_raw_blocks: bool) -> Result<(Found, bool), Error> {
+    let is_raw = cid.codec() == ipld::RAW;
+    if inline_block(cid).is_some() || (is_raw && !looks_up_raw_blocks) {
+        return Ok((Found::Present, !is_raw));
+    }
+
+    let missing = match repo.lookup(cid)? {
+        Lookup::Present(entry) => return Ok((Found::Present, !entry.is_leaf(cid.codec()))),
+        Lookup::Lost(entry) => Found::Missing {
+            was_stored: true,
+            may_have_links: !entry.is_leaf(cid.codec()),
+        },
+        Lookup::Absent => Found::Missing {
+            was_stored: false,
+            may_have_links: !is_raw,
+        },
+    };
+    Ok((missing, false))
 }
 
 /// Converts the error of a temporary table.

@@ -94,12 +94,13 @@ impl Lsm {
             }
             Arc::clone(&state.runs)
         };
-        Ok(runs
-            .iter()
-            .rev()
-            .find_map(|run| run.get(key).transpose())
-            .transpose()?
-            .flatten())
+
+        for run in runs.iter().rev() {
+            if let Some(value) = run.get(key)? {
+                return Ok(value);
+            }
+        }
+        Ok(None)
     }
 
     /// Sets or deletes a row in memory, and returns whether a flush is due.
@@ -116,6 +117,7 @@ impl Lsm {
             self.is_temporary,
             "the runs of the index change only in a checkpoint"
         );
+
         if self.set(key, value)
             && let Err(cause) = self.flush().and_then(|()| self.merge(&|| false))
         {
@@ -138,6 +140,7 @@ impl Lsm {
                     .collect();
                 (recent, Arc::clone(&state.runs))
             };
+
             // The page must end before the first change in memory that was not copied.
             let last = recent.get(PAGE - 1).map(|(key, _)| key.clone());
             let mut page = Vec::new();
@@ -146,8 +149,11 @@ impl Lsm {
                 if page.len() == PAGE || last.as_ref().is_some_and(|last| key > *last) {
                     break;
                 }
-                page.extend(value.map(|value| (key, value)));
+                if let Some(value) = value {
+                    page.push((key, value));
+                }
             }
+
             match last {
                 Some(last) if page.is_empty() => after = last,
                 _ => return Ok(page),
@@ -168,6 +174,7 @@ impl Lsm {
                 .map(|(key, value)| Ok((key.clone(), value.clone())));
             self.write_run(rows, state.runs.is_empty())?
         };
+
         let mut state = self.state.write();
         state.runs = state.runs.iter().cloned().chain([run]).collect();
         state.memtable.clear();
@@ -180,14 +187,16 @@ impl Lsm {
     pub(crate) fn merge(&self, is_stopped: &dyn Fn() -> bool) -> io::Result<Vec<u64>> {
         let runs = Arc::clone(&self.state.read().runs);
         let bytes_from = |i: usize| runs[i..].iter().map(|run| run.n_bytes).sum::<u64>();
-        let first = (0..runs.len()).find(|i| runs[*i].n_bytes <= bytes_from(i + 1));
-        // The merged run must not take the space that other writes need.
-        let is_due = |i: &usize| {
-            runs.len() - i >= MIN_MERGED && bytes_from(*i) < files::free_bytes(&self.dir) / 2
-        };
-        let Some(first) = first.filter(is_due) else {
+        let Some(first) = (0..runs.len()).find(|i| runs[*i].n_bytes <= bytes_from(i + 1)) else {
             return Ok(Vec::new());
         };
+        // The merged run must not take the space that other writes need.
+        let is_due = runs.len() - first >= MIN_MERGED
+            && bytes_from(first) < files::free_bytes(&self.dir) / 2;
+        if !is_due {
+            return Ok(Vec::new());
+        }
+
         let rows = merged(&runs[first..], Vec::new(), &[]);
         let rows = rows.map(|row| {
             if is_stopped() {
@@ -197,6 +206,7 @@ impl Lsm {
             }
         });
         let run = self.write_run(rows, first == 0)?;
+
         let mut state = self.state.write();
         let newer = state.runs.iter().skip(runs.len()).cloned();
         state.runs = runs[..first]
@@ -219,16 +229,15 @@ impl Lsm {
         if self.is_temporary {
             fs::remove_file(&path)?;
         }
+
         // A tombstone in the oldest run hides nothing.
         let rows = rows.filter(|row| !(is_oldest && matches!(row, Ok((_, None)))));
         let written = Run::write(file, id, rows).and_then(|run| {
-            if self.is_temporary {
-                Ok(run)
-            } else {
-                files::sync(run.file())
-                    .and_then(|()| files::sync_parent(&path))
-                    .map(|()| run)
+            if !self.is_temporary {
+                files::sync(run.file())?;
+                files::sync_parent(&path)?;
             }
+            Ok(run)
         });
         written
             .map(Arc::new)
@@ -243,14 +252,20 @@ pub(crate) fn paged<T, E>(
     mut page: impl FnMut(&[u8]) -> Result<Vec<(Vec<u8>, T)>, E>,
 ) -> impl Iterator<Item = Result<(Vec<u8>, T), E>> {
     let mut has_failed = false;
-    let pages = std::iter::from_fn(move || match (!has_failed).then(|| page(&after))? {
-        Ok(rows) => {
-            after.clone_from(&rows.last()?.0);
-            Some(rows.into_iter().map(Ok).collect())
+    let pages = std::iter::from_fn(move || {
+        if has_failed {
+            return None;
         }
-        Err(cause) => {
-            has_failed = true;
-            Some(vec![Err(cause)])
+
+        match page(&after) {
+            Ok(rows) => {
+                after.clone_from(&rows.last()?.0);
+                Some(rows.into_iter().map(Ok).collect())
+            }
+            Err(cause) => {
+                has_failed = true;
+                Some(vec![Err(cause)])
+            }
         }
     });
     pages.flatten()
@@ -274,6 +289,7 @@ fn merged<'a>(
         .chain(older)
         .map(Iterator::peekable)
         .collect();
+
     std::iter::from_fn(move || {
         // An error has no key, so it sorts first.
         let heads = sources.iter_mut().enumerate().filter_map(|(i, source)| {
@@ -283,6 +299,7 @@ fn merged<'a>(
         });
         let (_, first) = heads.min()?;
         let row = sources[first].next()?;
+
         if let Ok((key, _)) = &row {
             for source in &mut sources[first + 1..] {
                 source.next_if(|other| other.as_ref().is_ok_and(|other| other.0 == *key));

@@ -109,13 +109,15 @@ impl Pins {
     pub fn set(&self, cid: Cid, pin: Pin) -> Result<(), Error> {
         let stamp = self.leases.next_stamp();
         let kind = pin.kind;
+
         self.catalog.write(move |transaction| {
-            if pin.kind == PinKind::Direct && is_recursive(transaction, &cid)?.is_some() {
+            if pin.kind == PinKind::Direct && recursive_pin(transaction, &cid)?.is_some() {
                 return Err(Error::PinnedRecursively(cid));
             }
             transaction.set(key(&cid), Some(encode(stamp, &pin)));
             Ok(())
         })?;
+
         if kind == PinKind::Recursive {
             // Sending fails only if there is no subscriber.
             let _ = self.new_roots.send(cid);
@@ -132,20 +134,23 @@ impl Pins {
         } else {
             Vec::new()
         };
+
         self.catalog.write(move |transaction| {
-            let pin = is_recursive(transaction, &from)?.ok_or(Error::UpdateFrom)?;
+            let pin = recursive_pin(transaction, &from)?.ok_or(Error::UpdateFrom)?;
             if from == to {
                 return Ok(());
             }
-            if is_recursive(transaction, &to)?.is_some() {
+            if recursive_pin(transaction, &to)?.is_some() {
                 return Err(Error::UpdateTo);
             }
+
             transaction.set(key(&to), Some(encode(stamp, &pin)));
-            removal
-                .into_iter()
-                .for_each(|(key, value)| transaction.set(key, value));
+            for (key, value) in removal {
+                transaction.set(key, value);
+            }
             Ok(())
         })?;
+
         self.n_unpins.fetch_add(unpins.into(), Ordering::Relaxed);
         let _ = self.new_roots.send(to);
         Ok(())
@@ -156,30 +161,31 @@ impl Pins {
         let removal = self.removal(&cid);
         self.catalog.write(move |transaction| {
             let row = transaction.get(&key(&cid))?.ok_or(Error::NotPinned)?;
-            if decode(&row)?.1.kind == PinKind::Recursive && !recursive {
+            let (_, pin) = decode(&row)?;
+            if pin.kind == PinKind::Recursive && !recursive {
                 return Err(Error::IsPinnedRecursively(cid));
             }
-            removal
-                .into_iter()
-                .for_each(|(key, value)| transaction.set(key, value));
+
+            for (key, value) in removal {
+                transaction.set(key, value);
+            }
             Ok(())
         })?;
+
         self.n_unpins.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
+    /// Returns the changes of the catalog that remove a pin.
     fn removal(&self, cid: &Cid) -> Vec<Change> {
-        let unpin = [
-            UNPINS,
-            &(!self.leases.next_stamp()).to_be_bytes(),
-            &cid.to_bytes(),
-        ]
-        .concat();
-        self.records_unpins
-            .then_some((unpin, Some(Vec::new())))
-            .into_iter()
-            .chain([(key(cid), None)])
-            .collect()
+        let stamp = self.leases.next_stamp();
+        let deletion = (key(cid), None);
+        if !self.records_unpins {
+            return vec![deletion];
+        }
+
+        let unpin = [UNPINS, &(!stamp).to_be_bytes(), &cid.to_bytes()].concat();
+        vec![(unpin, Some(Vec::new())), deletion]
     }
 
     /// Returns the number of pins that were removed since the start.
@@ -203,11 +209,11 @@ impl Pins {
             if page.is_empty() {
                 return Ok(());
             }
-            self.catalog.set(
-                page.into_iter()
-                    .map(|(key, _)| ([UNPINS, &key].concat(), None))
-                    .collect(),
-            )?;
+
+            let deletions = page
+                .into_iter()
+                .map(|(key, _)| ([UNPINS, &key].concat(), None));
+            self.catalog.set(deletions.collect())?;
         }
     }
 }
@@ -219,14 +225,14 @@ pub(crate) fn import(cid: &[u8], row: &[u8], stamp: u64) -> Option<Change> {
     Some((key(&cid_of(cid).ok()?), Some(row)))
 }
 
-fn is_recursive(transaction: &Transaction<'_>, cid: &Cid) -> Result<Option<Pin>, Error> {
-    let pin = transaction
-        .get(&key(cid))?
-        .map(|row| decode(&row))
-        .transpose()?;
-    Ok(pin
-        .map(|(_, pin)| pin)
-        .filter(|pin| pin.kind == PinKind::Recursive))
+/// Returns the pin of a CID if it is recursive.
+fn recursive_pin(transaction: &Transaction<'_>, cid: &Cid) -> Result<Option<Pin>, Error> {
+    let Some(row) = transaction.get(&key(cid))? else {
+        return Ok(None);
+    };
+
+    let (_, pin) = decode(&row)?;
+    Ok((pin.kind == PinKind::Recursive).then_some(pin))
 }
 
 fn key(cid: &Cid) -> Vec<u8> {
@@ -252,13 +258,9 @@ fn decode(row: &[u8]) -> Result<(u64, Pin), Error> {
         Some((stamp, [1, name @ ..])) => (stamp, PinKind::Recursive, name),
         _ => return Err(damaged()),
     };
-    Ok((
-        u64::from_be_bytes(*stamp),
-        Pin {
-            kind,
-            name: String::from_utf8_lossy(name).into_owned(),
-        },
-    ))
+
+    let name = String::from_utf8_lossy(name).into_owned();
+    Ok((u64::from_be_bytes(*stamp), Pin { kind, name }))
 }
 
 fn damaged() -> Error {

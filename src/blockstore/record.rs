@@ -50,6 +50,7 @@ impl Header {
             self.n_bytes as usize <= MAX_DATA_BYTES,
             "a scanner accepts the record"
         );
+
         let start = out.len();
         out.extend_from_slice(MAGIC);
         out.extend_from_slice(&[0; 4]);
@@ -57,6 +58,7 @@ impl Header {
         out.extend_from_slice(&self.n_bytes.to_be_bytes());
         out.extend_from_slice(&[self.flags, self.key.len() as u8]);
         out.extend_from_slice(&self.key);
+
         let sum = checksum(salt, offset, &out[start + 8..]);
         out[start + 4..start + 8].copy_from_slice(&sum);
         debug_assert_eq!(
@@ -72,6 +74,7 @@ impl Header {
         let ([flags, key_len], rest) = rest.split_first_chunk()?;
         let key = rest.get(..usize::from(*key_len))?;
         let n_bytes = u32::from_be_bytes(*n_bytes);
+
         let is_valid = checksum(salt, offset, &covered[..FIXED_BYTES - 8 + key.len()]) == *sum
             && n_bytes as usize <= MAX_DATA_BYTES;
         is_valid.then(|| Self {
@@ -120,22 +123,17 @@ impl Scanner {
         read_ahead_bytes: usize,
     ) -> io::Result<Self> {
         let end = end.min(file.metadata()?.len());
-        let buffer = Vec::new();
-        let buffer_at = 0;
-        let has_gaps = false;
-        let unreadable = None;
-        let shortage = None;
         Ok(Self {
             file,
             salt,
             at: start,
             end,
             read_ahead_bytes,
-            buffer,
-            buffer_at,
-            has_gaps,
-            unreadable,
-            shortage,
+            buffer: Vec::new(),
+            buffer_at: 0,
+            has_gaps: false,
+            unreadable: None,
+            shortage: None,
         })
     }
 
@@ -165,6 +163,7 @@ impl Scanner {
                 self.at = offset + u64::from(header.n_bytes);
                 return Some((header, offset));
             }
+
             self.has_gaps = true;
             let searched = self.read(at + 1, SEARCH_BYTES);
             let skipped =
@@ -178,25 +177,33 @@ impl Scanner {
     pub(crate) fn read(&mut self, offset: u64, n_bytes: usize) -> &[u8] {
         let n_left = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
         let n_bytes = n_bytes.min(n_left);
+
         let is_buffered = offset >= self.buffer_at
             && offset + n_bytes as u64 <= self.buffer_at + self.buffer.len() as u64;
         if !is_buffered {
-            self.buffer_at = offset;
-            // A bad sector in the part that is read ahead must not cost this record.
-            if let Err(cause) = self
-                .fill(n_bytes.max(self.read_ahead_bytes).min(n_left))
-                .or_else(|_| self.fill(n_bytes))
-            {
-                self.buffer.fill(0);
-                if files::is_shortage(&cause) {
-                    self.shortage = Some(cause);
-                } else {
-                    self.unreadable
-                        .get_or_insert(offset..offset + n_bytes as u64);
-                }
-            }
+            self.refill(offset, n_bytes, n_left);
         }
+
         &self.buffer[(offset - self.buffer_at) as usize..][..n_bytes]
+    }
+
+    /// Buffers at least `n_bytes` from an offset, and at most `n_left`. If they cannot be read, it
+    /// records the failure and buffers zeros.
+    fn refill(&mut self, offset: u64, n_bytes: usize, n_left: usize) {
+        self.buffer_at = offset;
+        let with_read_ahead = n_bytes.max(self.read_ahead_bytes).min(n_left);
+        // A bad sector in the part that is read ahead must not cost this record.
+        let Err(cause) = self.fill(with_read_ahead).or_else(|_| self.fill(n_bytes)) else {
+            return;
+        };
+
+        self.buffer.fill(0);
+        if files::is_shortage(&cause) {
+            self.shortage = Some(cause);
+        } else {
+            self.unreadable
+                .get_or_insert(offset..offset + n_bytes as u64);
+        }
     }
 
     fn fill(&mut self, n_bytes: usize) -> io::Result<()> {

@@ -26,17 +26,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(60);
 
 pub fn start(repo: &Repo, scrub_interval: Duration, tasks: &Tasks) {
     if repo.collector().is_automatic() {
-        let repo = repo.clone();
-        tasks.spawn_until_stopped("node automatic collection", async move {
-            loop {
-                sleep(CHECK_SPACE_EVERY).await;
-                run(&repo, |repo| {
-                    gc::make_space(repo, 0);
-                    Ok(())
-                })
-                .await;
-            }
-        });
+        tasks.spawn_until_stopped("node automatic collection", collect_when_due(repo.clone()));
     }
     tasks.spawn_until_stopped("node compaction", rearrange(repo.clone()));
     if !scrub_interval.is_zero() {
@@ -52,18 +42,32 @@ async fn run<R: Send + 'static>(
     while repo.blocks().health.coverage() < Coverage::Complete {
         sleep(CHECK_SPACE_EVERY).await;
     }
+
     let repo = repo.clone();
-    match tokio::task::spawn_blocking(move || job(&repo))
-        .await
-        .unwrap_or(Err(Error::Stopped))
-    {
-        Ok(result) => return Some(result),
-        Err(Error::Stopped) => {}
+    let joined = tokio::task::spawn_blocking(move || job(&repo)).await;
+    match joined.unwrap_or(Err(Error::Stopped)) {
+        Ok(result) => Some(result),
+        Err(Error::Stopped) => None,
         Err(cause) => {
-            warn!(target: "node", "a background job of the block store has failed and will be repeated: {cause}")
+            warn!(
+            target: "node",
+            "a background job of the block store has failed and will be repeated: {cause}"
+            );
+            None
         }
     }
-    None
+}
+
+/// Watches the use of space, and collects garbage when that is due.
+async fn collect_when_due(repo: Repo) {
+    loop {
+        sleep(CHECK_SPACE_EVERY).await;
+        run(&repo, |repo| {
+            gc::make_space(repo, 0);
+            Ok(())
+        })
+        .await;
+    }
 }
 
 /// Converts the blocks of an earlier release, and empties the packs that are damaged or whose
@@ -104,13 +108,11 @@ impl Round {
             .iter()
             .map(|number| u64::from_be_bytes(*number));
         let began_at = numbers.next()?;
-        Some(Self {
-            began_at,
-            cursor: numbers
-                .next()
-                .zip(numbers.next())
-                .map(|(pack, offset)| Cursor { pack, offset }),
-        })
+        let cursor = numbers
+            .next()
+            .zip(numbers.next())
+            .map(|(pack, offset)| Cursor { pack, offset });
+        Some(Self { began_at, cursor })
     }
 
     async fn save(self, repo: &Repo) {
@@ -132,6 +134,7 @@ async fn scrub_rounds(repo: Repo, interval: Duration) {
     if saved.is_none() {
         round.save(&repo).await;
     }
+
     let mut saved_at = Instant::now();
     loop {
         let Some(cursor) = round.cursor else {
@@ -144,16 +147,19 @@ async fn scrub_rounds(repo: Repo, interval: Duration) {
             run(&repo, Repo::scrub_metadata).await;
             continue;
         };
+
         let started_at = Instant::now();
         let Some(step) = run(&repo, move |repo| scrub::step(repo.blocks(), cursor)).await else {
             sleep(REARRANGE_EVERY).await;
             continue;
         };
+
         round.cursor = step.map(|(next, _)| next);
         if step.is_none() || saved_at.elapsed() >= SAVE_EVERY {
             round.save(&repo).await;
             saved_at = Instant::now();
         }
+
         let rate =
             (repo.stat().n_bytes as f64 / interval.as_secs_f64()).max(MIN_SCRUB_BYTES_PER_SECOND);
         let n_bytes = step.map_or(0, |(_, n_bytes)| n_bytes);

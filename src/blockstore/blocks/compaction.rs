@@ -14,7 +14,6 @@ use super::index::{Entry, LEGACY_PACK, Location, Pack};
 use super::recovery::checkpoint;
 use super::writer::{Job, NewBlock};
 use super::{Blocks, Coverage, is_intact, leaf_flags};
-use crate::lsm::paged;
 use crate::record::Scanner;
 use crate::{Error, files};
 
@@ -68,22 +67,25 @@ impl<'a> Remover<'a> {
             // No block can be marked until the removals are visible.
             let marks = store.leases.sweeping();
             for key in keys {
-                let Some(old) = store
-                    .entry(&key)?
-                    .filter(|old| is_garbage(old, marks.is_marked(&key)))
-                else {
+                let Some(old) = store.entry(&key)? else {
                     continue;
                 };
+                if !is_garbage(&old, marks.is_marked(&key)) {
+                    continue;
+                }
+
                 writer.set(store, &key, Some(old), None);
                 if store.is_present(&old) {
-                    self.holes
-                        .extend(Some(old.location).filter(|dead| dead.n_bytes >= MIN_HOLE_BYTES));
+                    if old.location.n_bytes >= MIN_HOLE_BYTES {
+                        self.holes.push(old.location);
+                    }
                     removed.push((key, old.n_bytes()));
                 }
             }
             drop(marks);
             writer.checkpoint_if_due(store);
         }
+
         if self.holes.len() >= MAX_PENDING_HOLES {
             self.finish()?;
         }
@@ -94,6 +96,7 @@ impl<'a> Remover<'a> {
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         let store = self.store;
         let _reclaiming = store.lock_reclaiming(self.generation)?;
+
         // Deleting a pack invalidates its entries, so it need not wait for the checkpoint, which
         // may need the space.
         let empty: Vec<u64> = store
@@ -104,21 +107,33 @@ impl<'a> Remover<'a> {
             .filter(|(id, pack)| is_empty(**id, pack))
             .map(|(id, _)| *id)
             .collect();
+
         let saved = checkpoint(store);
-        empty
-            .into_iter()
-            .try_for_each(|id| delete_if_empty(store, id))?;
-        saved.or_else(|_| checkpoint(store))?;
+        for id in empty {
+            delete_if_empty(store, id)?;
+        }
+        if saved.is_err() {
+            checkpoint(store)?;
+        }
+
+        self.punch_holes();
+        Ok(())
+    }
+
+    /// Releases the space of the large dead blocks. Their removal must be durable.
+    fn punch_holes(&mut self) {
         assert!(
-            store.reclaiming.is_locked(),
+            self.store.reclaiming.is_locked(),
             "no scan may revive a block while its hole is punched"
         );
+
         let mut by_pack = BTreeMap::<u64, Vec<Location>>::new();
-        self.holes
-            .drain(..)
-            .for_each(|hole| by_pack.entry(hole.pack).or_default().push(hole));
+        for hole in self.holes.drain(..) {
+            by_pack.entry(hole.pack).or_default().push(hole);
+        }
+
         for (id, holes) in by_pack {
-            let Ok(file) = open_for_writing(&store.pack_path(id)) else {
+            let Ok(file) = open_for_writing(&self.store.pack_path(id)) else {
                 continue;
             };
             for hole in holes {
@@ -128,7 +143,6 @@ impl<'a> Remover<'a> {
                 }
             }
         }
-        Ok(())
     }
 }
 
@@ -146,6 +160,7 @@ pub(super) fn delete_if_empty(store: &Blocks, id: u64) -> Result<(), Error> {
         store.reclaiming.is_locked(),
         "data is destroyed only under its lock"
     );
+
     let mut writer = store.writer.lock();
     if store
         .index
@@ -154,29 +169,30 @@ pub(super) fn delete_if_empty(store: &Blocks, id: u64) -> Result<(), Error> {
     {
         return Ok(());
     }
+
     let path = store.pack_path(id);
-    match fs::remove_file(&path) {
+    if let Err(cause) = fs::remove_file(&path) {
         // The pack is already reported, and must not keep the space of the others from being
         // released.
-        Err(_)
-            if store
-                .index
-                .pack(id)
-                .is_some_and(|pack| pack.has_read_errors()) =>
+        if store
+            .index
+            .pack(id)
+            .is_some_and(|pack| pack.has_read_errors())
         {
-            Ok(())
+            return Ok(());
         }
-        Err(cause) if cause.kind() != ErrorKind::NotFound => Err(Error::Write(format!(
-            "deleting {}: {cause}",
-            path.display()
-        ))),
-        _ => {
-            writer.seal(id);
-            writer.count_bytes(0);
-            store.index.edit_packs(|packs| drop(packs.remove(&id)));
-            Ok(())
+        if cause.kind() != ErrorKind::NotFound {
+            return Err(Error::Write(format!(
+                "deleting {}: {cause}",
+                path.display()
+            )));
         }
     }
+
+    writer.seal(id);
+    writer.count_bytes(0);
+    store.index.edit_packs(|packs| drop(packs.remove(&id)));
+    Ok(())
 }
 
 /// Compacts the packs that are damaged, that are in a directory with the limit zero, or in which
@@ -190,16 +206,18 @@ pub(crate) fn compact(store: &Blocks, waste_divisor: Option<u64>) -> Result<(), 
         .range(LEGACY_PACK + 1..)
         .map(|(id, _)| *id)
         .collect();
+
     let mut result = Ok(());
     for id in ids {
         store.check_running()?;
-        let is_due = |pack: &Pack| {
-            let is_wanted = pack.is_damaged
-                || store.disks[pack.disk].max_bytes == 0
-                || waste_divisor.is_some_and(|divisor| is_wasteful(store, id, pack, divisor));
-            is_wanted && is_indexed(pack) && !pack.has_read_errors()
+        let Some(pack) = store.index.pack(id) else {
+            continue;
         };
-        if store.index.pack(id).is_some_and(|pack| is_due(&pack)) {
+
+        let is_wanted = pack.is_damaged
+            || store.disks[pack.disk].max_bytes == 0
+            || waste_divisor.is_some_and(|divisor| is_wasteful(store, id, &pack, divisor));
+        if is_wanted && is_indexed(&pack) && !pack.has_read_errors() {
             result = result.and(evacuate(store, id));
         }
     }
@@ -208,10 +226,12 @@ pub(crate) fn compact(store: &Blocks, waste_divisor: Option<u64>) -> Result<(), 
 
 fn is_wasteful(store: &Blocks, id: u64, pack: &Pack, divisor: u64) -> bool {
     use std::os::unix::fs::MetadataExt as _;
+
     let needed = pack.live.n_bytes + pack.live.n_objects * HEADER_BYTES;
     if pack.file_bytes.saturating_sub(needed) <= pack.file_bytes / divisor {
         return false;
     }
+
     // A pack that is mostly holes is compacted too, so that the number of files stays proportional
     // to the data.
     let allocated = store
@@ -227,6 +247,7 @@ fn evacuate(store: &Blocks, id: u64) -> Result<(), Error> {
     store.wait_for(Coverage::Complete)?;
     let generation = store.health.generation();
     store.writer.lock().seal(id);
+
     let mut live = live_by_scan(store, id)?;
     // Damaged headers hide blocks from the scan, but the index knows them.
     if store
@@ -236,17 +257,18 @@ fn evacuate(store: &Blocks, id: u64) -> Result<(), Error> {
     {
         live = live_by_index(store, id)?;
     }
+
     assert!(
         live.is_sorted_by_key(|(_, at)| at.offset),
         "a cut behind the last block spares all others"
     );
+
     while let Some(&(_, last)) = live.last() {
         store.check_running()?;
         let _reclaiming = store.lock_reclaiming(generation)?;
-        let step = live.split_off(
-            live.partition_point(|(_, at)| at.offset + STEP_BYTES < last.end())
-                .min(live.len() - 1),
-        );
+        let step_start = live.partition_point(|(_, at)| at.offset + STEP_BYTES < last.end());
+        let step = live.split_off(step_start.min(live.len() - 1));
+
         let is_low = store
             .index
             .pack(id)
@@ -256,6 +278,7 @@ fn evacuate(store: &Blocks, id: u64) -> Result<(), Error> {
         }
         move_blocks(store, id, step)?;
     }
+
     let _reclaiming = store.lock_reclaiming(generation)?;
     finish_evacuation(store, id)
 }
@@ -271,6 +294,7 @@ fn live_by_scan(store: &Blocks, id: u64) -> Result<Vec<Live>, Error> {
     let scanner = File::open(&path).and_then(|file| Scanner::new(file, id, 0, u64::MAX, 4096));
     let mut scanner =
         scanner.map_err(|cause| Error::message(format!("opening {}: {cause}", path.display())))?;
+
     let mut live = Vec::new();
     while let Some((header, offset)) = scanner.next_header() {
         let location = Location {
@@ -291,14 +315,13 @@ fn live_by_scan(store: &Blocks, id: u64) -> Result<Vec<Live>, Error> {
 /// Lists the live blocks of a pack in the order of their offsets. It reads the whole index.
 pub(super) fn live_by_index(store: &Blocks, id: u64) -> Result<Vec<Live>, Error> {
     let mut live = Vec::new();
-    for row in paged(Vec::new(), |after| {
-        store
-            .check_running()
-            .and_then(|()| store.entries_after(after))
-    }) {
+    for row in store.entries() {
         let (key, entry) = row?;
-        live.extend((entry.location.pack == id).then_some((key, entry.location)));
+        if entry.location.pack == id {
+            live.push((key, entry.location));
+        }
     }
+
     live.sort_by_key(|(_, location)| location.offset);
     Ok(live)
 }
@@ -311,6 +334,7 @@ pub(super) fn move_blocks(store: &Blocks, id: u64, blocks: Vec<Live>) -> Result<
         home: store.index.pack(id).map(|pack| pack.disk),
         uses_reserve: false,
     };
+
     for (key, location) in blocks {
         let Some(entry) = store
             .entry(&key)?
@@ -318,6 +342,7 @@ pub(super) fn move_blocks(store: &Blocks, id: u64, blocks: Vec<Live>) -> Result<
         else {
             continue;
         };
+
         match store.read(location) {
             Ok(data) if is_intact(&key, &data) => {
                 let leaf_flags = if id == LEGACY_PACK {
@@ -348,10 +373,14 @@ pub(super) fn move_blocks(store: &Blocks, id: u64, blocks: Vec<Live>) -> Result<
             }
         }
     }
+
     let refusal = store.jobs.submit(job, &store.writer, |writer, jobs| {
         writer.commit(store, &jobs)
     })?;
-    refusal.map_or(Ok(()), |refusal| Err(refusal.error))
+    match refusal {
+        Some(refusal) => Err(refusal.error),
+        None => Ok(()),
+    }
 }
 
 /// Cuts a pack short behind its last live block.
@@ -361,6 +390,7 @@ fn truncate(store: &Blocks, id: u64, end: u64) -> Result<(), Error> {
         "data is destroyed only under its lock"
     );
     assert!(id > LEGACY_PACK, "only packs are cut short");
+
     let path = store.pack_path(id);
     let mut writer = store.writer.lock();
     if store
@@ -370,6 +400,7 @@ fn truncate(store: &Blocks, id: u64, end: u64) -> Result<(), Error> {
     {
         return Ok(());
     }
+
     let cut = open_for_writing(&path).and_then(|file| file.set_len(end));
     cut.map_err(|cause| Error::Write(format!("truncating {}: {cause}", path.display())))?;
     store.index.edit_pack(id, |pack| pack.file_bytes = end);

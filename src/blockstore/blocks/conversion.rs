@@ -51,29 +51,45 @@ pub(super) fn index_legacy(store: &Blocks) -> Result<(), Error> {
     let Some(reader) = store.legacy.read().clone() else {
         return Ok(());
     };
+
     reader.scan(Table::Blocks, |leaf| {
         store.check_running()?;
-        let Leaf::Rows(_, rows) = leaf else {
-            if leaf == Leaf::Damaged {
+        let rows = match leaf {
+            Leaf::Rows(_, rows) => rows,
+            Leaf::Damaged => {
                 store.health.record_unknown_loss();
                 let path = store.pack_path(LEGACY_PACK);
-                warn!(target: "node", "a page of {} is damaged, so its blocks are lost", path.display());
+                warn!(
+                target: "node",
+                "a page of {} is damaged, so its blocks are lost",
+                path.display()
+                );
+                return Ok(());
             }
-            return Ok(());
+            Leaf::Zeroed => return Ok(()),
         };
+
         let mut writer = store.writer.lock();
         for row in rows {
             let old = store.entry(&row.key)?;
             let new = match old.filter(|old| store.is_present(old)) {
-                Some(old) => Entry { created: CREATED, ..old },
-                None => Entry { touched: store.leases.next_stamp(), ..entry_of(&row) },
+                Some(old) => Entry {
+                    created: CREATED,
+                    ..old
+                },
+                None => Entry {
+                    touched: store.leases.next_stamp(),
+                    ..entry_of(&row)
+                },
             };
             writer.set(store, &row.key, old, Some(new));
         }
         writer.checkpoint_if_due(store);
         drop(writer);
+
         merge_runs(store)
     })?;
+
     store.writer.lock().is_legacy_indexed = true;
     // Earlier releases did not notice lost blocks.
     store.health.request_pin_check();
@@ -85,8 +101,10 @@ pub(crate) fn convert(store: &Blocks) -> Result<(), Error> {
     let Some(reader) = store.legacy.read().clone() else {
         return Ok(());
     };
+
     store.wait_for(Coverage::Complete)?;
     let generation = store.health.generation();
+
     let mut rows = Vec::new();
     let mut pages = Vec::new();
     let mut n_bytes = 0;
@@ -94,6 +112,7 @@ pub(crate) fn convert(store: &Blocks) -> Result<(), Error> {
         let Leaf::Rows(page, leaf_rows) = leaf else {
             return Ok::<_, Error>(());
         };
+
         // The values of one leaf page can exceed the free space, so they are released before their
         // page.
         for row in leaf_rows {
@@ -112,7 +131,9 @@ pub(crate) fn convert(store: &Blocks) -> Result<(), Error> {
         pages.push(page);
         Ok(())
     })?;
+
     convert_step(store, generation, rows, pages)?;
+
     // These are the blocks of leaf pages that were damaged after they had been indexed.
     if store
         .index
@@ -123,6 +144,7 @@ pub(crate) fn convert(store: &Blocks) -> Result<(), Error> {
             move_blocks(store, LEGACY_PACK, blocks.to_vec())?;
         }
     }
+
     let _reclaiming = store.lock_reclaiming(generation)?;
     finish_evacuation(store, LEGACY_PACK)?;
     if store.index.pack(LEGACY_PACK).is_none() {
@@ -143,6 +165,7 @@ fn convert_step(
 ) -> Result<(), Error> {
     store.check_running()?;
     let _reclaiming = store.lock_reclaiming(generation)?;
+
     let mut step = Vec::new();
     let mut n_bytes = 0;
     for row in &rows {
@@ -155,25 +178,26 @@ fn convert_step(
     }
     move_blocks(store, LEGACY_PACK, step)?;
     checkpoint(store)?;
+
     let Ok(file) = open_for_writing(&store.pack_path(LEGACY_PACK)) else {
         return Ok(());
     };
+
     // The extent of a damaged row may cover the pages of other rows, so only verified rows are
     // released. Without holes, the space returns when the file is deleted.
     let mut holes = pages;
     for row in rows.into_iter().filter(|row| !row.own_pages.is_empty()) {
-        let is_moved = |entry: Entry| {
-            store.is_present(&entry) && entry.n_bytes() == row.value.end - row.value.start
-        };
-        holes.extend(
-            store
-                .entry(&row.key)?
-                .is_some_and(is_moved)
-                .then_some(row.own_pages),
-        );
+        let n_bytes = row.value.end - row.value.start;
+        let entry = store.entry(&row.key)?;
+        if entry.is_some_and(|entry| store.is_present(&entry) && entry.n_bytes() == n_bytes) {
+            holes.push(row.own_pages);
+        }
     }
-    let _ = holes
-        .into_iter()
-        .try_for_each(|hole| files::punch_hole(&file, hole.start, hole.end - hole.start));
+
+    for hole in holes {
+        if files::punch_hole(&file, hole.start, hole.end - hole.start).is_err() {
+            break;
+        }
+    }
     Ok(())
 }

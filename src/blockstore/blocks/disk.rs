@@ -66,26 +66,28 @@ pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), String> {
     let Ok(names) = fs::read_dir(dir.join(PACKS)) else {
         return Ok(());
     };
+
     let names = names
         .flatten()
         .map(|file| file.file_name().to_string_lossy().into_owned());
     let owners: Vec<String> = names
         .filter_map(|name| name.strip_prefix(OWNER_PREFIX).map(str::to_owned))
         .collect();
-    match owners.iter().find(|other| other.as_str() != owner) {
-        Some(other) => Err(format!(
+
+    if let Some(other) = owners.iter().find(|other| other.as_str() != owner) {
+        return Err(format!(
             "{} holds the blocks of the IPFS node {other}: use another directory, or delete \
              {PACKS}/{OWNER_PREFIX}{other} in it if that node no longer exists",
             dir.display()
-        )),
-        // The mark cannot be written on a full or failed disk, which must not keep the node from
-        // starting.
-        None if owners.is_empty() => {
-            let _ = files::create(&dir.join(PACKS).join(format!("{OWNER_PREFIX}{owner}")));
-            Ok(())
-        }
-        None => Ok(()),
+        ));
     }
+
+    // The mark cannot be written on a full or failed disk, which must not keep the node from
+    // starting.
+    if owners.is_empty() {
+        let _ = files::create(&dir.join(PACKS).join(format!("{OWNER_PREFIX}{owner}")));
+    }
+    Ok(())
 }
 
 impl Disk {
@@ -119,32 +121,7 @@ impl Disk {
         let dir = self.dir.display();
         let packs_dir = self.dir.join(PACKS);
         let mut bad_pack = None;
-        let mut list = || {
-            let mut packs = Vec::from_iter(
-                self.pack_path(LEGACY_PACK)
-                    .metadata()
-                    .map(|file| (LEGACY_PACK, file.len())),
-            );
-            for file in fs::read_dir(&packs_dir)? {
-                let path = file?.path();
-                let name = path
-                    .file_name()
-                    .and_then(|name| name.to_str()?.strip_suffix(".pack"));
-                let id = name.and_then(|name| u64::from_str_radix(name, 16).ok());
-                let Some(id) = id.filter(|id| (LEGACY_PACK + 1..1 << 62).contains(id)) else {
-                    continue;
-                };
-                match fs::metadata(&path) {
-                    Ok(file) if file.is_file() => packs.push((id, file.len())),
-                    Ok(_) => bad_pack = Some(unreadable_pack(&path, &"it is not a regular file")),
-                    Err(cause) if files::is_shortage(&cause) => return Err(cause),
-                    Err(cause) if cause.kind() == ErrorKind::NotFound => {}
-                    Err(cause) => bad_pack = Some(unreadable_pack(&path, &cause)),
-                }
-            }
-            Ok(packs)
-        };
-        let (packs, offline) = match list() {
+        let (packs, offline) = match self.read_packs(&packs_dir, &mut bad_pack) {
             // The check follows the listing, so it also covers a disk that was mounted just before
             // it.
             Ok(packs) => match self.check_owner() {
@@ -164,12 +141,43 @@ impl Disk {
                 (Vec::new(), Some(Fault::offline(text)))
             }
         };
+
         if offline.is_none() && files::is_read_only(&packs_dir) {
             self.record_failed_write(&rustix::io::Errno::ROFS.into());
         }
+
         let mut faults = self.faults.lock();
         set_fault(&mut faults.offline, offline);
         set_fault(&mut faults.pack, bad_pack);
+        Ok(packs)
+    }
+
+    /// Lists the IDs and lengths of the packs. It leaves out those that cannot be read, and
+    /// describes the last of them in `bad_pack`.
+    fn read_packs(
+        &self,
+        packs_dir: &Path,
+        bad_pack: &mut Option<Fault>,
+    ) -> io::Result<Vec<(u64, u64)>> {
+        let mut packs = Vec::new();
+        if let Ok(file) = self.pack_path(LEGACY_PACK).metadata() {
+            packs.push((LEGACY_PACK, file.len()));
+        }
+
+        for file in fs::read_dir(packs_dir)? {
+            let path = file?.path();
+            let Some(id) = pack_id(&path) else {
+                continue;
+            };
+
+            match fs::metadata(&path) {
+                Ok(file) if file.is_file() => packs.push((id, file.len())),
+                Ok(_) => *bad_pack = Some(unreadable_pack(&path, &"it is not a regular file")),
+                Err(cause) if files::is_shortage(&cause) => return Err(cause),
+                Err(cause) if cause.kind() == ErrorKind::NotFound => {}
+                Err(cause) => *bad_pack = Some(unreadable_pack(&path, &cause)),
+            }
+        }
         Ok(packs)
     }
 
@@ -198,18 +206,21 @@ impl Disk {
         if self.faults.lock().write.is_none() {
             return;
         }
+
         let path = self.dir.join(PACKS).join(PROBE);
-        let write = |file: File| {
-            file.write_all_at(&[0xff; 4096], 0)
-                .and_then(|()| files::sync(&file))
-        };
-        if files::create(&path)
-            .and_then(write)
-            .and(fs::remove_file(&path))
-            .is_ok()
-        {
+        let written = files::create(&path).and_then(|file| {
+            file.write_all_at(&[0xff; 4096], 0)?;
+            files::sync(&file)
+        });
+        let removed = fs::remove_file(&path);
+
+        if written.is_ok() && removed.is_ok() {
             self.faults.lock().write = None;
-            tracing::info!(target: "node", "the block directory {} accepts writes again", self.dir.display());
+            tracing::info!(
+            target: "node",
+            "the block directory {} accepts writes again",
+            self.dir.display()
+            );
         }
     }
 
@@ -223,13 +234,19 @@ impl Disk {
     }
 }
 
+/// Returns the ID of a pack file, or `None` if the file has another name.
+fn pack_id(path: &Path) -> Option<u64> {
+    let name = path.file_name()?.to_str()?.strip_suffix(".pack")?;
+    let id = u64::from_str_radix(name, 16).ok()?;
+    (LEGACY_PACK + 1..1 << 62).contains(&id).then_some(id)
+}
+
 /// Replaces a fault, and logs it if it is new.
 fn set_fault(current: &mut Option<Fault>, fault: Option<Fault>) {
-    if let Some(fault) = fault
-        .as_ref()
-        .filter(|fault| current.as_ref() != Some(*fault))
+    if let Some(new) = &fault
+        && current.as_ref() != Some(new)
     {
-        tracing::error!(target: "node", "{}", fault.text);
+        tracing::error!(target: "node", "{}", new.text);
     }
     *current = fault;
 }

@@ -85,12 +85,15 @@ impl Health {
     /// Changes the coverage, unless the index is damaged.
     pub(super) fn set_coverage(&self, coverage: Coverage) {
         let mut current = self.coverage.lock();
-        if *current != Coverage::Damaged {
-            self.generation
-                .fetch_add((coverage < Coverage::Complete).into(), Ordering::SeqCst);
-            *current = coverage;
-            self.coverage_changed.notify_all();
+        if *current == Coverage::Damaged {
+            return;
         }
+
+        if coverage < Coverage::Complete {
+            self.generation.fetch_add(1, Ordering::SeqCst);
+        }
+        *current = coverage;
+        self.coverage_changed.notify_all();
     }
 
     /// Records that the damaged index has been discarded.
@@ -137,6 +140,7 @@ impl Health {
     pub fn record_pin_check(&self, n_losses: u64) {
         self.extend_doubt();
         self.n_checked_losses.store(n_losses, Ordering::Relaxed);
+
         let mut doubt = self.doubt.lock();
         doubt.is_open &= self.needs_pin_check();
     }

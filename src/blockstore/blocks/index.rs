@@ -13,11 +13,10 @@ use std::path::{Path, PathBuf};
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::health::Doubt;
-use crate::Fault;
 use crate::files::WriteFault;
 use crate::lsm::{Lsm, run_path};
 use crate::record::checksum;
-use crate::{Stat, files};
+use crate::{Fault, Stat, files};
 
 const MANIFEST: &str = "manifest";
 const MANIFEST_MAGIC: u64 = u64::from_be_bytes(*b"IPKINDX1");
@@ -74,6 +73,7 @@ impl Entry {
             n_bytes,
         } = self.location;
         let numbers = [pack, offset, self.created, self.touched].map(u64::to_be_bytes);
+
         let mut row = [
             numbers.as_flattened(),
             &n_bytes.to_be_bytes(),
@@ -90,6 +90,7 @@ impl Entry {
         let ([pack, offset, created, touched], &[a, b, c, d, leaf_flags]) = row.as_chunks() else {
             return Err(ErrorKind::InvalidData.into());
         };
+
         let [pack, offset, created, touched] =
             [pack, offset, created, touched].map(|n| u64::from_be_bytes(*n));
         let location = Location {
@@ -170,14 +171,15 @@ impl Index {
             Err(cause) if files::is_damage(&cause) => (Lsm::open(dir, &[])?, None, BTreeMap::new()),
             Err(cause) => return Err(cause),
         };
-        let (checkpoint_fault, merge_fault) = Default::default();
+
         let index = Self {
             dir: dir.to_owned(),
             rows,
             packs: RwLock::default(),
-            checkpoint_fault,
-            merge_fault,
+            checkpoint_fault: WriteFault::default(),
+            merge_fault: WriteFault::default(),
         };
+
         index.edit_packs(|all| *all = packs);
         index.remove_unused_files(summary.is_some());
         Ok((index, summary))
@@ -199,12 +201,14 @@ impl Index {
             .into_iter()
             .map(|id| run_path(&self.dir, id))
             .collect();
-        used.extend(keeps_manifest.then(|| self.dir.join(MANIFEST)));
-        for file in fs::read_dir(&self.dir)
-            .into_iter()
-            .flatten()
-            .map_while(Result::ok)
-        {
+        if keeps_manifest {
+            used.push(self.dir.join(MANIFEST));
+        }
+
+        let Ok(files) = fs::read_dir(&self.dir) else {
+            return;
+        };
+        for file in files.map_while(Result::ok) {
             let path = file.path();
             // A damaged file may also refuse to be deleted. It is then only in the way of its own
             // name.
@@ -269,19 +273,23 @@ impl Index {
     /// Replaces the entry of a block, which must be `old` now. Returns whether a checkpoint is due.
     pub(super) fn set(&self, key: &[u8], old: Option<Entry>, new: Option<Entry>) -> bool {
         let is_due = self.rows.set(key.to_vec(), new.map(|entry| entry.encode()));
+
         let Packs { by_id, live } = &mut *self.packs.write();
         for (entry, sign) in [(old, -1), (new, 1)] {
-            if let Some(Entry { location, .. }) = entry
-                && let Some(pack) = by_id
-                    .get_mut(&location.pack)
-                    .filter(|pack| location.end() <= pack.indexed_bytes)
-            {
-                for stat in [&mut pack.live, live.entry(pack.disk).or_default()] {
-                    stat.n_objects = stat.n_objects.saturating_add_signed(sign);
-                    stat.n_bytes = stat
-                        .n_bytes
-                        .saturating_add_signed(sign * i64::from(location.n_bytes));
-                }
+            let Some(Entry { location, .. }) = entry else {
+                continue;
+            };
+            let Some(pack) = by_id.get_mut(&location.pack) else {
+                continue;
+            };
+            if location.end() > pack.indexed_bytes {
+                continue;
+            }
+
+            let n_bytes = sign * i64::from(location.n_bytes);
+            for stat in [&mut pack.live, live.entry(pack.disk).or_default()] {
+                stat.n_objects = stat.n_objects.saturating_add_signed(sign);
+                stat.n_bytes = stat.n_bytes.saturating_add_signed(n_bytes);
             }
         }
         is_due
@@ -297,13 +305,16 @@ impl Index {
 
     /// Changes a pack, but neither its disk nor its live blocks.
     pub(super) fn edit_pack(&self, id: u64, edit: impl FnOnce(&mut Pack)) {
-        self.packs.write().by_id.get_mut(&id).map(edit);
+        if let Some(pack) = self.packs.write().by_id.get_mut(&id) {
+            edit(pack);
+        }
     }
 
     /// Adds, removes or moves packs, and computes the totals again.
     pub(super) fn edit_packs(&self, edit: impl FnOnce(&mut BTreeMap<u64, Pack>)) {
         let Packs { by_id, live } = &mut *self.packs.write();
         edit(by_id);
+
         live.clear();
         for pack in by_id.values() {
             let total = live.entry(pack.disk).or_default();
@@ -315,6 +326,7 @@ impl Index {
     pub(super) fn checkpoint(&self, summary: Summary) -> io::Result<()> {
         files::create_dir(&self.dir)?;
         self.rows.flush()?;
+
         let runs = self.rows.run_ids();
         let Summary {
             stamp,
@@ -326,6 +338,7 @@ impl Index {
         numbers.extend([doubt.is_open, needs_pin_check, is_legacy_indexed].map(u64::from));
         numbers.push(runs.len() as u64);
         numbers.extend(runs);
+
         for (id, pack) in self
             .packs()
             .by_id
@@ -348,6 +361,7 @@ impl Index {
                 is_damaged.into(),
             ]);
         }
+
         let mut bytes: Vec<u8> = numbers.into_iter().flat_map(u64::to_be_bytes).collect();
         bytes.extend(checksum(0, 0, &bytes));
         files::replace(&self.dir.join(MANIFEST), |file| file.write_all(&bytes))
@@ -367,45 +381,20 @@ fn read_manifest(dir: &Path) -> io::Result<(Lsm, Summary, BTreeMap<u64, Pack>)> 
         .iter()
         .map(|n| u64::from_be_bytes(*n))
         .collect();
-    let Some((
-        &[
-            MANIFEST_MAGIC,
-            stamp,
-            until,
-            is_open,
-            needs_pin_check,
-            is_legacy_indexed,
-            n_runs,
-        ],
-        rest,
-    )) = numbers.split_first_chunk()
-    else {
+
+    let (header, rest) = numbers.split_first_chunk().ok_or_else(damaged)?;
+    let [
+        magic,
+        stamp,
+        until,
+        is_open,
+        needs_pin_check,
+        is_legacy_indexed,
+        n_runs,
+    ] = *header;
+    if magic != MANIFEST_MAGIC {
         return Err(damaged());
-    };
-    let (runs, packs) = rest.split_at_checked(n_runs as usize).ok_or_else(damaged)?;
-    let packs = packs.as_chunks().0.iter().map(
-        |&[
-            id,
-            file_bytes,
-            indexed_bytes,
-            n_objects,
-            n_bytes,
-            is_damaged,
-        ]| {
-            let live = Stat { n_objects, n_bytes };
-            let is_damaged = is_damaged != 0;
-            (
-                id,
-                Pack {
-                    file_bytes,
-                    indexed_bytes,
-                    live,
-                    is_damaged,
-                    ..Pack::default()
-                },
-            )
-        },
-    );
+    }
     let summary = Summary {
         stamp,
         needs_pin_check: needs_pin_check != 0,
@@ -415,7 +404,30 @@ fn read_manifest(dir: &Path) -> io::Result<(Lsm, Summary, BTreeMap<u64, Pack>)> 
             is_open: is_open != 0,
         },
     };
-    Ok((Lsm::open(dir, runs)?, summary, packs.collect()))
+
+    let (runs, packs) = rest.split_at_checked(n_runs as usize).ok_or_else(damaged)?;
+    let packs = packs.as_chunks().0.iter().map(decode_pack).collect();
+    Ok((Lsm::open(dir, runs)?, summary, packs))
+}
+
+/// Decodes the ID and the state of a pack from its numbers in the manifest.
+fn decode_pack(numbers: &[u64; 6]) -> (u64, Pack) {
+    let [
+        id,
+        file_bytes,
+        indexed_bytes,
+        n_objects,
+        n_bytes,
+        is_damaged,
+    ] = *numbers;
+    let pack = Pack {
+        file_bytes,
+        indexed_bytes,
+        live: Stat { n_objects, n_bytes },
+        is_damaged: is_damaged != 0,
+        ..Pack::default()
+    };
+    (id, pack)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use super::index::{Entry, LEGACY_PACK, Location, NO_PACK, Pack, Summary};
 use super::writer::Writer;
 use super::{Blocks, Coverage, conversion, is_intact};
 use crate::lsm::run_path;
-use crate::record::Scanner;
+use crate::record::{Header, Scanner};
 use crate::{Error, Stat, files};
 
 /// Number of bytes of a pack that are read and indexed at a time.
@@ -28,6 +28,7 @@ pub(super) fn start(store: &Blocks, summary: Option<Summary>, is_new: bool) -> i
     let mut writer = store.writer.lock();
     writer.is_legacy_indexed = summary.is_some_and(|summary| summary.is_legacy_indexed);
     update_packs(store, &mut writer)?;
+
     let has_packs = store
         .index
         .packs()
@@ -38,7 +39,10 @@ pub(super) fn start(store: &Blocks, summary: Option<Summary>, is_new: bool) -> i
         Some(summary) if summary.needs_pin_check => store.health.request_pin_check(),
         Some(_) => {}
         None if has_packs => {
-            warn!(target: "node", "there is no usable block index, so it is built from the pack files");
+            warn!(
+                target: "node",
+                "there is no usable block index, so it is built from the pack files"
+            );
             store.health.start_rebuild();
         }
         // Without a manifest, a crash would look like the loss of the index. A full disk must not
@@ -55,9 +59,9 @@ fn list(store: &Blocks) -> io::Result<BTreeMap<u64, (usize, u64)>> {
     let mut found = BTreeMap::new();
     for (i, disk) in store.disks.iter().enumerate() {
         for (id, n_bytes) in disk.list()? {
-            if (id != LEGACY_PACK || i == 0)
-                && found.get(&id).is_none_or(|(_, other)| *other < n_bytes)
-            {
+            let is_misplaced = id == LEGACY_PACK && i != 0;
+            let is_longest = found.get(&id).is_none_or(|(_, other)| *other < n_bytes);
+            if is_longest && !is_misplaced {
                 found.insert(id, (i, n_bytes));
             }
         }
@@ -68,20 +72,22 @@ fn list(store: &Blocks) -> io::Result<BTreeMap<u64, (usize, u64)>> {
 /// Brings the list of packs in line with the directories.
 pub(super) fn update_packs(store: &Blocks, writer: &mut Writer) -> io::Result<()> {
     let found = list(store)?;
-    let mut lost = Stat::default();
-    let mut has_lost_records = false;
-    let is_unindexed = |(id, (_, n_bytes)): (&u64, &(usize, u64))| {
-        *id != LEGACY_PACK && store.index.pack(*id).map_or(0, |pack| pack.indexed_bytes) < *n_bytes
-    };
-    if found.iter().any(is_unindexed) {
+    let has_unindexed = found.iter().any(|(&id, &(_, n_bytes))| {
+        id != LEGACY_PACK && store.index.pack(id).map_or(0, |pack| pack.indexed_bytes) < n_bytes
+    });
+    if has_unindexed {
         store.health.set_coverage(Coverage::Partial);
         store.health.wake();
     }
+
+    let mut lost = Stat::default();
+    let mut has_lost_records = false;
     store.index.edit_packs(|packs| {
         for (id, pack) in packs.extract_if(.., |id, _| !found.contains_key(id)) {
             lost = lost + pack.live;
             writer.seal(id);
         }
+
         for (&id, &(disk, file_bytes)) in &found {
             store.leases.observe(id);
             let pack = packs.entry(id).or_default();
@@ -89,6 +95,7 @@ pub(super) fn update_packs(store: &Blocks, writer: &mut Writer) -> io::Result<()
                 pack.is_damaged = true;
                 has_lost_records = true;
             }
+
             pack.disk = disk;
             pack.file_bytes = file_bytes;
             if id == LEGACY_PACK {
@@ -98,9 +105,15 @@ pub(super) fn update_packs(store: &Blocks, writer: &mut Writer) -> io::Result<()
             }
         }
     });
+
     if lost.n_objects > 0 {
-        error!(target: "node", "the pack files of {} blocks ({}) are missing; check that all disks \
-            are mounted and listed in ipfs_connector.blockstore.directories", lost.n_objects, size::bytes(lost.n_bytes));
+        error!(
+            target: "node",
+            "the pack files of {} blocks ({}) are missing; check that all disks are mounted and \
+             listed in ipfs_connector.blockstore.directories",
+            lost.n_objects,
+            size::bytes(lost.n_bytes)
+        );
     }
     if lost.n_objects > 0 || has_lost_records {
         store.health.record_loss(0);
@@ -116,6 +129,7 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
     if probes && !store.index.has_its_files() {
         store.index_failed(&ErrorKind::NotFound.into());
     }
+
     if store.health.coverage() == Coverage::Damaged {
         let _reclaiming = store.reclaiming.lock();
         let mut writer = store.writer.lock();
@@ -125,6 +139,7 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
         info!(target: "node", "rebuilding the block index from the pack files");
         store.health.start_rebuild();
     }
+
     // The write lock is taken only if something has changed, because listing many packs takes long.
     if probes {
         probe_faults(store);
@@ -135,9 +150,11 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
             update_packs(store, &mut store.writer.lock()).map_err(failed)?;
         }
     }
+
     if store.health.coverage() < Coverage::Complete {
         index_packs(store)?;
     }
+
     checkpoint(store)?;
     merge_runs(store)?;
     store.ballast.restore();
@@ -147,18 +164,21 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
 /// Puts the directories and packs back into use whose faults have ended.
 fn probe_faults(store: &Blocks) {
     store.disks.iter().for_each(Disk::probe);
-    let is_faulty = |(id, pack): (&u64, &Pack)| pack.has_read_errors().then(|| (*id, pack.clone()));
+
     let faulty: Vec<(u64, Pack)> = store
         .index
         .packs()
         .by_id
         .iter()
-        .filter_map(is_faulty)
+        .filter(|(_, pack)| pack.has_read_errors())
+        .map(|(id, pack)| (*id, pack.clone()))
         .collect();
-    for (id, pack) in faulty
-        .into_iter()
-        .filter(|(id, _)| File::open(store.pack_path(*id)).is_ok())
-    {
+
+    for (id, pack) in faulty {
+        if File::open(store.pack_path(id)).is_err() {
+            continue;
+        }
+
         // A bad sector takes long to fail, so the first one ends the probe, and is tried last in
         // the next.
         let n_readable = pack
@@ -166,13 +186,14 @@ fn probe_faults(store: &Blocks) {
             .iter()
             .take_while(|at| store.read(**at).is_ok())
             .count();
-        let tried = |at: &Location| pack.unreadable[..n_readable].contains(at);
+        let readable = &pack.unreadable[..n_readable];
         store.index.edit_pack(id, |pack| {
             pack.open_fault = None;
-            pack.unreadable.retain(|at| !tried(at));
+            pack.unreadable.retain(|at| !readable.contains(at));
             let n_failed = pack.unreadable.len().min(1);
             pack.unreadable.rotate_left(n_failed);
         });
+
         if pack.unindexed.is_some_and(|at| store.read(at).is_ok()) {
             index_again(store, id);
         }
@@ -184,6 +205,7 @@ fn index_again(store: &Blocks, id: u64) {
     let _reclaiming = store.reclaiming.lock();
     let mut writer = store.writer.lock();
     store.health.set_coverage(Coverage::Partial);
+
     store.index.edit_packs(|packs| {
         if let Some(pack) = packs.get_mut(&id) {
             pack.indexed_bytes = 0;
@@ -199,6 +221,7 @@ pub(super) fn merge_runs(store: &Blocks) -> Result<(), Error> {
     let coverage = store.health.coverage();
     let dir = &store.index.dir;
     let is_stopped = || store.health.is_stopping() || store.health.coverage() < coverage;
+
     let replaced = match store.index.rows.merge(&is_stopped) {
         Err(cause) if cause.kind() == ErrorKind::Interrupted => return Ok(()),
         // The directory refuses the new run, which says nothing about the old ones.
@@ -215,12 +238,13 @@ pub(super) fn merge_runs(store: &Blocks) -> Result<(), Error> {
         merged => merged.map_err(|cause| store.index_failed(&cause))?,
     };
     store.index.merge_fault.record("block index", dir, None);
+
     if !replaced.is_empty() {
         store.writer.lock().count_bytes(0);
         checkpoint(store)?;
-        replaced
-            .into_iter()
-            .for_each(|id| drop(fs::remove_file(run_path(dir, id))));
+        for id in replaced {
+            let _ = fs::remove_file(run_path(dir, id));
+        }
     }
     Ok(())
 }
@@ -235,8 +259,10 @@ fn index_packs(store: &Blocks) -> Result<(), Error> {
     let mut logged_at = Instant::now();
     let mut from = LEGACY_PACK + 1;
     let unindexed_bytes = |pack: &Pack| pack.file_bytes.saturating_sub(pack.indexed_bytes);
+
     while store.health.coverage() != Coverage::Damaged {
         store.check_running()?;
+
         let writer = store.writer.lock();
         let next = {
             let packs = store.index.packs();
@@ -244,24 +270,24 @@ fn index_packs(store: &Blocks) -> Result<(), Error> {
             all.find(|(_, pack)| unindexed_bytes(pack) > 0)
                 .map(|(id, pack)| (*id, pack.clone()))
         };
+
         let Some((id, pack)) = next else {
             let needs_legacy = store.legacy.read().is_some() && !writer.is_legacy_indexed;
-            store.health.set_coverage(if needs_legacy {
-                Coverage::Packs
-            } else {
-                Coverage::Complete
-            });
-            drop(writer);
             if !needs_legacy {
+                store.health.set_coverage(Coverage::Complete);
                 break;
             }
+            store.health.set_coverage(Coverage::Packs);
+            drop(writer);
             conversion::index_legacy(store)?;
             continue;
         };
         drop(writer);
+
         from = id;
         index_step(store, id, &pack)?;
         merge_runs(store)?;
+
         if logged_at.elapsed() >= LOG_EVERY {
             let n_left: u64 = store
                 .index
@@ -284,53 +310,99 @@ fn index_packs(store: &Blocks) -> Result<(), Error> {
 /// If the sync fails, the records can still be read, but no later sync would save them. The pack
 /// then counts as damaged, so its blocks are moved, and a new write of one is not skipped.
 fn sync_tail(store: &Blocks, id: u64, pack: &Pack, file: &File) {
-    match files::sync(file) {
-        // A file system that accepts no writes has none to sync.
-        Err(cause)
-            if !pack.is_damaged
-                && !matches!(
-                    cause.kind(),
-                    ErrorKind::ReadOnlyFilesystem | ErrorKind::InvalidInput
-                ) =>
-        {
-            error!(target: "node", "{} cannot be synced, so its blocks are moved: {cause}", store.pack_path(id).display());
-            store.index.edit_pack(id, |pack| pack.is_damaged = true);
-        }
-        _ => {}
+    let Err(cause) = files::sync(file) else {
+        return;
+    };
+
+    // A file system that accepts no writes has none to sync.
+    let accepts_no_writes = matches!(
+        cause.kind(),
+        ErrorKind::ReadOnlyFilesystem | ErrorKind::InvalidInput
+    );
+    if pack.is_damaged || accepts_no_writes {
+        return;
     }
+
+    error!(
+    target: "node",
+    "{} cannot be synced, so its blocks are moved: {cause}",
+    store.pack_path(id).display()
+    );
+    store.index.edit_pack(id, |pack| pack.is_damaged = true);
+}
+
+/// A record that a scan has found.
+struct Record {
+    header: Header,
+    /// The offset of the data.
+    offset: u64,
+    /// The CRC-32 of the data, or `None` if the data does not match its hash.
+    checksum: Option<u32>,
+}
+
+/// The result of scanning a part of a pack.
+struct Scan {
+    records: Vec<Record>,
+    /// The offset at which the next scan starts.
+    end: u64,
+    /// The first part that could not be read.
+    unreadable: Option<Range<u64>>,
+    /// Whether bytes were skipped because they are not a record.
+    has_gaps: bool,
 }
 
 /// Verifies and indexes the next records of a pack.
 fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
+    let start = pack.indexed_bytes;
+    let Scan {
+        records,
+        end,
+        unreadable,
+        has_gaps,
+    } = scan_step(store, id, pack)?;
+
+    let mut writer = store.writer.lock();
+    // An incomplete record is usually a write that was never acknowledged, but it may be damage.
+    if has_gaps || records.iter().any(|record| record.checksum.is_none()) {
+        store.health.record_unknown_loss();
+    }
+    for record in &records {
+        index_record(store, &mut writer, id, record, end)?;
+    }
+
+    let unindexed = unreadable.map(|at| Location {
+        pack: id,
+        offset: at.start,
+        n_bytes: (at.end - at.start) as u32,
+    });
+    store.index.edit_pack(id, |pack| {
+        pack.indexed_bytes = end;
+        pack.unindexed = pack.unindexed.or(unindexed);
+    });
+
+    writer.count_bytes(end - start);
+    writer.checkpoint_if_due(store);
+    Ok(())
+}
+
+/// Reads and verifies the next records that the index does not cover. If the pack is too damaged to
+/// be opened, all of its rest is skipped.
+fn scan_step(store: &Blocks, id: u64, pack: &Pack) -> Result<Scan, Error> {
     let path = store.pack_path(id);
     let start = pack.indexed_bytes;
     let opened = File::open(&path)
         .inspect(|file| sync_tail(store, id, pack, file))
         .and_then(|file| Scanner::new(file, id, start, pack.file_bytes, STEP_BYTES as usize / 4));
-    let mut found = Vec::new();
-    let mut end = pack.file_bytes;
-    let mut unreadable = Some(start..start);
-    let mut has_gaps = true;
-    match opened {
-        Ok(mut scanner) => {
-            while scanner.position() < start + STEP_BYTES
-                && let Some((header, offset)) = scanner.next_header()
-            {
-                let data = scanner.read(offset, header.n_bytes as usize);
-                let checksum = is_intact(&header.key, data).then(|| crc32fast::hash(data));
-                found.push((header, offset, checksum));
-            }
-            scanner
-                .finish()
-                .map_err(|cause| Error::message(format!("reading {}: {cause}", path.display())))?;
-            unreadable = scanner.unreadable.clone();
-            has_gaps = scanner.has_gaps;
-            end = Some(scanner.position())
-                .filter(|end| *end > start)
-                .unwrap_or(end);
-        }
+    let mut scanner = match opened {
+        Ok(scanner) => scanner,
         Err(cause) if files::is_damage(&cause) => {
             error!(target: "node", "{} cannot be indexed: {cause}", path.display());
+            return Ok(Scan {
+                records: Vec::new(),
+                end: pack.file_bytes,
+                unreadable: Some(start..start),
+                has_gaps: true,
+            });
         }
         Err(cause) => {
             return Err(Error::message(format!(
@@ -338,51 +410,79 @@ fn index_step(store: &Blocks, id: u64, pack: &Pack) -> Result<(), Error> {
                 path.display()
             )));
         }
-    }
-    let mut writer = store.writer.lock();
-    // An incomplete record is usually a write that was never acknowledged, but it may be damage.
-    if has_gaps || found.iter().any(|(_, _, checksum)| checksum.is_none()) {
-        store.health.record_unknown_loss();
-    }
-    for (header, offset, checksum) in found {
-        let is_intact = checksum.is_some();
-        store.leases.observe(header.stamp);
-        let old = store.entry(&header.key)?;
-        let created = old.map_or(header.stamp, |old| old.created.min(header.stamp));
-        // A lease may rely on a later write of the block, whose stamp only the lost index had.
-        let touched = store.leases.next_stamp();
-        let location = Location {
-            pack: if is_intact { id } else { NO_PACK },
+    };
+
+    let mut records = Vec::new();
+    while scanner.position() < start + STEP_BYTES
+        && let Some((header, offset)) = scanner.next_header()
+    {
+        let data = scanner.read(offset, header.n_bytes as usize);
+        let checksum = is_intact(&header.key, data).then(|| crc32fast::hash(data));
+        records.push(Record {
+            header,
             offset,
-            n_bytes: header.n_bytes,
-        };
-        let new = Entry {
-            location,
-            created,
-            touched,
-            leaf_flags: header.flags,
             checksum,
-        };
-        // An entry from before the pack's disk was offline is not counted among the live blocks.
-        let is_leftover =
-            old.is_some_and(|old| old.location.pack == id && old.location.offset >= offset);
-        store
-            .index
-            .edit_pack(id, |pack| pack.indexed_bytes = location.end().min(end));
-        if is_intact || old.is_none() || is_leftover {
-            writer.set(store, &header.key, old.filter(|_| !is_leftover), Some(new));
-        }
+        });
     }
-    store.index.edit_pack(id, |pack| {
-        pack.indexed_bytes = end;
-        let place = |at: Range<u64>| Location {
-            pack: id,
-            offset: at.start,
-            n_bytes: (at.end - at.start) as u32,
-        };
-        pack.unindexed = pack.unindexed.or_else(|| unreadable.map(place));
-    });
-    writer.count_bytes(end - start);
-    writer.checkpoint_if_due(store);
+    scanner
+        .finish()
+        .map_err(|cause| Error::message(format!("reading {}: {cause}", path.display())))?;
+
+    let has_advanced = scanner.position() > start;
+    Ok(Scan {
+        records,
+        end: if has_advanced {
+            scanner.position()
+        } else {
+            pack.file_bytes
+        },
+        unreadable: scanner.unreadable,
+        has_gaps: scanner.has_gaps,
+    })
+}
+
+/// Adds a record of the pack `id` to the index. A corrupt record is entered as a lost block, unless
+/// the index knows another copy.
+fn index_record(
+    store: &Blocks,
+    writer: &mut Writer,
+    id: u64,
+    record: &Record,
+    scan_end: u64,
+) -> Result<(), Error> {
+    let Record {
+        header,
+        offset,
+        checksum,
+    } = record;
+    let is_intact = checksum.is_some();
+    store.leases.observe(header.stamp);
+    let old = store.entry(&header.key)?;
+
+    let location = Location {
+        pack: if is_intact { id } else { NO_PACK },
+        offset: *offset,
+        n_bytes: header.n_bytes,
+    };
+    let new = Entry {
+        location,
+        created: old.map_or(header.stamp, |old| old.created.min(header.stamp)),
+        // A lease may rely on a later write of the block, whose stamp only the lost index had.
+        touched: store.leases.next_stamp(),
+        leaf_flags: header.flags,
+        checksum: *checksum,
+    };
+
+    // An entry from before the pack's disk was offline is not counted among the live blocks.
+    let is_leftover =
+        old.is_some_and(|old| old.location.pack == id && old.location.offset >= *offset);
+    let counted = if is_leftover { None } else { old };
+
+    store
+        .index
+        .edit_pack(id, |pack| pack.indexed_bytes = location.end().min(scan_end));
+    if is_intact || counted.is_none() {
+        writer.set(store, &header.key, counted, Some(new));
+    }
     Ok(())
 }

@@ -58,6 +58,14 @@ type Stored = Result<Option<NoSpace>, Error>;
 /// A block that must be written, and its present entry.
 type Selected<'j> = (&'j NewBlock, Option<Entry>);
 
+/// The jobs that fit on one disk, and those of their blocks that must be written.
+#[derive(Default)]
+struct Batch<'j> {
+    /// The positions of the jobs in the commit.
+    jobs: Vec<usize>,
+    blocks: Vec<Selected<'j>>,
+}
+
 #[derive(Default)]
 pub(super) struct Writer {
     /// The pack that each disk appends to. Packs from before the start of the program are never
@@ -87,63 +95,83 @@ impl Writer {
             .map(|disk| (store.space_on(disk), disk))
             .collect();
         disks.sort_by_key(|(space, disk)| (std::cmp::Reverse(*space), *disk));
+
         let mut failure = None;
         for (space, disk) in disks {
-            let mut admitted = Vec::new();
-            let mut blocks = Vec::new();
-            let mut keys = HashSet::new();
-            let mut n_bytes = 0;
-            for (i, job) in jobs.iter().enumerate() {
-                if results[i].is_some() {
-                    continue;
-                }
-                let space = match job.home == Some(disk) && store.disks[disk].max_bytes > 0 {
-                    true => store.disks[disk]
-                        .free_bytes()
-                        .saturating_sub(COMPACTION_RESERVE_BYTES),
-                    false if job.uses_reserve => store.space_with_reserve_on(disk),
-                    false => space,
-                };
-                match self.select(store, job, stamp, &keys) {
-                    Ok(new) if new.is_empty() && blocks.is_empty() => results[i] = Some(Ok(None)),
-                    Ok(new)
-                        if new.is_empty()
-                            || (space > 0 && n_bytes + size_of_all(&new) <= space) =>
-                    {
-                        n_bytes += size_of_all(&new);
-                        keys.extend(new.iter().map(|(block, _)| &block.key[..]));
-                        blocks.extend(new);
-                        admitted.push(i);
+            let batch = self.admit(store, disk, space, jobs, &mut results, stamp);
+            match self.append(store, disk, &batch.blocks, stamp) {
+                Ok(()) => {
+                    for i in batch.jobs {
+                        results[i] = Some(Ok(None));
                     }
-                    Ok(_) => {}
-                    Err(cause) => results[i] = Some(Err(cause)),
                 }
-            }
-            match self.append(store, disk, &blocks, stamp) {
-                Ok(()) => admitted
-                    .into_iter()
-                    .for_each(|i| results[i] = Some(Ok(None))),
                 Err(cause) if files::is_full(&cause) => {}
                 Err(cause) => {
-                    let (disk, dir) = (&store.disks[disk], store.disks[disk].dir.display());
+                    let disk = &store.disks[disk];
                     if !files::is_shortage(&cause) {
                         disk.record_failed_write(&cause);
                     }
+                    let dir = disk.dir.display();
                     failure = Some(Error::Write(format!("writing blocks to {dir}: {cause}")));
                 }
             }
         }
         self.checkpoint_if_due(store);
-        let refuse = |job: &Job| {
-            failure
-                .clone()
-                .map_or_else(|| Ok(Some(no_space(store, job))), Err)
-        };
+
+        // A job that still has no result has found no disk.
+        let results = results.into_iter().zip(jobs);
         results
-            .into_iter()
-            .zip(jobs)
-            .map(|(result, job)| result.unwrap_or_else(|| refuse(job)))
+            .map(|(result, job)| match (result, &failure) {
+                (Some(result), _) => result,
+                (None, Some(failure)) => Err(failure.clone()),
+                (None, None) => Ok(Some(no_space(store, job))),
+            })
             .collect()
+    }
+
+    /// Chooses the jobs without a result that fit into the `space` of a disk. A job that fails, or
+    /// that need not wait for a write, gets its result at once.
+    fn admit<'j>(
+        &mut self,
+        store: &Blocks,
+        disk: usize,
+        space: u64,
+        jobs: &'j [Job],
+        results: &mut [Option<Stored>],
+        stamp: u64,
+    ) -> Batch<'j> {
+        let mut batch = Batch::default();
+        let mut keys = HashSet::new();
+        let mut n_bytes = 0;
+
+        for (i, (job, result)) in jobs.iter().zip(results).enumerate() {
+            if result.is_some() {
+                continue;
+            }
+
+            let space = space_for(store, disk, job, space);
+            let new = match self.select(store, job, stamp, &keys) {
+                Ok(new) => new,
+                Err(cause) => {
+                    *result = Some(Err(cause));
+                    continue;
+                }
+            };
+            if new.is_empty() && batch.blocks.is_empty() {
+                *result = Some(Ok(None));
+                continue;
+            }
+
+            let new_bytes = size_of_all(&new);
+            let fits = space > 0 && n_bytes + new_bytes <= space;
+            if new.is_empty() || fits {
+                n_bytes += new_bytes;
+                keys.extend(new.iter().map(|(block, _)| &block.key[..]));
+                batch.blocks.extend(new);
+                batch.jobs.push(i);
+            }
+        }
+        batch
     }
 
     /// Returns the blocks of a job that must be written. Stamps the others, so that a collection
@@ -155,25 +183,22 @@ impl Writer {
         stamp: u64,
         pending: &HashSet<&[u8]>,
     ) -> Result<Vec<Selected<'j>>, Error> {
-        let (mut new, mut seen) = (Vec::<Selected<'j>>::new(), HashSet::new());
-        for block in job
-            .blocks
-            .iter()
-            .filter(|block| !pending.contains(&block.key[..]) && seen.insert(&block.key))
-        {
+        let mut new = Vec::new();
+        let mut seen = HashSet::new();
+        for block in &job.blocks {
+            if pending.contains(&block.key[..]) || !seen.insert(&block.key) {
+                continue;
+            }
+
             let old = store.entry(&block.key)?;
             match (old, block.moved_from) {
                 (_, Some(from)) if old.is_none_or(|old| old.location != from) => {}
                 (Some(entry), None) if store.is_durable(&entry) => {
-                    self.set(
-                        store,
-                        &block.key,
-                        old,
-                        Some(Entry {
-                            touched: stamp,
-                            ..entry
-                        }),
-                    );
+                    let stamped = Entry {
+                        touched: stamp,
+                        ..entry
+                    };
+                    self.set(store, &block.key, old, Some(stamped));
                 }
                 _ => new.push((block, old)),
             }
@@ -192,79 +217,41 @@ impl Writer {
         if blocks.is_empty() {
             return Ok(());
         }
+
         // Nothing is appended to a file that someone else has deleted or cut.
         let open = self
             .open_packs
             .remove(&disk)
             .filter(|pack| pack.is_intact(store, disk));
-        let mut pack = open.map_or_else(|| OpenPack::create(store, disk), Ok)?;
-        assert!(pack.id > LEGACY_PACK, "only packs are appended to");
-        let start = pack.n_bytes;
-        let mut entries = Vec::with_capacity(blocks.len());
-        let mut write = || {
-            let mut buffer = Vec::new();
-            let mut at = start;
-            for (block, old) in blocks {
-                let created = old.map_or(stamp, |old| old.created);
-                let n_bytes = block.data.len() as u32;
-                let leaf_flags = block.leaf_flags;
-                assert!(
-                    block
-                        .moved_from
-                        .is_none_or(|from| old.is_some_and(|old| old.location == from)),
-                    "only live blocks move"
-                );
-                let header = Header {
-                    key: block.key.clone(),
-                    stamp: created,
-                    flags: leaf_flags,
-                    n_bytes,
-                };
-                header.encode(pack.id, at + buffer.len() as u64, &mut buffer);
-                let location = Location {
-                    pack: pack.id,
-                    offset: at + buffer.len() as u64,
-                    n_bytes,
-                };
-                let touched = old
-                    .filter(|_| block.moved_from.is_some())
-                    .map_or(stamp, |old| old.touched);
-                entries.push(Entry {
-                    location,
-                    created,
-                    touched,
-                    leaf_flags,
-                    checksum: Some(block.checksum),
-                });
-                if block.data.len() <= MAX_COPIED_BYTES {
-                    buffer.extend_from_slice(&block.data);
-                } else {
-                    pack.file.write_all_at(&buffer, at)?;
-                    pack.file.write_all_at(&block.data, location.offset)?;
-                    at = location.end();
-                    buffer.clear();
-                }
-            }
-            pack.file.write_all_at(&buffer, at)?;
-            files::sync(&pack.file).map(|()| at + buffer.len() as u64)
+        let mut pack = match open {
+            Some(pack) => pack,
+            None => OpenPack::create(store, disk)?,
         };
+        assert!(pack.id > LEGACY_PACK, "only packs are appended to");
+
         // After a failed write or sync, the state of the file is unknown, so the pack is sealed.
-        let end = write().inspect_err(|_| drop(pack.file.set_len(start)))?;
+        let start = pack.n_bytes;
+        let (entries, end) = pack
+            .write(blocks, stamp)
+            .inspect_err(|_| drop(pack.file.set_len(start)))?;
         assert_eq!(entries.len(), blocks.len(), "each block has one entry");
         assert_eq!(
             entries.last().map(|last| last.location.end()),
             Some(end),
             "the synced part ends with the last block"
         );
+
         store.index.edit_pack(pack.id, |pack| {
-            (pack.file_bytes, pack.indexed_bytes) = (end, end)
+            pack.file_bytes = end;
+            pack.indexed_bytes = end;
         });
         for ((block, old), entry) in blocks.iter().zip(entries) {
             self.set(store, &block.key, *old, Some(entry));
         }
         self.count_bytes(end - start);
+
         pack.n_bytes = end;
-        pack.n_records = pack.n_records + blocks.len() as u64;
+        pack.n_records += blocks.len() as u64;
         if pack.n_bytes < MAX_PACK_BYTES && pack.n_records < MAX_PACK_RECORDS {
             self.open_packs.insert(disk, pack);
         }
@@ -313,32 +300,34 @@ impl Writer {
     /// Makes all changes of the index durable.
     pub(super) fn checkpoint(&mut self, store: &Blocks) -> Result<(), Error> {
         let needs_pin_check = store.health.needs_pin_check();
-        let is_legacy_indexed = self.is_legacy_indexed;
         let summary = Summary {
             stamp: 0,
             needs_pin_check,
-            is_legacy_indexed,
+            is_legacy_indexed: self.is_legacy_indexed,
             doubt: store.health.doubt(),
         };
         let fault = &store.index.checkpoint_fault;
-        if self.has_unsaved_changes || self.saved != Some(summary) || fault.get().is_some() {
-            let saved = store.ballast.spend(|| {
-                store.index.checkpoint(Summary {
-                    stamp: store.leases.stamp(),
-                    ..summary
-                })
-            });
-            fault.record("block index", &store.index.dir, saved.as_ref().err());
-            saved.map_err(|cause| {
-                Error::Write(format!(
-                    "saving the block index in {}: {cause}",
-                    store.index.dir.display()
-                ))
-            })?;
-            self.unsaved_bytes = 0;
-            self.has_unsaved_changes = false;
-            self.saved = Some(summary);
+        let is_saved =
+            !self.has_unsaved_changes && self.saved == Some(summary) && fault.get().is_none();
+        if is_saved {
+            return Ok(());
         }
+
+        let saved = store.ballast.spend(|| {
+            store.index.checkpoint(Summary {
+                stamp: store.leases.stamp(),
+                ..summary
+            })
+        });
+        fault.record("block index", &store.index.dir, saved.as_ref().err());
+        saved.map_err(|cause| {
+            let dir = store.index.dir.display();
+            Error::Write(format!("saving the block index in {dir}: {cause}"))
+        })?;
+
+        self.unsaved_bytes = 0;
+        self.has_unsaved_changes = false;
+        self.saved = Some(summary);
         Ok(())
     }
 }
@@ -346,20 +335,18 @@ impl Writer {
 impl OpenPack {
     fn create(store: &Blocks, disk: usize) -> io::Result<Self> {
         store.disks[disk].check_owner().map_err(io::Error::other)?;
+
         // Stamps only grow, so the ID of a deleted pack is not used again.
         let id = store.leases.next_stamp();
         let path = store.disks[disk].pack_path(id);
         let file = files::create(&path)?;
-        store.index.edit_packs(|packs| {
-            drop(packs.insert(
-                id,
-                Pack {
-                    disk,
-                    ..Pack::default()
-                },
-            ))
-        });
+        let pack = Pack {
+            disk,
+            ..Pack::default()
+        };
+        store.index.edit_packs(|packs| drop(packs.insert(id, pack)));
         files::sync_parent(&path)?;
+
         Ok(Self {
             id,
             file,
@@ -368,14 +355,90 @@ impl OpenPack {
         })
     }
 
+    /// Appends the records of blocks, and syncs the file. Returns their entries and the new length
+    /// of the file.
+    fn write(&self, blocks: &[Selected<'_>], stamp: u64) -> io::Result<(Vec<Entry>, u64)> {
+        let mut entries = Vec::with_capacity(blocks.len());
+        let mut buffer = Vec::new();
+        let mut buffer_at = self.n_bytes;
+
+        for (block, old) in blocks {
+            assert!(
+                block
+                    .moved_from
+                    .is_none_or(|from| old.is_some_and(|old| old.location == from)),
+                "only live blocks move"
+            );
+            let created = old.map_or(stamp, |old| old.created);
+            let touched = match old {
+                Some(old) if block.moved_from.is_some() => old.touched,
+                _ => stamp,
+            };
+
+            let n_bytes = block.data.len() as u32;
+            let header = Header {
+                key: block.key.clone(),
+                stamp: created,
+                flags: block.leaf_flags,
+                n_bytes,
+            };
+            header.encode(self.id, buffer_at + buffer.len() as u64, &mut buffer);
+
+            let location = Location {
+                pack: self.id,
+                offset: buffer_at + buffer.len() as u64,
+                n_bytes,
+            };
+            entries.push(Entry {
+                location,
+                created,
+                touched,
+                leaf_flags: block.leaf_flags,
+                checksum: Some(block.checksum),
+            });
+
+            if block.data.len() <= MAX_COPIED_BYTES {
+                buffer.extend_from_slice(&block.data);
+            } else {
+                self.file.write_all_at(&buffer, buffer_at)?;
+                self.file.write_all_at(&block.data, location.offset)?;
+                buffer_at = location.end();
+                buffer.clear();
+            }
+        }
+
+        self.file.write_all_at(&buffer, buffer_at)?;
+        files::sync(&self.file)?;
+        Ok((entries, buffer_at + buffer.len() as u64))
+    }
+
     fn is_intact(&self, store: &Blocks, disk: usize) -> bool {
         let named = store.disks[disk].pack_path(self.id).metadata();
         let open = self.file.metadata();
-        matches!((named, open), (Ok(named), Ok(open)) if named.ino() == open.ino() && named.len() == self.n_bytes)
-            && store
-                .index
-                .pack(self.id)
-                .is_some_and(|pack| pack.indexed_bytes == self.n_bytes && !pack.has_read_errors())
+        let (Ok(named), Ok(open)) = (named, open) else {
+            return false;
+        };
+        if named.ino() != open.ino() || named.len() != self.n_bytes {
+            return false;
+        }
+
+        store
+            .index
+            .pack(self.id)
+            .is_some_and(|pack| pack.indexed_bytes == self.n_bytes && !pack.has_read_errors())
+    }
+}
+
+/// Returns how many bytes of a disk a job may use. `space` is what new blocks may use.
+fn space_for(store: &Blocks, disk: usize, job: &Job, space: u64) -> u64 {
+    if job.home == Some(disk) && store.disks[disk].max_bytes > 0 {
+        store.disks[disk]
+            .free_bytes()
+            .saturating_sub(COMPACTION_RESERVE_BYTES)
+    } else if job.uses_reserve {
+        store.space_with_reserve_on(disk)
+    } else {
+        space
     }
 }
 
@@ -395,6 +458,7 @@ fn no_space(store: &Blocks, job: &Job) -> NoSpace {
             error: Error::Write(fault.text),
         };
     }
+
     let keys = match store.disks.len() {
         1 => "ipfs_connector.embedded.storage_max_bytes",
         _ => {
@@ -412,6 +476,7 @@ fn no_space(store: &Blocks, job: &Job) -> NoSpace {
             size::ibytes(DISK_RESERVE_BYTES)
         )
     };
+
     let used = size::bytes(store.stat().n_bytes);
     let limit = size::bytes(store.max_bytes());
     let needed = size::bytes(n_bytes);

@@ -75,6 +75,7 @@ impl Attempt {
         let causes = Causes::of(repo);
         let elapsed = self.ended_at.elapsed();
         let has_rested = elapsed >= self.took * BACKOFF_FACTOR;
+
         let has_changed = !self.was_urgent
             || causes.n_unpins != self.causes.n_unpins
             || (has_rested && causes != self.causes);
@@ -134,21 +135,25 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
     let Some(policy) = &repo.collector().policy else {
         return;
     };
+
     let mut last = repo.collector().running.lock();
     let usage = Usage::of(repo);
     // A directory that is out of use has no free space, however much is deleted.
     if repo.blocks().outage().is_some() {
         return;
     }
+
     let is_urgent = usage.free < usage.headroom().max(needed_bytes);
     let is_due = is_urgent || usage.is_above(policy.watermark_percent);
-    if !is_due
-        || last
-            .as_ref()
-            .is_some_and(|last| !last.is_worth_repeating(repo, is_urgent))
+    if !is_due {
+        return;
+    }
+    if let Some(last) = &*last
+        && !last.is_worth_repeating(repo, is_urgent)
     {
         return;
     }
+
     let started_at = Instant::now();
     let causes = Causes::of(repo);
     // Twice the headroom keeps the next write from starting another collection.
@@ -161,10 +166,13 @@ pub(crate) fn make_space(repo: &Repo, needed_bytes: u64) {
         Ok(()) | Err(Error::Stopped) => {}
         Err(cause) => warn!(target: "node", "automatic garbage collection: {cause}"),
     }
+
     let after = Usage::of(repo);
     if after.used < usage.used {
-        info!(target: "node", "automatic garbage collection has freed {}", size::bytes(usage.used - after.used));
+        let freed = size::bytes(usage.used - after.used);
+        info!(target: "node", "automatic garbage collection has freed {freed}");
     }
+
     let is_enough = if is_urgent {
         after.free >= wanted_bytes
     } else {
@@ -200,31 +208,34 @@ fn collect(repo: &Repo, policy: &Policy, wanted_bytes: u64) -> Result<(), Error>
             "it is suspended because pins may be lost; see `ipfs-cluster-ctl health summary`",
         ));
     }
+
     let collection = Collection::mark(repo, Some(stamp_before(policy.grace)))?;
     let mut grace = policy.grace;
     loop {
-        collection.sweep(
-            if grace < MIN_GRACE {
-                FOREVER
-            } else {
-                stamp_before(grace)
-            },
-            &mut |_| {},
-        )?;
+        let is_last_step = grace < MIN_GRACE;
+        let before = if is_last_step {
+            FOREVER
+        } else {
+            stamp_before(grace)
+        };
+        collection.sweep(before, &mut |_| {})?;
+
         let usage = Usage::of(repo);
         let is_disk_short =
             usage.free < wanted_bytes && usage.capacity() < repo.blocks().max_bytes();
         if is_disk_short {
             compact_packs(repo, URGENT_WASTE_DIVISOR);
         }
-        if grace < MIN_GRACE
+
+        let is_done = is_last_step
             || Usage::of(repo).free >= wanted_bytes
-            || repo.blocks().outage().is_some()
-        {
+            || repo.blocks().outage().is_some();
+        if is_done {
             break;
         }
         grace /= GRACE_DIVISOR;
     }
+
     let gap = collection.end();
     compact_packs(repo, WASTE_DIVISOR);
     gap.map_or(Ok(()), Err)

@@ -49,14 +49,18 @@ fn damaged() -> io::Error {
 }
 
 fn encode_row((key, value): RowRef<'_>, out: &mut Vec<u8>) {
+    let value_len = value.map_or(TOMBSTONE, |value| value.len() as u32);
     out.extend_from_slice(&(key.len() as u16).to_be_bytes());
-    out.extend_from_slice(
-        &value
-            .map_or(TOMBSTONE, |value| value.len() as u32)
-            .to_be_bytes(),
-    );
+    out.extend_from_slice(&value_len.to_be_bytes());
     out.extend_from_slice(key);
     out.extend_from_slice(value.unwrap_or_default());
+}
+
+/// Writes a page of the run `id` with its checksum, and returns the offset of the next page.
+fn write_page(out: &mut BufWriter<&File>, id: u64, at: u64, mut page: Vec<u8>) -> io::Result<u64> {
+    page.extend(checksum(id, at, &page));
+    out.write_all(&page)?;
+    Ok(at + page.len() as u64)
 }
 
 fn decode_row(bytes: &[u8]) -> Option<(RowRef<'_>, &[u8])> {
@@ -79,10 +83,12 @@ impl Page {
             .ok_or_else(damaged)?;
         let mut bytes = vec![0; len as usize];
         file.read_exact_at(&mut bytes, start)?;
+
         let (rows, sum) = bytes.split_last_chunk().ok_or_else(damaged)?;
         if checksum(id, start, rows) != *sum {
             return Err(damaged());
         }
+
         let mut starts = Vec::new();
         let mut rest = rows;
         while !rest.is_empty() {
@@ -117,23 +123,20 @@ impl Run {
         rows: impl Iterator<Item = io::Result<Change>>,
     ) -> io::Result<Self> {
         let mut out = BufWriter::with_capacity(256 << 10, &file);
-        let mut end_page = |page: &mut Vec<u8>, at: u64| {
-            page.extend(checksum(id, at, page));
-            out.write_all(page)
-                .map(|()| at + std::mem::take(page).len() as u64)
-        };
         let mut page = Vec::new();
         let mut fences = Vec::new();
         let mut previous = Vec::new();
         let mut at = 0_u64;
+
         for row in rows {
             let (key, value) = row?;
             assert!(
                 fences.is_empty() || previous < key,
                 "the keys of a run ascend"
             );
+
             if page.len() >= PAGE_BYTES {
-                at = end_page(&mut page, at)?;
+                at = write_page(&mut out, id, at, std::mem::take(&mut page))?;
             }
             if page.is_empty() {
                 let n_shared = key
@@ -141,21 +144,22 @@ impl Run {
                     .zip(&previous)
                     .take_while(|(a, b)| a == b)
                     .count();
-                encode_row(
-                    (&key[..key.len().min(n_shared + 1)], Some(&at.to_be_bytes())),
-                    &mut fences,
-                );
+                let lower_bound = &key[..key.len().min(n_shared + 1)];
+                encode_row((lower_bound, Some(&at.to_be_bytes())), &mut fences);
             }
+
             encode_row((&key, value.as_deref()), &mut page);
             previous = key;
         }
+
         if !page.is_empty() {
-            at = end_page(&mut page, at)?;
+            at = write_page(&mut out, id, at, page)?;
         }
-        end_page(&mut fences, at)?;
+        write_page(&mut out, id, at, fences)?;
         out.write_all(&at.to_be_bytes())?;
         out.flush()?;
         drop(out);
+
         Self::open(file, id)
     }
 
@@ -164,6 +168,7 @@ impl Run {
         let mut trailer = [0; 8];
         let end = n_bytes.checked_sub(8).ok_or_else(damaged)?;
         file.read_exact_at(&mut trailer, end)?;
+
         let fences_at = u64::from_be_bytes(trailer);
         let fences = Page::read(&file, id, fences_at, end)?;
         Ok(Self {
@@ -182,12 +187,9 @@ impl Run {
 
     fn read_page(&self, i: usize) -> io::Result<Page> {
         let offset = |i| Some(u64::from_be_bytes(*self.fences.row(i)?.1?.first_chunk()?));
-        Page::read(
-            &self.file,
-            self.id,
-            offset(i).ok_or_else(damaged)?,
-            offset(i + 1).unwrap_or(self.fences_at),
-        )
+        let start = offset(i).ok_or_else(damaged)?;
+        let end = offset(i + 1).unwrap_or(self.fences_at);
+        Page::read(&self.file, self.id, start, end)
     }
 
     /// Looks up a key. The inner `None` is a tombstone.
@@ -195,6 +197,7 @@ impl Run {
         let Some(i) = self.fences.count_up_to(key).checked_sub(1) else {
             return Ok(None);
         };
+
         let cached = self.last_read.lock().clone().filter(|(at, _)| *at == i);
         let page = match cached {
             Some((_, page)) => page,
@@ -204,6 +207,7 @@ impl Run {
                 page
             }
         };
+
         let row = page
             .count_up_to(key)
             .checked_sub(1)
