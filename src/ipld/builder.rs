@@ -56,6 +56,7 @@ pub fn leaf(
 ) -> Node {
     let buffer = owner.as_mut();
     let len = buffer.len() - LEAF_HEAD;
+
     let (data, cid) = match kind {
         LeafKind::Raw => {
             let data = owner.into().slice(LEAF_HEAD..);
@@ -68,6 +69,7 @@ pub fn leaf(
             } else {
                 Kind::Raw
             };
+
             let (before, after) = unixfs::around_content(kind, len);
             let mut head = Vec::with_capacity(LEAF_HEAD);
             put_bytes_head(&mut head, 1, before.len() + len + after.len());
@@ -75,11 +77,13 @@ pub fn leaf(
             let start = LEAF_HEAD - head.len();
             buffer[start..LEAF_HEAD].copy_from_slice(&head);
             buffer.extend(after);
+
             let data = owner.into().slice(start..);
             let cid = cids.dag_pb(&data);
             (data, cid)
         }
     };
+
     Node {
         tsize: data.len() as u64,
         file_size: len as u64,
@@ -124,6 +128,7 @@ pub(crate) fn with_metadata(
     if (mode.is_none() && mtime.is_none()) || node.block.cid.codec() != super::DAG_PB {
         return node;
     }
+
     let old = &node.block.data[..];
     let mut fields = Fields::new(old);
     let mut n_link_bytes = 0;
@@ -139,9 +144,11 @@ pub(crate) fn with_metadata(
     };
     #[expect(clippy::expect_used, reason = "this module encoded the node")]
     let message = message.expect("a node from this module has a valid UnixFS message");
+
     let mut data = old[..n_link_bytes].to_vec();
     put_bytes(&mut data, 1, &message);
     let tsize = (node.tsize - old.len() as u64).saturating_add(data.len() as u64);
+
     let block = Block {
         cid: cids.dag_pb(&data),
         data: data.into(),
@@ -177,6 +184,7 @@ fn dag_pb<'a>(
         .map(|(name, cid, _)| name.len() + cid.encoded_len() + 24)
         .sum();
     let mut out = Vec::with_capacity(estimate + message.len() + 8);
+
     let mut tsize = 0u64;
     for (name, cid, link_size) in links {
         RawLink {
@@ -188,6 +196,7 @@ fn dag_pb<'a>(
         tsize = tsize.saturating_add(link_size);
     }
     put_bytes(&mut out, 1, message);
+
     let data = Bytes::from(out);
     let cid = cids.dag_pb(&data);
     Node {

@@ -70,10 +70,8 @@ pub fn put_section(out: &mut impl BufMut, head: &[u8], body: &[u8]) {
 /// Appends the start of a CAR section, which a body of `n_body_bytes` must follow.
 pub fn put_section_head(out: &mut impl BufMut, head: &[u8], n_body_bytes: usize) {
     let mut buffer = unsigned_varint::encode::u64_buffer();
-    out.put_slice(unsigned_varint::encode::u64(
-        (head.len() + n_body_bytes) as u64,
-        &mut buffer,
-    ));
+    let n_bytes = (head.len() + n_body_bytes) as u64;
+    out.put_slice(unsigned_varint::encode::u64(n_bytes, &mut buffer));
     out.put_slice(head);
 }
 
@@ -96,21 +94,25 @@ pub fn check(section: Bytes) -> Result<Block, Error> {
     let cid =
         Cid::read_bytes(&mut rest).map_err(|error| invalid(format!("invalid cid: {error}")))?;
     let data = section.slice(section.len() - rest.len()..);
+
     let n_bytes = cid.hash().size();
     if cid.hash().code() != IDENTITY && n_bytes < MIN_DIGEST_BYTES {
         let text =
             format!("the digest of {cid} has {n_bytes} bytes, fewer than {MIN_DIGEST_BYTES}");
         return Err(invalid(format!("invalid cid: {text}")));
     }
+
     verify(&cid, &data).map_err(|found| match found {
         Some(found) => invalid(format!(
             "mismatch in content integrity, name: {cid}, data: {found}"
         )),
         None => Error::NotSupported(format!("the hash function of block {cid}")),
     })?;
+
     check_codec(cid.codec())
         .map_err(|cause| invalid(format!("could not choose a decoder: {cause}")))?;
     super::check(&cid, &data, &mut |_| Ok(())).map_err(invalid)?;
+
     Ok(Block {
         cid,
         data,
@@ -163,10 +165,12 @@ impl<'a> Sections<'a> {
             self.enter_v2().await?;
             header = self.header().await?;
         }
+
         let header = compute(header.len(), move || Ok(read_header(&header))).await;
         let header =
             header.map_err(|cause| Error::Input(api::Error::internal(cause.to_string())))?;
         let header = header.map_err(|error| invalid(format!("invalid header: {error}")))?;
+
         if header.version != 1 {
             return Err(invalid(format!("invalid car version: {}", header.version)));
         }
@@ -192,6 +196,7 @@ impl<'a> Sections<'a> {
         let offset = header.get_u64_le();
         let size = header.get_u64_le();
         let index = header.get_u64_le();
+
         let bad = |text: String| Err(invalid(format!("invalid header of CAR version 2: {text}")));
         if offset < V2_HEADER_END {
             return bad(format!(
@@ -211,6 +216,7 @@ impl<'a> Sections<'a> {
                 "index offset {index} is inside the header or the data"
             ));
         }
+
         self.skip(offset - V2_HEADER_END).await?;
         let n = (self.rest.len() as u64).min(size);
         self.rest.truncate(n as usize);
@@ -243,6 +249,7 @@ impl<'a> Sections<'a> {
                     Err(invalid("unexpected EOF"))
                 };
             }
+
             let byte = self.rest.get_u8();
             self.position += 1;
             if n == 9 && byte > 1 {
@@ -262,6 +269,7 @@ impl<'a> Sections<'a> {
         if self.rest.len() >= len {
             return Ok(self.rest.split_to(len));
         }
+
         let mut bytes = BytesMut::with_capacity(len.min(MAX_RESERVED_BYTES));
         while bytes.len() < len {
             if self.rest.is_empty() && !self.fill().await? {
@@ -298,6 +306,7 @@ impl<'a> Sections<'a> {
                 Some(piece) => self.rest = piece,
                 None => return Ok(false),
             }
+
             if let Some(left) = &mut self.left {
                 let n = (self.rest.len() as u64).min(*left);
                 self.rest.truncate(n as usize);
@@ -320,35 +329,39 @@ fn read_header(bytes: &[u8]) -> Result<Header, String> {
     if bytes.is_empty() {
         return Err("EOF".into());
     }
+
     let mut header = Header::default();
     cbor::each_entry(bytes, |key, value| {
         match key {
-            b"version" => match cbor::decode(value, true)? {
-                Value::Int(version) => {
-                    header.version =
-                        u64::try_from(version).map_err(|_| format!("the version is {version}"))?;
-                }
-                _ => return Err("the version is a number".into()),
-            },
-            b"roots" => {
-                let roots = match cbor::decode(value, true)? {
-                    Value::List(roots) => roots,
-                    // Go encodes a nil slice in this way.
-                    Value::Null => Vec::new(),
-                    _ => return Err("roots are a list".into()),
-                };
-                for root in roots {
-                    let Value::Link(root) = root else {
-                        return Err("roots are links".into());
-                    };
-                    header.roots.push(*root);
-                }
-            }
+            b"version" => header.version = read_version(value)?,
+            b"roots" => header.roots.extend(read_roots(value)?),
             _ => {}
         }
         Ok(())
     })?;
     Ok(header)
+}
+
+fn read_version(encoded: &[u8]) -> Result<u64, String> {
+    let Value::Int(version) = cbor::decode(encoded, true)? else {
+        return Err("the version is a number".into());
+    };
+    u64::try_from(version).map_err(|_| format!("the version is {version}"))
+}
+
+fn read_roots(encoded: &[u8]) -> Result<Vec<Cid>, String> {
+    let items = match cbor::decode(encoded, true)? {
+        Value::List(items) => items,
+        // Go encodes a nil slice in this way.
+        Value::Null => Vec::new(),
+        _ => return Err("roots are a list".into()),
+    };
+
+    let roots = items.into_iter().map(|item| match item {
+        Value::Link(root) => Ok(*root),
+        _ => Err("roots are links".into()),
+    });
+    roots.collect()
 }
 
 #[cfg(test)]

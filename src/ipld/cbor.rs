@@ -9,6 +9,15 @@ use super::{MAX_DEPTH, Value, sorted};
 pub(crate) const LINK_TAG: u64 = 42;
 const EOF: &str = "unexpected EOF";
 
+/// The major types of CBOR.
+const UNSIGNED: u8 = 0;
+const NEGATIVE: u8 = 1;
+pub(crate) const BYTES: u8 = 2;
+pub(crate) const TEXT: u8 = 3;
+const LIST: u8 = 4;
+pub(crate) const MAP: u8 = 5;
+pub(crate) const TAG: u8 = 6;
+
 /// What the decoder accepts.
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
@@ -22,21 +31,19 @@ pub(super) struct Rules {
 /// Decodes a CBOR block. A byte string with tag 42 is decoded as a link if `links` is set, and is
 /// an error otherwise.
 pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
-    read(
-        bytes,
-        Rules {
-            has_links: links,
-            is_strict: true,
-        },
-        Sink::Values(0),
-    )
+    let rules = Rules {
+        has_links: links,
+        is_strict: true,
+    };
+    read(bytes, rules, Sink::Values(0))
 }
 
 /// Decodes a CBOR block into a sink, which collects either its values or only its links.
 pub(super) fn read(bytes: &[u8], rules: Rules, sink: Sink<'_>) -> Result<Value, String> {
     let mut reader = Reader { bytes, rules, sink };
     let value = reader.item(0)?;
-    expect_end(reader.bytes).map(|()| value)
+    expect_end(reader.bytes)?;
+    Ok(value)
 }
 
 fn expect_end(rest: &[u8]) -> Result<(), String> {
@@ -49,15 +56,11 @@ fn expect_end(rest: &[u8]) -> Result<(), String> {
 
 /// Validates a DAG-CBOR block without building its values.
 pub fn check(block: &[u8]) -> Result<(), String> {
-    read(
-        block,
-        Rules {
-            has_links: true,
-            is_strict: true,
-        },
-        Sink::Links(&mut |_| Ok(())),
-    )
-    .map(drop)
+    let rules = Rules {
+        has_links: true,
+        is_strict: true,
+    };
+    read(block, rules, Sink::Links(&mut |_| Ok(()))).map(drop)
 }
 
 /// Visits each key of a CBOR map with its encoded value. Duplicate keys and trailing bytes are
@@ -76,11 +79,13 @@ pub(crate) fn each_entry(
         rules,
         sink: Sink::Links(&mut ignore),
     };
-    let (5, _, n_entries) = head(&mut reader.bytes)? else {
+
+    let (MAP, _, n_entries) = head(&mut reader.bytes)? else {
         reader.bytes = bytes;
         reader.item(0)?;
         return Err("it is no map".into());
     };
+
     let mut at = 0;
     while has_next(&mut reader.bytes, at, n_entries)? {
         let key = reader.key()?;
@@ -110,16 +115,18 @@ fn head(bytes: &mut &[u8]) -> Result<Head, String> {
     let first = take(bytes, 1)?[0];
     let major = first >> 5;
     let short = first & 31;
+
     let argument = match short {
         0..=23 => u64::from(short),
         24..=27 => take(bytes, 1 << (short - 24))?
             .iter()
             .fold(0, |value, byte| value << 8 | u64::from(*byte)),
-        31 if matches!(major, 2..=5) => u64::MAX,
+        31 if matches!(major, BYTES..=MAP) => u64::MAX,
         _ => return Err(format!("Invalid majorByte: {first:#x}")),
     };
+
     // No input has that many items, and the length must not be mistaken for an indefinite one.
-    if matches!(major, 2..=5) && short != 31 && argument == u64::MAX {
+    if matches!(major, BYTES..=MAP) && short != 31 && argument == u64::MAX {
         return Err(EOF.into());
     }
     Ok((major, short, argument))
@@ -143,6 +150,7 @@ fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, String> {
     if len != u64::MAX {
         return Ok(take(bytes, len)?.to_vec());
     }
+
     let mut full = Vec::new();
     while has_next(bytes, 0, len)? {
         match head(bytes)? {
@@ -166,9 +174,9 @@ impl Reader<'_, '_> {
     /// stay small.
     fn item(&mut self, depth: usize) -> Result<Value, String> {
         match self.tagged_head()? {
-            (_, (4 | 5, ..)) if depth == MAX_DEPTH => Err(too_deep()),
-            (_, (4, _, len)) => self.list(len, depth + 1),
-            (_, (5, _, len)) => self.map(len, depth + 1),
+            (_, (LIST | MAP, ..)) if depth == MAX_DEPTH => Err(too_deep()),
+            (_, (LIST, _, len)) => self.list(len, depth + 1),
+            (_, (MAP, _, len)) => self.map(len, depth + 1),
             (tag, head) => self.scalar(tag, head),
         }
     }
@@ -178,10 +186,10 @@ impl Reader<'_, '_> {
         let mut tag = None;
         loop {
             match head(&mut self.bytes)? {
-                (6, ..) if tag.is_some() && self.rules.is_strict => {
+                (TAG, ..) if tag.is_some() && self.rules.is_strict => {
                     return Err("unsupported multiple tags on a single data item".into());
                 }
-                (6, _, number) => tag = Some(number),
+                (TAG, _, number) => tag = Some(number),
                 head => return Ok((tag, head)),
             }
         }
@@ -195,6 +203,7 @@ impl Reader<'_, '_> {
                 .and_then(|item| self.sink.push(&mut items, item))?;
             n_items += 1;
         }
+
         items.shrink_to_fit();
         Ok(Value::List(items))
     }
@@ -210,10 +219,10 @@ impl Reader<'_, '_> {
     }
 
     fn key(&mut self) -> Result<Vec<u8>, String> {
-        let (_, (3, _, len)) = self.tagged_head()? else {
+        let (_, (TEXT, _, len)) = self.tagged_head()? else {
             return Err("keys of maps are texts".into());
         };
-        string(&mut self.bytes, 3, len)
+        string(&mut self.bytes, TEXT, len)
     }
 
     fn scalar(
@@ -225,19 +234,21 @@ impl Reader<'_, '_> {
             has_links,
             is_strict,
         } = self.rules;
+
         Ok(match (major, tag) {
-            (0, _) => Value::Int(i128::from(argument)),
+            (UNSIGNED, _) => Value::Int(i128::from(argument)),
             // The message is refmt's, with its spelling.
-            (1, _) if is_strict && i64::try_from(argument).is_err() => {
+            (NEGATIVE, _) if is_strict && i64::try_from(argument).is_err() => {
                 return Err("cbor: negative integer out of rage of int64 type".into());
             }
-            (1, _) => Value::Int(-1 - i128::from(argument)),
-            (2, Some(LINK_TAG)) if has_links => self.link(argument)?,
-            (2, Some(tag)) if is_strict || tag == LINK_TAG => {
+            (NEGATIVE, _) => Value::Int(-1 - i128::from(argument)),
+            (BYTES, Some(LINK_TAG)) if has_links => self.link(argument)?,
+            (BYTES, Some(tag)) if is_strict || tag == LINK_TAG => {
                 return Err(format!("unhandled cbor tag {tag}"));
             }
-            (2, _) => Value::Bytes(string(&mut self.bytes, major, argument)?),
-            (3, _) => Value::Text(string(&mut self.bytes, major, argument)?),
+            (BYTES, _) => Value::Bytes(string(&mut self.bytes, major, argument)?),
+            (TEXT, _) => Value::Text(string(&mut self.bytes, major, argument)?),
+            // What remains is the major type of simple values and floats.
             _ => match short {
                 20 => Value::Bool(false),
                 21 => Value::Bool(true),
@@ -251,10 +262,11 @@ impl Reader<'_, '_> {
     }
 
     fn link(&mut self, len: u64) -> Result<Value, String> {
-        let bytes = string(&mut self.bytes, 2, len)?;
+        let bytes = string(&mut self.bytes, BYTES, len)?;
         let [0, bytes @ ..] = &bytes[..] else {
             return Err("invalid multibase on IPLD link".into());
         };
+
         let (cid, long) = super::inline::read(bytes)?;
         if self.rules.is_strict
             && long.as_ref().map_or(cid.encoded_len(), |long| long.len()) < bytes.len()
@@ -319,8 +331,8 @@ pub(crate) fn put_head(out: &mut Vec<u8>, major: u8, argument: u64) {
 }
 
 fn put_link(out: &mut Vec<u8>, cid: &[u8]) {
-    put_head(out, 6, LINK_TAG);
-    put_head(out, 2, cid.len() as u64 + 1);
+    put_head(out, TAG, LINK_TAG);
+    put_head(out, BYTES, cid.len() as u64 + 1);
     out.push(0);
     out.extend_from_slice(cid);
 }
@@ -330,23 +342,27 @@ fn put(out: &mut Vec<u8>, value: &Value, sorts: bool) {
         Value::Null => out.push(0xf6),
         Value::Bool(is) => out.push(if *is { 0xf5 } else { 0xf4 }),
         Value::Int(number) if *number >= 0 => {
-            put_head(out, 0, u64::try_from(*number).unwrap_or(u64::MAX))
+            put_head(out, UNSIGNED, u64::try_from(*number).unwrap_or(u64::MAX))
         }
-        Value::Int(number) => put_head(out, 1, u64::try_from(-1 - *number).unwrap_or(u64::MAX)),
+        Value::Int(number) => put_head(
+            out,
+            NEGATIVE,
+            u64::try_from(-1 - *number).unwrap_or(u64::MAX),
+        ),
         Value::Float(number) => {
             out.push(0xfb);
             out.extend(number.to_bits().to_be_bytes());
         }
         Value::Text(text) => {
-            put_head(out, 3, text.len() as u64);
+            put_head(out, TEXT, text.len() as u64);
             out.extend_from_slice(text);
         }
         Value::Bytes(bytes) => {
-            put_head(out, 2, bytes.len() as u64);
+            put_head(out, BYTES, bytes.len() as u64);
             out.extend_from_slice(bytes);
         }
         Value::List(items) => {
-            put_head(out, 4, items.len() as u64);
+            put_head(out, LIST, items.len() as u64);
             for item in items {
                 put(out, item, sorts);
             }
@@ -357,9 +373,10 @@ fn put(out: &mut Vec<u8>, value: &Value, sorts: bool) {
             } else {
                 entries.iter().collect()
             };
-            put_head(out, 5, entries.len() as u64);
+
+            put_head(out, MAP, entries.len() as u64);
             for (key, value) in entries {
-                put_head(out, 3, key.len() as u64);
+                put_head(out, TEXT, key.len() as u64);
                 out.extend_from_slice(key);
                 put(out, value, sorts);
             }

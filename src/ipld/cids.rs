@@ -45,6 +45,7 @@ impl CidBuilder {
         if !(0..=1).contains(&version) {
             return Err(Error::CidVersion(version));
         }
+
         let function = Function::parse(&hash.to_lowercase())
             .map_err(|code| code.map_or(Error::UnknownHash, Error::UnregisteredHash))?;
         let version = if function == Function::Listed(Code::Sha2_256) {
@@ -52,6 +53,7 @@ impl CidBuilder {
         } else {
             1
         };
+
         Ok(Self {
             version,
             function,
@@ -75,7 +77,10 @@ impl CidBuilder {
 
     /// Returns an identity CID for `block` if the block is small enough to be inlined.
     fn inlined(self, codec: u64, block: &[u8]) -> Option<Cid> {
-        self.inline_limit.filter(|limit| block.len() <= *limit)?;
+        if block.len() > self.inline_limit? {
+            return None;
+        }
+
         Multihash::wrap(IDENTITY, block)
             .ok()
             .map(|hash| Cid::new_v1(codec, hash))
@@ -86,6 +91,7 @@ impl CidBuilder {
         if let Some(cid) = self.inlined(DAG_PB, block) {
             return cid;
         }
+
         let digest = self.function.digest(block);
         if self.version == 0
             && let Ok(cid) = Cid::new_v0(digest)

@@ -18,6 +18,7 @@ pub(super) fn decode(block: &[u8]) -> Result<Value, String> {
         .ok()
         .and_then(|text| text.parse::<usize>().ok());
     let length = length.ok_or("the length of a git object is no number")?;
+
     match kind {
         b"blob" if body.len() < length => Err(EOF.into()),
         b"blob" => Ok(Value::Bytes(
@@ -54,11 +55,13 @@ fn tree(mut body: &[u8]) -> Result<Value, String> {
         let (mode, rest) = split(body, b' ')?;
         let (name, rest) = split(rest, 0)?;
         let (sha, rest) = rest.split_at_checked(20).ok_or(EOF)?;
+
         let entry = vec![
             (b"mode".to_vec(), Value::Text(mode.to_vec())),
             (b"hash".to_vec(), link(sha)?),
         ];
         entries.push((name.to_vec(), Value::Map(entry)));
+
         check_count(entries.len() * 6)?;
         body = rest;
     }
@@ -75,6 +78,7 @@ fn header(mut body: &[u8]) -> Result<Header<'_>, String> {
         if line.is_empty() {
             return Ok((lines, Some(rest)));
         }
+
         lines.push(line);
         // A header line yields at most ten values: an author line becomes a key, a map and four
         // entries.
@@ -94,6 +98,7 @@ fn commit(body: &[u8]) -> Result<Value, String> {
     let mut others = Vec::new();
     let mut merged = Vec::new();
     let mut signature = None::<Vec<u8>>;
+
     let (lines, message) = header(body)?;
     for line in lines {
         let (key, value) = split(line, b' ').unwrap_or((line, &[]));
@@ -105,6 +110,7 @@ fn commit(body: &[u8]) -> Result<Value, String> {
             b"gpgsig" => signature = Some(Vec::new()),
             // A `mergetag` header embeds a tag object, whose further lines start with a space.
             b"mergetag" => merged.push(value.to_vec()),
+            // A line that starts with a space continues the signature or the last merged tag.
             b"" => match (&mut signature, merged.last_mut()) {
                 (Some(signature), _) if value != b"-----END PGP SIGNATURE-----" => {
                     signature.extend_from_slice(line);
@@ -120,7 +126,10 @@ fn commit(body: &[u8]) -> Result<Value, String> {
             _ => others.push(text(line)),
         }
     }
-    fields.extend(message.map(|message| (b"message".to_vec(), text(message))));
+
+    if let Some(message) = message {
+        fields.push((b"message".to_vec(), text(message)));
+    }
     fields.push((
         b"signature".to_vec(),
         signature.map_or(Value::Null, Value::Text),
@@ -128,6 +137,7 @@ fn commit(body: &[u8]) -> Result<Value, String> {
     if !fields.iter().any(|(key, _)| key == b"encoding") {
         fields.push((b"encoding".to_vec(), Value::Null));
     }
+
     let merged = merged
         .iter()
         .map(|merged| tag(merged))
@@ -141,6 +151,7 @@ fn commit(body: &[u8]) -> Result<Value, String> {
 fn tag(body: &[u8]) -> Result<Value, String> {
     let mut fields = Vec::new();
     let (lines, message) = header(body)?;
+
     for line in lines {
         let (key, value) = split(line, b' ').unwrap_or((line, &[]));
         match key {
@@ -150,7 +161,10 @@ fn tag(body: &[u8]) -> Result<Value, String> {
             _ => {}
         }
     }
-    fields.extend(message.map(|message| (b"message".to_vec(), text(message))));
+
+    if let Some(message) = message {
+        fields.push((b"message".to_vec(), text(message)));
+    }
     Ok(Value::Map(fields))
 }
 
@@ -159,6 +173,7 @@ fn person(line: &[u8]) -> Result<Value, String> {
     let invalid = || format!("invalid personInfo: {:?}", String::from_utf8_lossy(line));
     let (name, rest) = split(line, b'<').map_err(|_| invalid())?;
     let (email, rest) = split(rest, b'>').map_err(|_| invalid())?;
+
     let mut times = rest
         .split(|byte| *byte == b' ')
         .filter(|part| !part.is_empty());

@@ -58,6 +58,7 @@ impl Shard {
     fn put(&mut self, slot: usize, link: Link) {
         let at = self.bits.len() - 1 - slot / 8;
         self.bits[at] |= 1 << (slot % 8);
+
         let mut name = format!("{slot:0width$X}", width = prefix_len(self.fanout())).into_bytes();
         name.extend_from_slice(&link.name);
         self.links.push(Link { name, ..link });
@@ -103,9 +104,12 @@ impl Trie {
         while self.open.len() <= n_shared {
             self.open.push(Shard::new(self.fanout));
         }
+
         let slot = |level: usize| ((hash << (level * n_bits)) >> (64 - n_bits)) as usize;
         let level = self.open.len() - 1;
         self.open[level].put(slot(level), link);
+
+        // The nodes that the next entry does not share are complete.
         while self.open.len() > n_shared + 1 {
             let Some(shard) = self.open.pop() else { break };
             let node = shard.into_node(self.cids);
@@ -115,6 +119,7 @@ impl Trie {
                 tsize: node.tsize,
             };
             out(node);
+
             let level = self.open.len() - 1;
             self.open[level].put(slot(level), link);
         }
@@ -147,11 +152,13 @@ pub(crate) fn build_with_fanout(
         .collect();
     hashed.sort_by_key(|entry| entry.0);
     let next: Vec<u64> = hashed.iter().skip(1).map(|entry| entry.0).collect();
+
     let mut trie = Trie::new(cids, fanout);
     let mut nodes = Vec::new();
     for (i, (hash, link)) in hashed.into_iter().enumerate() {
         trie.push(hash, next.get(i).copied(), link, |node| nodes.push(node))?;
     }
+
     nodes.push(trie.finish());
     Ok(nodes)
 }
@@ -214,9 +221,11 @@ impl Lookup {
         if self.n_bits_used + n_bits > 64 {
             return Ok(None);
         }
-        let slot = self.hash << self.n_bits_used >> (64 - n_bits);
+
+        let slot = (self.hash << self.n_bits_used) >> (64 - n_bits);
         self.n_bits_used += n_bits;
         let prefix = format!("{slot:0width$X}", width = prefix_len(fanout)).into_bytes();
+
         let Some(link) = pb::find_link(node, |name| name.starts_with(&prefix))? else {
             return Ok(None);
         };

@@ -46,9 +46,11 @@ impl Function {
         let code = hash_code(name).ok_or(None)?;
         let is_registered =
             natural_length(code, b"").is_some() && !(BLAKE2S_8..0xb260).contains(&code);
-        Self::from_code(code)
-            .filter(|_| is_registered)
-            .ok_or(Some(code))
+        if !is_registered {
+            return Err(Some(code));
+        }
+
+        Self::from_code(code).ok_or(Some(code))
     }
 
     /// Looks up a hash function by multihash code.
@@ -90,19 +92,13 @@ impl Function {
                 (DBL_SHA2_256, 32)
             }
             Self::Blake2b(len) => {
-                finish(
-                    Blake2bVar::new(usize::from(len)),
-                    data,
-                    &mut buffer[..usize::from(len)],
-                );
+                let len_bytes = usize::from(len);
+                finish(Blake2bVar::new(len_bytes), data, &mut buffer[..len_bytes]);
                 (BLAKE2B_8 + u64::from(len) - 1, len)
             }
             Self::Blake2s(len) => {
-                finish(
-                    Blake2sVar::new(usize::from(len)),
-                    data,
-                    &mut buffer[..usize::from(len)],
-                );
+                let len_bytes = usize::from(len);
+                finish(Blake2sVar::new(len_bytes), data, &mut buffer[..len_bytes]);
                 (BLAKE2S_8 + u64::from(len) - 1, len)
             }
             Self::Shake128 => {
@@ -122,6 +118,7 @@ impl Function {
                 (MD5, 16)
             }
         };
+
         // A digest of at most 64 bytes always fits.
         Multihash::wrap(code, &buffer[..usize::from(len)]).unwrap_or_default()
     }
@@ -134,6 +131,7 @@ pub fn digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
     if code == IDENTITY {
         return Some(full);
     }
+
     // A multihash may use a truncated digest.
     Multihash::wrap(code, full.digest().get(..usize::from(len))?).ok()
 }
@@ -145,9 +143,9 @@ pub fn verify(cid: &Cid, block: &[u8]) -> Result<(), Option<Cid>> {
     if digest == *cid.hash() {
         return Ok(());
     }
-    Err(Some(
-        Cid::new(cid.version(), cid.codec(), digest).unwrap_or(*cid),
-    ))
+
+    let actual = Cid::new(cid.version(), cid.codec(), digest).unwrap_or(*cid);
+    Err(Some(actual))
 }
 
 /// Hashes `data` into `out`, whose length must equal the hasher's output size.
@@ -163,10 +161,12 @@ fn finish<H: Update + VariableOutput, E>(hasher: Result<H, E>, data: &[u8], out:
 pub fn murmur3(data: &[u8]) -> u64 {
     const C1: u64 = 0x87c3_7b91_1142_53d5;
     const C2: u64 = 0x4cf5_ad43_2745_937f;
+
     let mut h1 = 0u64;
     let mut h2 = 0u64;
     let mix1 = |k: u64| k.wrapping_mul(C1).rotate_left(31).wrapping_mul(C2);
     let mix2 = |k: u64| k.wrapping_mul(C2).rotate_left(33).wrapping_mul(C1);
+
     let (blocks, tail) = data.as_chunks::<16>();
     for block in blocks {
         let number = u128::from_le_bytes(*block);
@@ -183,23 +183,27 @@ pub fn murmur3(data: &[u8]) -> u64 {
             .wrapping_mul(5)
             .wrapping_add(0x3849_5ab5);
     }
+
     let mut last = [0u8; 16];
     last[..tail.len()].copy_from_slice(tail);
     let number = u128::from_le_bytes(last);
     h2 ^= mix2((number >> 64) as u64);
     h1 ^= mix1(number as u64);
-    let finish = |mut h: u64| {
-        h ^= h >> 33;
-        h = h.wrapping_mul(0xff51_afd7_ed55_8ccd);
-        h ^= h >> 33;
-        h = h.wrapping_mul(0xc4ce_b9fe_1a85_ec53);
-        h ^ (h >> 33)
-    };
+
     h1 ^= data.len() as u64;
     h2 ^= data.len() as u64;
     h1 = h1.wrapping_add(h2);
     h2 = h2.wrapping_add(h1);
-    finish(h1).wrapping_add(finish(h2))
+    avalanche(h1).wrapping_add(avalanche(h2))
+}
+
+/// The final mix of MurmurHash3, which lets every bit of the input affect every bit of the output.
+fn avalanche(mut h: u64) -> u64 {
+    h ^= h >> 33;
+    h = h.wrapping_mul(0xff51_afd7_ed55_8ccd);
+    h ^= h >> 33;
+    h = h.wrapping_mul(0xc4ce_b9fe_1a85_ec53);
+    h ^ (h >> 33)
 }
 
 #[cfg(test)]

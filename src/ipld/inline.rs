@@ -44,6 +44,7 @@ pub fn each_nested_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Resu
             Some(long) => block_of_long(long).map(|inner| inner.data),
             None => inline_block(&target),
         };
+
         visit(link)?;
         match inner {
             Some(inner) => each_nested_link(&target, &inner, &mut *visit),
@@ -59,6 +60,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
         Ok(cid) => return Ok((cid, None)),
         Err(cause) => cause,
     };
+
     match Long::try_from(bytes) {
         Ok(long) if long.hash().code() == IDENTITY => {
             Ok((substitute_cid(&long), Some(long.to_bytes().into())))
@@ -117,6 +119,7 @@ pub fn stored_apart(block: &Block) -> Vec<Block> {
     if block.cid.codec() == RAW || !may_have_long_cid(&block.data) {
         return Vec::new();
     }
+
     let mut found = Vec::new();
     let decoded = each_link(&block.cid, &block.data, &mut |link| {
         if let Some(Ok(long)) = link.long_cid.as_deref().map(Long::try_from) {
@@ -126,7 +129,8 @@ pub fn stored_apart(block: &Block) -> Vec<Block> {
         }
         Ok(())
     });
-    decoded.map(|()| found).unwrap_or_default()
+
+    if decoded.is_ok() { found } else { Vec::new() }
 }
 
 /// Whether a block may contain an identity CID that is too long for `Cid`. This quick scan avoids

@@ -50,9 +50,11 @@ pub(crate) fn decode(block: &[u8]) -> Result<Value, String> {
     if value.step("ciphertext").is_some() {
         return convert(&value, JWE, &to_text);
     }
+
     let Value::Map(mut entries) = convert(&value, JWS, &to_text)? else {
         return Err(INVALID.into());
     };
+
     let payload = entries
         .iter()
         .find(|(key, _)| key == b"payload")
@@ -67,17 +69,7 @@ pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, String> {
     let general = if value.step("ciphertext").is_some() {
         unflatten(value, &["encrypted_key", "header"], "recipients", "JWE")?
     } else if let Some(payload) = value.step("payload") {
-        let link = payload_link(payload)?;
-        match value.step("link") {
-            Some(Value::Link(shown)) if **shown != link => return Err("cid mismatch".into()),
-            Some(Value::Link(_)) | None => {}
-            Some(other) => {
-                return Err(format!(
-                    "the field \"link\" is a {}, not a link",
-                    other.kind()
-                ));
-            }
-        }
+        check_link(value, payload_link(payload)?)?;
         unflatten(
             value,
             &["header", "protected", "signature"],
@@ -87,12 +79,25 @@ pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, String> {
     } else {
         return Err(INVALID.into());
     };
+
     let fields = if general.step("ciphertext").is_some() {
         JWE
     } else {
         JWS
     };
     Ok(cbor::encode(&convert(&general, fields, &to_bytes)?))
+}
+
+/// Fails if a signed message has a `link` field that differs from the CID in its payload.
+fn check_link(message: &Value, link: Cid) -> Result<(), String> {
+    match message.step("link") {
+        Some(Value::Link(shown)) if **shown != link => Err("cid mismatch".into()),
+        Some(Value::Link(_)) | None => Ok(()),
+        Some(other) => Err(format!(
+            "the field \"link\" is a {}, not a link",
+            other.kind()
+        )),
+    }
 }
 
 /// Decodes the base64url payload of a signed message as a CID.
@@ -137,6 +142,7 @@ fn convert(
     let Value::Map(entries) = value else {
         return Err(INVALID.into());
     };
+
     let is_missing = |name: &str| !entries.iter().any(|(key, _)| name.as_bytes() == key);
     let missing = fields
         .iter()
@@ -144,38 +150,39 @@ fn convert(
     if let Some((name, _)) = missing {
         return Err(format!("{INVALID}: missing required fields: {name}"));
     }
-    let converted = entries.iter().map(|(key, value)| {
-        let field = fields
-            .iter()
-            .find(|(name, _)| name.as_bytes() == key)
-            .map(|(_, field)| *field);
-        let value = match field {
-            Some(Field::Base64Url | Field::Required) => transcode(value)?,
-            Some(Field::Any) => value.clone(),
-            Some(Field::List(inner)) => match value {
-                Value::List(items) => Value::List(
-                    items
-                        .iter()
-                        .map(|item| convert(item, inner, transcode))
-                        .collect::<Result<_, _>>()?,
-                ),
-                other => {
-                    return Err(format!(
-                        "{INVALID}: a list is expected, not a {}",
-                        other.kind()
-                    ));
-                }
-            },
-            None => {
-                return Err(format!(
-                    "{INVALID}: no field {:?}",
-                    String::from_utf8_lossy(key)
-                ));
-            }
+
+    let mut converted = Vec::with_capacity(entries.len().min(fields.len()));
+    for (key, value) in entries {
+        let Some((_, field)) = fields.iter().find(|(name, _)| name.as_bytes() == key) else {
+            let key = String::from_utf8_lossy(key);
+            return Err(format!("{INVALID}: no field {key:?}"));
         };
-        Ok((key.clone(), value))
-    });
-    converted.collect::<Result<_, String>>().map(Value::Map)
+
+        let value = match field {
+            Field::Base64Url | Field::Required => transcode(value)?,
+            Field::Any => value.clone(),
+            Field::List(inner) => convert_list(value, inner, transcode)?,
+        };
+        converted.push((key.clone(), value));
+    }
+    Ok(Value::Map(converted))
+}
+
+/// Applies [`convert`] to each item of a list.
+fn convert_list(
+    list: &Value,
+    fields: &[(&str, Field)],
+    transcode: &dyn Fn(&Value) -> Result<Value, String>,
+) -> Result<Value, String> {
+    let Value::List(items) = list else {
+        return Err(format!(
+            "{INVALID}: a list is expected, not a {}",
+            list.kind()
+        ));
+    };
+
+    let converted = items.iter().map(|item| convert(item, fields, transcode));
+    converted.collect::<Result<_, _>>().map(Value::List)
 }
 
 /// Converts a flattened message to general serialization by moving its single recipient or
@@ -184,10 +191,12 @@ fn unflatten(value: &Value, flattened: &[&str], list: &str, kind: &str) -> Resul
     let Value::Map(entries) = value else {
         return Err(INVALID.into());
     };
+
     let is_flat = |key: &[u8]| flattened.iter().any(|name| name.as_bytes() == key);
     let has_list = value.step(list).is_some();
     let mut one = Vec::new();
     let mut rest = Vec::new();
+
     for (key, value) in entries {
         match key.as_slice() {
             b"link" if kind == "JWS" => {}
@@ -196,6 +205,7 @@ fn unflatten(value: &Value, flattened: &[&str], list: &str, kind: &str) -> Resul
             key => rest.push((key.to_vec(), value.clone())),
         }
     }
+
     if !has_list && (!one.is_empty() || kind == "JWS") {
         rest.push((list.as_bytes().to_vec(), Value::List(vec![Value::Map(one)])));
     }

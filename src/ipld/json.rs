@@ -34,14 +34,12 @@ pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, St
         sink,
     };
     let value = reader.value(0)?;
-    if text[reader.at..]
-        .iter()
-        .all(|byte| b" \t\r\n\0".contains(byte))
-    {
-        Ok(value)
-    } else {
-        Err("unexpected content after end of json object".into())
+
+    let rest = &text[reader.at..];
+    if !rest.iter().all(|byte| b" \t\r\n\0".contains(byte)) {
+        return Err("unexpected content after end of json object".into());
     }
+    Ok(value)
 }
 
 struct Reader<'a, 's> {
@@ -113,9 +111,11 @@ impl Reader<'_, '_> {
         ) {
             self.at += 1;
         }
+
         let text =
             std::str::from_utf8(&self.bytes[start..self.at]).map_err(|cause| cause.to_string())?;
         let bad = || format!("strconv.ParseInt: parsing {text:?}: invalid syntax");
+
         if text.contains(['.', 'e', 'E']) {
             return match text.parse::<f64>().map_err(|_| bad())? {
                 number if number.is_finite() => Ok(Value::Float(number)),
@@ -124,6 +124,7 @@ impl Reader<'_, '_> {
                 )),
             };
         }
+
         let number: i128 = text.parse().map_err(|_| bad())?;
         if i64::try_from(number).is_err() {
             return Err(format!(
@@ -141,21 +142,10 @@ impl Reader<'_, '_> {
             if self.bytes[self.at..].starts_with(b"\\u") {
                 text.extend_from_slice(self.utf16_escapes()?.as_bytes());
             }
+
             let byte = match self.take()? {
                 b'"' => return Ok(lossy(&text).into_bytes()),
-                b'\\' => match self.take()? {
-                    byte @ (b'"' | b'\\' | b'/') => byte,
-                    b'b' => 0x08,
-                    b'f' => 0x0c,
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    other => {
-                        return Err(format!(
-                            "invalid byte in string escape sequence: {other:#x}"
-                        ));
-                    }
-                },
+                b'\\' => unescape(self.take()?)?,
                 byte @ ..0x20 => {
                     return Err(format!(
                         "invalid unprintable byte in string literal: {byte:#x}"
@@ -178,6 +168,7 @@ impl Reader<'_, '_> {
             let mut unit = [0; 2];
             hex::decode_to_slice(digits, &mut unit)
                 .map_err(|_| format!("invalid escape \\u{}", digits.escape_ascii()))?;
+
             units.push(u16::from_be_bytes(unit));
             self.at += 6;
         }
@@ -199,6 +190,7 @@ impl Reader<'_, '_> {
                 ));
             }
         }
+
         let is_closed = self.peek() == Some(end);
         self.at += usize::from(is_closed);
         Ok(!is_closed)
@@ -211,6 +203,7 @@ impl Reader<'_, '_> {
             self.value(depth)
                 .and_then(|item| self.sink.push(&mut items, item))?;
         }
+
         items.shrink_to_fit();
         Ok(Value::List(items))
     }
@@ -231,6 +224,7 @@ impl Reader<'_, '_> {
             b'"' => self.text()?,
             other => return Err(format!("expect map key, got {:?}", char::from(other))),
         };
+
         self.skip_whitespace();
         match self.take()? {
             b':' => Ok(key),
@@ -241,39 +235,65 @@ impl Reader<'_, '_> {
     /// Finishes a map, converting it to a link or bytes if it has the form of one.
     fn finish_map(&mut self, map: MapBuilder) -> Result<Value, String> {
         let entries = map.finish()?;
-        match only_entry(&entries, b"/").filter(|_| self.links) {
-            Some(Value::Text(cid)) => {
-                let text = String::from_utf8_lossy(cid);
-                cluster_compat::types::check_id_length(&*text)
-                    .map_err(|cause| format!("invalid cid: {cause}"))?;
-                match parse_cid(&text) {
-                    Ok(cid) => self.sink.link(cid, None),
-                    Err(cause) => {
-                        let (block, long) = inline::parse(&text).ok_or(cause)?;
-                        self.sink.link(block.cid, Some(long))
-                    }
-                }
+        if !self.links {
+            return Ok(Value::Map(entries));
+        }
+
+        let special = only_entry(&entries, b"/");
+        if let Some(Value::Text(cid)) = special {
+            return self.link(cid);
+        }
+        if let Some(Value::Map(inner)) = special
+            && let Some(Value::Text(text)) = only_entry(inner, b"bytes")
+        {
+            return decode_base64(text).map(Value::Bytes);
+        }
+        Ok(Value::Map(entries))
+    }
+
+    /// Parses the CID of a link, and passes it to the sink.
+    fn link(&mut self, cid: &[u8]) -> Result<Value, String> {
+        let text = String::from_utf8_lossy(cid);
+        cluster_compat::types::check_id_length(&*text)
+            .map_err(|cause| format!("invalid cid: {cause}"))?;
+
+        match parse_cid(&text) {
+            Ok(cid) => self.sink.link(cid, None),
+            Err(cause) => {
+                let (block, long) = inline::parse(&text).ok_or(cause)?;
+                self.sink.link(block.cid, Some(long))
             }
-            Some(Value::Map(inner)) => match only_entry(inner, b"bytes") {
-                Some(Value::Text(text)) => {
-                    let mut text: Vec<u8> = text
-                        .iter()
-                        .copied()
-                        .filter(|byte| !b"\r\n".contains(byte))
-                        .collect();
-                    while text.last() == Some(&b'=') {
-                        text.pop();
-                    }
-                    BASE64
-                        .decode(text)
-                        .map(Value::Bytes)
-                        .map_err(|cause| cause.to_string())
-                }
-                _ => Ok(Value::Map(entries)),
-            },
-            _ => Ok(Value::Map(entries)),
         }
     }
+}
+
+/// Returns the byte that a backslash and `letter` stand for.
+fn unescape(letter: u8) -> Result<u8, String> {
+    match letter {
+        b'"' | b'\\' | b'/' => Ok(letter),
+        b'b' => Ok(0x08),
+        b'f' => Ok(0x0c),
+        b'n' => Ok(b'\n'),
+        b'r' => Ok(b'\r'),
+        b't' => Ok(b'\t'),
+        other => Err(format!(
+            "invalid byte in string escape sequence: {other:#x}"
+        )),
+    }
+}
+
+/// Decodes base64, ignoring line breaks and padding.
+fn decode_base64(text: &[u8]) -> Result<Vec<u8>, String> {
+    let mut text: Vec<u8> = text
+        .iter()
+        .copied()
+        .filter(|byte| !b"\r\n".contains(byte))
+        .collect();
+    while text.last() == Some(&b'=') {
+        text.pop();
+    }
+
+    BASE64.decode(text).map_err(|cause| cause.to_string())
 }
 
 /// Returns the value of `key` if a map has no other key.
@@ -312,7 +332,9 @@ pub(super) fn check_encodable(value: &Value, links: bool) -> Result<(), String> 
 /// Encodes a value as DAG-JSON if `links` is set, and otherwise as plain JSON.
 pub fn encode(value: &Value, links: bool) -> Vec<u8> {
     let mut out = Vec::new();
-    put(&mut out, value, (!links).then_some(0));
+    let indent = if links { None } else { Some(0) };
+    put(&mut out, value, indent);
+
     if !links && matches!(value, Value::List(_) | Value::Map(_)) {
         out.push(b'\n');
     }
@@ -347,10 +369,10 @@ fn put_text(out: &mut Vec<u8>, text: &[u8]) {
                 other => out.extend_from_slice(other.encode_utf8(&mut [0; 4]).as_bytes()),
             }
         }
-        chunk
-            .invalid()
-            .iter()
-            .for_each(|_| out.extend_from_slice(b"\\ufffd"));
+
+        for _ in chunk.invalid() {
+            out.extend_from_slice(b"\\ufffd");
+        }
     }
     out.push(b'"');
 }
@@ -371,7 +393,6 @@ fn put_line(out: &mut Vec<u8>, indent: Option<usize>) {
 
 /// Writes a value. `indent` is its nesting depth in plain JSON, and `None` in DAG-JSON.
 fn put(out: &mut Vec<u8>, value: &Value, indent: Option<usize>) {
-    let inner = indent.map(|indent| indent + 1);
     match value {
         Value::Null => out.extend_from_slice(b"null"),
         Value::Bool(is) => out.extend_from_slice(if *is { b"true" } else { b"false" }),
@@ -383,40 +404,56 @@ fn put(out: &mut Vec<u8>, value: &Value, indent: Option<usize>) {
             out.extend_from_slice(BASE64.encode(bytes).as_bytes());
             out.extend_from_slice(b"\"}}");
         }
-        Value::List(items) => {
-            out.push(b'[');
-            for (at, item) in items.iter().enumerate() {
-                if at > 0 {
-                    out.push(b',');
-                }
-                put_line(out, inner);
-                put(out, item, inner);
-            }
-            put_line(out, indent.filter(|_| !items.is_empty()));
-            out.push(b']');
-        }
-        Value::Map(entries) => {
-            out.push(b'{');
-            let ordered = if indent.is_none() {
-                sorted(entries, false)
-            } else {
-                entries.iter().collect()
-            };
-            for (at, (key, value)) in ordered.into_iter().enumerate() {
-                if at > 0 {
-                    out.push(b',');
-                }
-                put_line(out, inner);
-                put_text(out, key);
-                out.extend_from_slice(if indent.is_none() { b":" } else { b": " });
-                put(out, value, inner);
-            }
-            put_line(out, indent.filter(|_| !entries.is_empty()));
-            out.push(b'}');
-        }
+        Value::List(items) => put_list(out, items, indent),
+        Value::Map(entries) => put_map(out, entries, indent),
         Value::Link(cid) => put_link(out, &cid.to_string()),
         Value::LongLink(_, bytes) => put_link(out, &multibase::encode(Base::Base32Lower, bytes)),
     }
+}
+
+fn put_list(out: &mut Vec<u8>, items: &[Value], indent: Option<usize>) {
+    let inner = indent.map(|indent| indent + 1);
+
+    out.push(b'[');
+    for (at, item) in items.iter().enumerate() {
+        if at > 0 {
+            out.push(b',');
+        }
+        put_line(out, inner);
+        put(out, item, inner);
+    }
+
+    if !items.is_empty() {
+        put_line(out, indent);
+    }
+    out.push(b']');
+}
+
+/// Writes a map. DAG-JSON sorts its keys, and plain JSON keeps their order.
+fn put_map(out: &mut Vec<u8>, entries: &[(Vec<u8>, Value)], indent: Option<usize>) {
+    let inner = indent.map(|indent| indent + 1);
+    let is_dag_json = indent.is_none();
+    let ordered = if is_dag_json {
+        sorted(entries, false)
+    } else {
+        entries.iter().collect()
+    };
+
+    out.push(b'{');
+    for (at, (key, value)) in ordered.into_iter().enumerate() {
+        if at > 0 {
+            out.push(b',');
+        }
+        put_line(out, inner);
+        put_text(out, key);
+        out.extend_from_slice(if is_dag_json { b":" } else { b": " });
+        put(out, value, inner);
+    }
+
+    if !entries.is_empty() {
+        put_line(out, indent);
+    }
+    out.push(b'}');
 }
 
 #[cfg(test)]

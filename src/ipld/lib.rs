@@ -101,7 +101,8 @@ impl Value {
                 .find(|(key, _)| key == segment)
                 .map(|(_, value)| value),
             Self::List(items) => {
-                items.get(std::str::from_utf8(segment).ok()?.parse::<usize>().ok()?)
+                let index: usize = std::str::from_utf8(segment).ok()?.parse().ok()?;
+                items.get(index)
             }
             _ => None,
         }
@@ -115,6 +116,7 @@ impl Value {
         visit: &mut dyn FnMut(&Self, usize) -> Result<(), String>,
     ) -> Result<(), String> {
         visit(self, depth)?;
+
         match self {
             Self::List(items) => {
                 for item in items {
@@ -218,8 +220,11 @@ pub fn encode(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
         DAG_CBOR => Ok(encode_cbor(value)),
         CBOR => cbor::encode_plain(value),
         DAG_JOSE => jose::encode(value),
-        DAG_JSON | JSON => json::check_encodable(value, codec == DAG_JSON)
-            .map(|()| encode_json(value, codec == DAG_JSON)),
+        DAG_JSON | JSON => {
+            let has_links = codec == DAG_JSON;
+            json::check_encodable(value, has_links)?;
+            Ok(encode_json(value, has_links))
+        }
         code => Err(format!(
             "no encoder registered for multicodec code {code} ({code:#x})"
         )),
@@ -237,6 +242,7 @@ pub fn encode_block(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
             _ => Ok(()),
         })?;
     }
+
     encode(codec, value)
 }
 
@@ -272,13 +278,9 @@ fn sorted(entries: &[(Vec<u8>, Value)], by_length: bool) -> Vec<&(Vec<u8>, Value
     type Key<'a> = (usize, &'a [u8]);
     let mut by_key: BTreeMap<Key<'_>, &(Vec<u8>, Value)> = BTreeMap::new();
     for entry in entries {
-        by_key.insert(
-            (
-                if by_length { entry.0.len() } else { 0 },
-                entry.0.as_slice(),
-            ),
-            entry,
-        );
+        let key = entry.0.as_slice();
+        let rank = if by_length { key.len() } else { 0 };
+        by_key.insert((rank, key), entry);
     }
     by_key.into_values().collect()
 }

@@ -122,20 +122,26 @@ pub fn hash_code(name: &str) -> Option<u64> {
     if name == "identity" {
         return Some(IDENTITY);
     }
-    let length = |bits: &str, most: u64| {
-        let n = bits.parse().ok().filter(|n: &u64| n.to_string() == bits)?;
-        (n > 0 && n <= most && n.is_multiple_of(8)).then_some(n / 8)
-    };
+
     if let Some(bits) = name.strip_prefix("blake2b-") {
-        return length(bits, 512).map(|length| BLAKE2B_8 + length - 1);
+        return parse_digest_length(bits, 512).map(|length| BLAKE2B_8 + length - 1);
     }
     if let Some(bits) = name.strip_prefix("blake2s-") {
-        return length(bits, 256).map(|length| BLAKE2S_8 + length - 1);
+        return parse_digest_length(bits, 256).map(|length| BLAKE2S_8 + length - 1);
     }
+
     HASHES
         .iter()
         .find(|(known, ..)| *known == name)
         .map(|(_, code, _)| *code)
+}
+
+/// Parses the number of bits in the name of a BLAKE2 function, and returns it in bytes.
+fn parse_digest_length(bits: &str, max_bits: u64) -> Option<u64> {
+    let n_bits: u64 = bits.parse().ok()?;
+    let is_canonical = n_bits.to_string() == bits;
+    let is_valid = (1..=max_bits).contains(&n_bits) && n_bits.is_multiple_of(8);
+    (is_canonical && is_valid).then_some(n_bits / 8)
 }
 
 /// Returns the name of the hash function with the given multihash code.

@@ -71,11 +71,9 @@ impl RawLink<'_> {
     pub(super) fn put(&self, node: &mut Vec<u8>) {
         let name_len = self.name.map_or(0, |name| bytes_field_len(name.len()));
         let tsize_len = self.tsize.map_or(0, |tsize| 1 + varint_len(tsize));
-        put_bytes_head(
-            node,
-            2,
-            bytes_field_len(self.hash.len()) + name_len + tsize_len,
-        );
+        let link_len = bytes_field_len(self.hash.len()) + name_len + tsize_len;
+        put_bytes_head(node, 2, link_len);
+
         put_bytes(node, 1, self.hash);
         if let Some(name) = self.name {
             put_bytes(node, 2, name);
@@ -94,12 +92,14 @@ pub fn read<'a>(
 ) -> Result<Option<&'a [u8]>, String> {
     let mut data = None;
     let mut fields = Fields::new(node);
+
     while let Some((number, wire_type)) = fields.tag()? {
         if wire_type != 2 {
             return Err(format!(
                 "protobuf: (PBNode) invalid wireType, expected 2, got {wire_type}"
             ));
         }
+
         match (number, fields.value(number, wire_type)?) {
             (1, _) if data.is_some() => {
                 return Err("protobuf: (PBNode) duplicate Data section".into());
@@ -142,6 +142,7 @@ pub(super) fn check_field_order(node: &[u8]) -> Result<(), String> {
     let mut fields = Fields::new(node);
     let mut has_links = false;
     let mut previous = 0;
+
     while let Ok(Some((number, field))) = fields.next() {
         if let (2, Field::Bytes(link)) = (number, field) {
             if has_links && previous == 1 {
@@ -159,6 +160,7 @@ fn check_link_order(link: &[u8]) -> Result<(), String> {
     const NAMES: [&str; 4] = ["", "Hash", "Name", "Tsize"];
     let mut fields = Fields::new(link);
     let mut previous = 0;
+
     while let Ok(Some((number @ 1..=3, _))) = fields.next() {
         let name = NAMES[number as usize];
         let before = NAMES[previous as usize];
@@ -178,22 +180,24 @@ fn check_link_order(link: &[u8]) -> Result<(), String> {
 /// Adds the fields that a decoded node and its links lack, as null. Kubo's `dag/get` prints them
 /// so.
 pub fn add_absent_fields(node: &mut Value) {
-    let add = |entries: &mut Vec<(Vec<u8>, Value)>, key: &[u8]| {
-        if entries.iter().all(|(known, _)| known != key) {
-            entries.push((key.to_vec(), Value::Null));
-        }
-    };
     let Value::Map(entries) = node else { return };
     entries.sort_by_key(|(key, _)| key != b"Links");
-    add(entries, b"Data");
+    add_if_absent(entries, b"Data");
+
     let Some((_, Value::List(links))) = entries.first_mut() else {
         return;
     };
     for link in links {
         if let Value::Map(entries) = link {
-            add(entries, b"Name");
-            add(entries, b"Tsize");
+            add_if_absent(entries, b"Name");
+            add_if_absent(entries, b"Tsize");
         }
+    }
+}
+
+fn add_if_absent(entries: &mut Vec<(Vec<u8>, Value)>, key: &[u8]) {
+    if entries.iter().all(|(known, _)| known != key) {
+        entries.push((key.to_vec(), Value::Null));
     }
 }
 
@@ -202,6 +206,7 @@ fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
     let mut name = None;
     let mut tsize = None;
     let mut fields = Fields::new(link);
+
     while let Some((number, wire_type)) = fields.tag()? {
         let wanted = if number == 3 { 0 } else { 2 };
         if wire_type != wanted {
@@ -209,6 +214,7 @@ fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
                 "protobuf: (PBLink) invalid wireType, expected {wanted}, got {wire_type}"
             ));
         }
+
         match (number, fields.value(number, wire_type)?) {
             (1, Field::Bytes(bytes)) => hash = Some(bytes),
             (2, Field::Bytes(text)) => name = Some(text),
@@ -220,6 +226,7 @@ fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
             }
         }
     }
+
     let hash = hash.ok_or("invalid Hash field found in link, expected CID")?;
     Ok(RawLink { hash, name, tsize })
 }
@@ -237,6 +244,7 @@ impl Node {
             links.push(link);
             Ok(())
         })?;
+
         Ok(Self {
             links,
             data: data.map(<[u8]>::to_vec),
@@ -260,6 +268,7 @@ impl Node {
             }
             .put(&mut out);
         }
+
         if let Some(data) = &self.data {
             put_bytes(&mut out, 1, data);
         }
@@ -272,6 +281,7 @@ impl Node {
         if let Some(data) = self.data {
             entries.push(("Data".into(), Value::Bytes(data)));
         }
+
         let links = self.links.into_iter().map(|link| {
             let mut entry =
                 Vec::with_capacity(1 + usize::from(link.has_name) + usize::from(link.has_tsize));
@@ -284,6 +294,7 @@ impl Node {
             }
             Value::Map(entry)
         });
+
         entries.push(("Links".into(), Value::List(links.collect())));
         Value::Map(entries)
     }
@@ -293,6 +304,7 @@ impl Node {
         let Value::Map(entries) = value else {
             return Err(value.wrong_kind("AssignNode", "dagpb.PBNode", "map"));
         };
+
         let mut node = Self::default();
         for (key, value) in entries {
             match (key.as_slice(), value) {
@@ -307,6 +319,7 @@ impl Node {
                 (key, _) => return Err(no_field(key, "PBNode")),
             }
         }
+
         if !entries.iter().any(|(key, _)| key == b"Links") {
             return Err("missing required fields: Links".into());
         }
@@ -326,22 +339,24 @@ fn link_of(value: &Value) -> Result<PbLink, String> {
     let Value::Map(entries) = value else {
         return Err(value.wrong_kind("AssignNode", "dagpb.PBLink", "map"));
     };
+
     let mut cid = None;
     let mut name = None;
     let mut tsize = None;
     let mut long_cid = None;
+
     for (key, value) in entries {
         match (key.as_slice(), value) {
             (b"Hash", Value::Link(link)) => cid = Some(**link),
             (b"Hash", Value::LongLink(link, long)) => {
-                (cid, long_cid) = (Some(**link), Some(long.clone()))
+                cid = Some(**link);
+                long_cid = Some(long.clone());
             }
             (b"Name", Value::Text(text)) => name = Some(text.clone()),
             (b"Tsize", Value::Int(size)) => {
-                tsize = Some(
-                    u64::try_from(*size)
-                        .map_err(|_| format!("Link has negative Tsize value [{size}]"))?,
-                );
+                let size = u64::try_from(*size)
+                    .map_err(|_| format!("Link has negative Tsize value [{size}]"))?;
+                tsize = Some(size);
             }
             (b"Hash", _) => return Err(value.wrong_kind("AsLink", value.kind(), "link")),
             (b"Name", _) => return Err(value.wrong_kind("AsString", value.kind(), "string")),
@@ -349,6 +364,7 @@ fn link_of(value: &Value) -> Result<PbLink, String> {
             (key, _) => return Err(no_field(key, "PBLink")),
         }
     }
+
     Ok(PbLink {
         cid: cid.ok_or("missing required fields: Hash")?,
         has_name: name.is_some(),

@@ -2,8 +2,10 @@
 //! [`BlockSource`].
 //!
 //! ```text
-//!   path, unixfs, directory, tar, car, tree ─▶ walk ─▶ Source ─▶ BlockSource: a repository, or the daemons of a cluster
+//!   path, unixfs, directory, tar, car, tree ─▶ walk ─▶ Source ─▶ BlockSource
 //! ```
+//!
+//! The blocks come from a repository, or from the daemons of a cluster.
 //!
 //! Every block is read through the [`Source`] of a request, so its rules apply to every traversal.
 

@@ -76,6 +76,7 @@ impl Sink<'_> {
         let end =
             u32::try_from(map.key_bytes.len()).map_err(|_| "the keys of a map exceed 4 GiB")?;
         map.keys.push(start as u32..end);
+
         match self {
             Self::Values(n_values) => {
                 *n_values += 2;
@@ -107,6 +108,7 @@ impl MapBuilder {
             key_bytes,
             mut keys,
         } = self;
+
         let key = |range: &Range<u32>| &key_bytes[range.start as usize..range.end as usize];
         keys.sort_unstable_by_key(key);
         if let Some(pair) = keys.windows(2).find(|pair| key(&pair[0]) == key(&pair[1])) {
@@ -115,6 +117,7 @@ impl MapBuilder {
                 String::from_utf8_lossy(key(&pair[0]))
             ));
         }
+
         entries.shrink_to_fit();
         Ok(entries)
     }

@@ -18,6 +18,20 @@ pub enum Kind {
     Hamt = 5,
 }
 
+impl Kind {
+    fn from_number(number: u64) -> Result<Self, String> {
+        match number {
+            0 => Ok(Self::Raw),
+            1 => Ok(Self::Directory),
+            2 => Ok(Self::File),
+            3 => Ok(Self::Metadata),
+            4 => Ok(Self::Symlink),
+            5 => Ok(Self::Hamt),
+            other => Err(format!("unrecognized type of node: {other}")),
+        }
+    }
+}
+
 /// A decoded UnixFS message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnixFs {
@@ -53,20 +67,11 @@ impl UnixFs {
             mode: None,
             mtime: None,
         };
+
         let mut fields = Fields::new(bytes);
         while let Some(field) = fields.next()? {
             match field {
-                (1, Field::Varint(number)) => {
-                    kind = Some(match number {
-                        0 => Kind::Raw,
-                        1 => Kind::Directory,
-                        2 => Kind::File,
-                        3 => Kind::Metadata,
-                        4 => Kind::Symlink,
-                        5 => Kind::Hamt,
-                        other => return Err(format!("unrecognized type of node: {other}")),
-                    });
-                }
+                (1, Field::Varint(number)) => kind = Some(Kind::from_number(number)?),
                 (2, Field::Bytes(data)) => content = data,
                 (3, Field::Varint(size)) => message.file_size = Some(size),
                 (4, Field::Varint(size)) => message.block_sizes.push(size),
@@ -78,26 +83,11 @@ impl UnixFs {
                 }
                 (6, Field::Varint(fanout)) => message.fanout = fanout,
                 (7, Field::Varint(mode)) => message.mode = u32::try_from(mode).ok(),
-                (8, Field::Bytes(time)) => {
-                    let mut seconds = 0;
-                    let mut nanos = 0;
-                    let mut time = Fields::new(time);
-                    while let Some(field) = time.next()? {
-                        match field {
-                            (1, Field::Varint(number)) => seconds = number as i64,
-                            (2, Field::Fixed(four)) => {
-                                nanos = four
-                                    .first_chunk::<4>()
-                                    .map_or(0, |four| u32::from_le_bytes(*four));
-                            }
-                            _ => {}
-                        }
-                    }
-                    message.mtime = Some((seconds, nanos));
-                }
+                (8, Field::Bytes(time)) => message.mtime = Some(decode_time(time)?),
                 _ => {}
             }
         }
+
         message.kind =
             kind.ok_or("proto: required field ipfs.boxo.ipld.unixfs.pb.Data.Type not set")?;
         Ok((message, content))
@@ -121,9 +111,11 @@ impl UnixFs {
                 out.extend_from_slice(&full[..full.len() - fields.rest().len()]);
             }
         }
+
         if let Some(mode) = mode {
             put_number(&mut out, 7, u64::from(mode));
         }
+
         if let Some((seconds, nanos)) = mtime {
             let mut time = Vec::new();
             put_number(&mut time, 1, seconds as u64);
@@ -153,21 +145,48 @@ impl UnixFs {
     }
 }
 
+/// Decodes a modification time into seconds and nanoseconds.
+fn decode_time(bytes: &[u8]) -> Result<(i64, u32), String> {
+    let mut seconds = 0;
+    let mut nanos = 0;
+
+    let mut fields = Fields::new(bytes);
+    while let Some(field) = fields.next()? {
+        match field {
+            (1, Field::Varint(number)) => seconds = number as i64,
+            (2, Field::Fixed(four)) => {
+                nanos = four
+                    .first_chunk::<4>()
+                    .map_or(0, |four| u32::from_le_bytes(*four));
+            }
+            _ => {}
+        }
+    }
+    Ok((seconds, nanos))
+}
+
 /// Returns whether a block is raw, or is a dag-pb node that consists almost entirely of file
 /// content. The time to decode such a block does not depend on its size.
 pub(crate) fn is_plain_leaf(cid: &Cid, block: &[u8]) -> bool {
     const MAX_OTHER_BYTES: usize = 64;
+
     if cid.codec() != crate::DAG_PB {
         return cid.codec() == crate::RAW;
     }
+
     let Ok(Some((1, Field::Bytes(message)))) = Fields::new(block).next() else {
         return false;
     };
+
+    // The type is followed by the content.
     let mut fields = Fields::new(message);
-    matches!(
-        (fields.next(), fields.next()),
-        (Ok(Some((1, _))), Ok(Some((2, Field::Bytes(content))))) if block.len() - content.len() <= MAX_OTHER_BYTES
-    )
+    let Ok(Some((1, _))) = fields.next() else {
+        return false;
+    };
+    let Ok(Some((2, Field::Bytes(content)))) = fields.next() else {
+        return false;
+    };
+    block.len() - content.len() <= MAX_OTHER_BYTES
 }
 
 /// Encodes a message with only the type field. That is the complete message of a basic directory.
@@ -192,7 +211,9 @@ pub(super) fn around_content(kind: Kind, len: usize) -> (Vec<u8>, Vec<u8>) {
 pub(super) fn file_of_parts(sizes: impl Iterator<Item = u64> + Clone) -> Vec<u8> {
     let mut message = with_type(Kind::File);
     put_number(&mut message, 3, sizes.clone().sum());
-    sizes.for_each(|size| put_number(&mut message, 4, size));
+    for size in sizes {
+        put_number(&mut message, 4, size);
+    }
     message
 }
 

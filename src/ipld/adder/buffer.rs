@@ -44,12 +44,14 @@ impl Pool {
                 pool: None,
             };
         }
+
         let pooled = {
             let mut free = self.free.lock();
             let pooled = free.buffers.pop();
             free.n_bytes -= pooled.as_ref().map_or(0, Vec::capacity);
             pooled
         };
+
         let bytes = match pooled {
             Some(bytes) if bytes.capacity() >= capacity => bytes,
             _ => Vec::with_capacity(capacity),

@@ -37,31 +37,19 @@ pub(super) async fn read(
         return Err(Error::NoParts);
     };
     let name = name(&entry)?;
+
     let mut sections = Sections::of_upload(upload, car::MAX_SECTION_BYTES);
     let mut roots = sections.roots().await?;
     let mut seen = HashSet::new();
     roots.retain(|root| seen.insert(*root));
-    match roots.len() {
-        0 => return Err(Error::car("empty car, no roots")),
-        1..=MAX_ROOTS => {}
-        n_roots => {
-            return Err(Error::car(format!(
-                "a CAR file of {n_roots} roots, more than {MAX_ROOTS}"
-            )));
-        }
-    }
-    if sink.needs_contiguous_roots() && roots.len() > 1 {
-        return Err(Error::NotSupported(format!(
-            "sharding a CAR file of {} roots",
-            roots.len()
-        )));
-    }
+    check_root_count(roots.len(), sink)?;
+
     let sizes = roots.iter().map(|root| (*root, 0)).collect();
     let mut blocks = BlockWriter {
         sink,
         sizes,
         n_bytes: 0,
-        n: 0,
+        n_blocks: 0,
     };
     let mut checking = VecDeque::with_capacity(MAX_CHECKING);
     while let Some(section) = sections.next().await? {
@@ -70,6 +58,7 @@ pub(super) async fn read(
         if crate::take_cid(&mut &section[..]) == Ok(None) {
             continue;
         }
+
         if checking.len() == MAX_CHECKING {
             blocks.put_oldest(&mut checking).await?;
         }
@@ -79,15 +68,21 @@ pub(super) async fn read(
         );
         checking.push_back(PendingCheck::start(section));
     }
+
     while !checking.is_empty() {
         blocks.put_oldest(&mut checking).await?;
     }
+
     let BlockWriter {
-        sizes, n_bytes, n, ..
+        sizes,
+        n_bytes,
+        n_blocks,
+        ..
     } = blocks;
-    if n == 0 {
+    if n_blocks == 0 {
         return Err(Error::NoBlocks);
     }
+
     for root in &roots {
         sink.set_root(*root);
         let output = AddedOutput {
@@ -103,7 +98,26 @@ pub(super) async fn read(
             .send(ImportEvent::new(output, Imported::Other, true))
             .await;
     }
+
     Ok(roots)
+}
+
+/// Refuses a CAR file without roots, or with more than `sink` can take.
+fn check_root_count(n_roots: usize, sink: &Sink) -> Result<(), Error> {
+    if n_roots == 0 {
+        return Err(Error::car("empty car, no roots"));
+    }
+    if n_roots > MAX_ROOTS {
+        return Err(Error::car(format!(
+            "a CAR file of {n_roots} roots, more than {MAX_ROOTS}"
+        )));
+    }
+    if sink.needs_contiguous_roots() && n_roots > 1 {
+        return Err(Error::NotSupported(format!(
+            "sharding a CAR file of {n_roots} roots"
+        )));
+    }
+    Ok(())
 }
 
 /// Forwards the verified blocks of a CAR file to the import's block sink, and counts them.
@@ -113,7 +127,7 @@ struct BlockWriter<'a> {
     /// arrived.
     sizes: HashMap<Cid, u64>,
     n_bytes: u64,
-    n: u64,
+    n_blocks: u64,
 }
 
 impl BlockWriter<'_> {
@@ -122,11 +136,13 @@ impl BlockWriter<'_> {
             return Ok(());
         };
         let block = oldest.finish().await?;
+
         if let Some(size) = self.sizes.get_mut(&block.cid) {
             *size = decode::file_size(&block);
         }
         self.n_bytes += block.data.len() as u64;
-        self.n += 1;
+        self.n_blocks += 1;
+
         self.sink.put(block).await
     }
 }

@@ -37,6 +37,7 @@ impl Chunker {
         if text.is_empty() || text == "default" {
             return Ok(Self::Size(DEFAULT_SIZE));
         }
+
         let parts: Vec<&str> = text.split('-').collect();
         match parts[0] {
             "size" => parse_size(&parts),
@@ -103,30 +104,37 @@ fn parse_rabin(parts: &[&str]) -> Result<Chunker, Error> {
             }
             rabin_sizes(average)
         }
-        [_, min, average, max] => {
-            let min = parse_labelled(min, "min", "first label must be min")?;
-            if min < 16 {
-                return chunker_error("rabin min must be greater than 16");
-            }
-            let average = parse_labelled(average, "avg", "second label must be avg")?;
-            let max = parse_labelled(max, "max", "final label must be max")?;
-            if min >= average {
-                return chunker_error("incorrect format: rabin-min must be smaller than rabin-avg");
-            } else if average >= max {
-                return chunker_error("incorrect format: rabin-avg must be smaller than rabin-max");
-            } else if max > MAX_SIZE {
-                return too_large();
-            }
-            (min, average, max)
-        }
+        [_, min, average, max] => parse_rabin_sizes(min, average, max)?,
         _ => {
             return chunker_error(
                 "incorrect format (expected 'rabin' 'rabin-[avg]' or 'rabin-[min]-[avg]-[max]'",
             );
         }
     };
+
     let size = |number: i64| usize::try_from(number).unwrap_or(0);
     Ok(Rabin::new(size(min), size(average), size(max)).map_or(Chunker::Unsplit, Chunker::Rabin))
+}
+
+/// Parses and checks the minimum, average and maximum chunk sizes of `rabin-MIN-AVG-MAX`.
+fn parse_rabin_sizes(min: &str, average: &str, max: &str) -> Result<(i64, i64, i64), Error> {
+    let min = parse_labelled(min, "min", "first label must be min")?;
+    if min < 16 {
+        return chunker_error("rabin min must be greater than 16");
+    }
+    let average = parse_labelled(average, "avg", "second label must be avg")?;
+    let max = parse_labelled(max, "max", "final label must be max")?;
+
+    if min >= average {
+        return chunker_error("incorrect format: rabin-min must be smaller than rabin-avg");
+    }
+    if average >= max {
+        return chunker_error("incorrect format: rabin-avg must be smaller than rabin-max");
+    }
+    if max > MAX_SIZE {
+        return too_large();
+    }
+    Ok((min, average, max))
 }
 
 /// Returns the minimum, average and maximum chunk sizes that the Go implementation derives from an
@@ -169,6 +177,7 @@ pub(super) struct Chunks<'a> {
     rest: Bytes,
     is_at_end: bool,
     n_bytes: u64,
+    /// The number of bytes at the last progress event, or `None` if no events are wanted.
     progress: Option<u64>,
 }
 
@@ -217,10 +226,12 @@ impl<'a> Chunks<'a> {
                 return chunker_error("object size limit exceeded");
             }
         }
+
         let end = LEAF_HEAD + self.chunker.cut(&buffer[LEAF_HEAD..]);
         if end == buffer.len() {
             return Ok(std::mem::take(buffer));
         }
+
         let mut next = self.pool.take(LEAF_HEAD + self.chunker.max() + LEAF_TAIL);
         next.resize(LEAF_HEAD, 0);
         next.extend_from_slice(&buffer[end..]);
@@ -250,6 +261,7 @@ impl<'a> Chunks<'a> {
             if buffer.len() == full {
                 return self.chunk(buffer).await.map(Next::Chunk);
             }
+
             if self.rest.is_empty() && !self.is_at_end {
                 match self.upload.read().await? {
                     Some(piece) => self.rest = piece,
@@ -265,33 +277,17 @@ impl<'a> Chunks<'a> {
                 }
                 continue;
             }
+
             if self.rest.is_empty() {
                 if buffer.len() <= LEAF_HEAD {
                     return Ok(Next::End);
                 }
                 return self.chunk(buffer).await.map(Next::Chunk);
             }
-            if buffer.is_empty() {
-                // A small file arrives in a single read, so a buffer for a full chunk is not
-                // allocated yet.
-                *buffer = self
-                    .pool
-                    .take(LEAF_HEAD + self.rest.len().min(self.chunker.max()) + LEAF_TAIL);
-                buffer.resize(LEAF_HEAD, 0);
-            } else if buffer.capacity() < full + LEAF_TAIL {
-                let mut larger = self.pool.take(full + LEAF_TAIL);
-                larger.extend_from_slice(buffer);
-                *buffer = larger;
-            }
-            let mut n = self.rest.len().min(full - buffer.len());
-            if let Some(reported) = self.progress {
-                // Stop copying at the offset where the next progress event is due.
-                let due = (reported + PROGRESS_EVERY).saturating_sub(self.n_bytes);
-                n = n.min(usize::try_from(due).unwrap_or(usize::MAX));
-            }
-            buffer.extend_from_slice(&self.rest[..n]);
-            self.rest.advance(n);
-            self.n_bytes += n as u64;
+
+            self.make_room(buffer, full);
+            self.copy_rest(buffer, full);
+
             if let Some(reported) = &mut self.progress
                 && self.n_bytes - *reported >= PROGRESS_EVERY
             {
@@ -299,6 +295,35 @@ impl<'a> Chunks<'a> {
                 return Ok(Next::Progress(self.n_bytes));
             }
         }
+    }
+
+    /// Gives `buffer` the capacity for the bytes that have been read, up to the length `full`.
+    fn make_room(&self, buffer: &mut Buffer, full: usize) {
+        if buffer.is_empty() {
+            // A small file arrives in a single read, so a buffer for a full chunk is not allocated
+            // yet.
+            let n_bytes = self.rest.len().min(self.chunker.max());
+            *buffer = self.pool.take(LEAF_HEAD + n_bytes + LEAF_TAIL);
+            buffer.resize(LEAF_HEAD, 0);
+        } else if buffer.capacity() < full + LEAF_TAIL {
+            let mut larger = self.pool.take(full + LEAF_TAIL);
+            larger.extend_from_slice(buffer);
+            *buffer = larger;
+        }
+    }
+
+    /// Moves bytes that have been read into `buffer`, until it has the length `full` or a progress
+    /// event is due.
+    fn copy_rest(&mut self, buffer: &mut Buffer, full: usize) {
+        let mut n_bytes = self.rest.len().min(full - buffer.len());
+        if let Some(reported) = self.progress {
+            let until_due = (reported + PROGRESS_EVERY).saturating_sub(self.n_bytes);
+            n_bytes = n_bytes.min(usize::try_from(until_due).unwrap_or(usize::MAX));
+        }
+
+        buffer.extend_from_slice(&self.rest[..n_bytes]);
+        self.rest.advance(n_bytes);
+        self.n_bytes += n_bytes as u64;
     }
 }
 

@@ -31,6 +31,7 @@ impl Completeness {
         let fingerprint = self.fingerprint(cid);
         self.present.insert(fingerprint);
         self.missing.remove(&fingerprint);
+
         let linked = crate::each_nested_link(cid, block, &mut |link| {
             if !link.is_inline() {
                 self.require(&link.cid).map_err(|cause| cause.to_string())?;
@@ -42,11 +43,14 @@ impl Completeness {
 
     fn require(&mut self, cid: &Cid) -> Result<(), Error> {
         let fingerprint = self.fingerprint(cid);
-        match self.present.contains(&fingerprint) {
-            true => {}
-            false if cid.hash().code() == IDENTITY => return self.add(cid, cid.hash().digest()),
-            false => drop(self.missing.insert(fingerprint)),
+        if self.present.contains(&fingerprint) {
+            return Ok(());
         }
+        if cid.hash().code() == IDENTITY {
+            return self.add(cid, cid.hash().digest());
+        }
+
+        self.missing.insert(fingerprint);
         Ok(())
     }
 

@@ -23,12 +23,11 @@ pub(super) fn file_size(block: &Block) -> u64 {
     let Ok(Some(message)) = pb::read(&block.data, |_| Ok(())) else {
         return 0;
     };
-    let message = UnixFs::decode(message)
-        .ok()
-        .filter(|message| message.kind != Kind::Directory);
-    message
-        .and_then(|message| message.file_size)
-        .unwrap_or_default()
+
+    match UnixFs::decode(message) {
+        Ok(message) if message.kind != Kind::Directory => message.file_size.unwrap_or_default(),
+        _ => 0,
+    }
 }
 
 /// Decodes a DAG-CBOR map from decimal numbers to links. Trailing bytes are an error.
@@ -36,6 +35,7 @@ pub(super) fn numbered_links(node: &[u8]) -> Result<Vec<(u64, Cid)>, String> {
     let Value::Map(entries) = cbor::decode(node, true)? else {
         return Err("not a map".into());
     };
+
     let read = |(key, value): (Vec<u8>, Value)| {
         let key = String::from_utf8_lossy(&key);
         let number = key

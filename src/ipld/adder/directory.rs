@@ -25,14 +25,14 @@ fn needs_hamt(
 ) -> Result<bool, Error> {
     let has_too_many = limits.max_links.is_some_and(|max| entries.len() > max);
     if limits.hamt_threshold == 0 {
-        let refusal =
-            || api::Error::internal("BasicDirectory: cannot add child: maxLinks reached").into();
-        return if has_too_many {
-            Err(refusal())
-        } else {
-            Ok(false)
-        };
+        if has_too_many {
+            let refusal =
+                api::Error::internal("BasicDirectory: cannot add child: maxLinks reached");
+            return Err(refusal.into());
+        }
+        return Ok(false);
     }
+
     let size: usize = match limits.size_estimation {
         SizeEstimation::Links => entries.map(|(name, cid, _)| name + cid).sum(),
         SizeEstimation::Block => {
@@ -54,12 +54,8 @@ fn link_sizes(link: &Link) -> (usize, usize, u64) {
 
 /// Adds metadata to the root node of a directory.
 fn with_directory_metadata(cids: CidBuilder, root: Node, metadata: FileMetadata) -> Node {
-    with_metadata(
-        cids,
-        root,
-        (metadata.mode != 0).then(|| metadata.permissions()),
-        metadata.mtime,
-    )
+    let mode = (metadata.mode != 0).then(|| metadata.permissions());
+    with_metadata(cids, root, mode, metadata.mtime)
 }
 
 /// An entry of a directory that is built by [`directory_of`].
@@ -91,6 +87,7 @@ pub fn directory_of(
         .into_iter()
         .map(|DirectoryEntry { name, cid, tsize }| Link { name, cid, tsize })
         .collect();
+
     let is_sharded = needs_hamt(DirectoryLimits::default(), 0, links.iter().map(link_sizes))?;
     let nodes = if is_sharded {
         hamt::build(links, cids)?
@@ -172,21 +169,18 @@ impl<'a> DirectoryNodes<'a> {
         cids: CidBuilder,
         options: &ImportOptions,
     ) -> Result<Self, Error> {
-        let entries = tree.descendants(dir);
-        let open = Vec::new();
-        let complete = VecDeque::new();
         let limits = options.directories;
-        let empty = directory(cids, &[]);
         let mut nodes = Self {
             tree,
-            entries,
+            entries: tree.descendants(dir),
             cids,
             limits,
-            empty,
-            open,
+            empty: directory(cids, &[]),
+            open: Vec::new(),
             path,
-            complete,
+            complete: VecDeque::new(),
         };
+
         let root_limits = options
             .root_directory
             .filter(|_| tree.metadata(dir).is_empty());
@@ -217,12 +211,10 @@ impl<'a> DirectoryNodes<'a> {
             .partition_point(|id| self.tree.parent(*id) < dir);
         let len = self.entries[start..].partition_point(|id| self.tree.parent(*id) == dir);
         let entries = &self.entries[start..start + len];
+
         let empty_len = self.empty_node(dir).block.data.len();
-        let remaining = if needs_hamt(
-            limits,
-            empty_len,
-            entries.iter().map(|id| self.initial_sizes(*id)),
-        )? {
+        let sizes = entries.iter().map(|id| self.initial_sizes(*id));
+        let remaining = if needs_hamt(limits, empty_len, sizes)? {
             let mut rest: Vec<_> = entries
                 .iter()
                 .map(|id| (hamt::hash(self.tree.name(*id)), *id))
@@ -239,6 +231,7 @@ impl<'a> DirectoryNodes<'a> {
                 links: Vec::with_capacity(len),
             }
         };
+
         self.open.push(OpenDirectory {
             path_len: self.path.len(),
             id,
@@ -274,6 +267,7 @@ impl<'a> DirectoryNodes<'a> {
             if let Some(step) = self.complete.pop_front() {
                 return Ok(Some(step));
             }
+
             let Some(open) = self.open.last_mut() else {
                 return Ok(None);
             };
@@ -285,6 +279,7 @@ impl<'a> DirectoryNodes<'a> {
                 self.leave()?;
                 continue;
             };
+
             match self.tree.entry(id).kind {
                 Kind::Leaf(cid, tsize) => self.link(id, hash, cid, tsize)?,
                 Kind::Directory(dir) => {
@@ -323,6 +318,7 @@ impl<'a> DirectoryNodes<'a> {
         let Some(open) = self.open.pop() else {
             return Ok(());
         };
+
         let (root, is_sharded) = match open.remaining {
             Remaining::Basic { links, .. } => {
                 let empty_len = self.empty_node(open.dir).block.data.len();
@@ -339,9 +335,11 @@ impl<'a> DirectoryNodes<'a> {
             }
             Remaining::Sharded { trie, .. } => (trie.finish(), true),
         };
+
         let root = with_directory_metadata(self.cids, root, self.tree.metadata(open.dir));
         let cid = root.block.cid;
         let tsize = root.tsize;
+
         let path = self.path[..open.path_len].to_vec();
         self.path
             .truncate(self.open.last().map_or(0, |above| above.path_len));
@@ -350,6 +348,7 @@ impl<'a> DirectoryNodes<'a> {
             root,
             is_sharded,
         });
+
         match open.id {
             Some((id, hash)) => self.link(id, hash, cid, tsize),
             None => Ok(()),

@@ -1,7 +1,7 @@
 //! Turns a running import into a stream of its events.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use cluster_compat::types::ImportEvent;
 use futures::future::BoxFuture;
@@ -45,18 +45,15 @@ impl Stream for Import {
                 }
                 Poll::Ready(None) | Poll::Pending => {}
             }
-            match &mut self.work {
-                Some(work) => match work.as_mut().poll(cx) {
-                    Poll::Ready(result) => {
-                        self.work = None;
-                        self.failure = result.err();
-                    }
-                    // If polling the import sent an event, the event channel has already woken this
-                    // task, so no event is missed.
-                    Poll::Pending => return Poll::Pending,
-                },
-                None => return Poll::Pending,
-            }
+
+            let Some(work) = &mut self.work else {
+                return Poll::Pending;
+            };
+            // If polling the import sent an event, the event channel has already woken this task,
+            // so no event is missed.
+            let result = ready!(work.as_mut().poll(cx));
+            self.work = None;
+            self.failure = result.err();
         }
     }
 }

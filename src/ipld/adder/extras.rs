@@ -87,6 +87,7 @@ impl Extras {
         if identifies_block(&around.cid, &around.data) {
             sink.put(around).await?;
         }
+
         sink.put(spare(root)).await
     }
 }

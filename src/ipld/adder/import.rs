@@ -136,6 +136,7 @@ async fn run(
     let rollback = Arc::new(PinRollback::new(host.clone()));
     let sink = Sink::new(&params, &options, &rollback, starts, outputs.clone());
     let describer = Describer::new((!options.only_hash).then(|| host.clone()));
+
     let mut import = pin!(import_and_pin(
         params, options, upload, sink, describer, outputs
     ));
@@ -147,6 +148,7 @@ async fn run(
             () = &mut transfers, if !transfers_ended => transfers_ended = true,
         }
     };
+
     if result.is_err() {
         rollback.roll_back_from(0).await;
     }
@@ -170,6 +172,7 @@ async fn import_and_pin(
         let roots = car::read(&mut *upload, &mut sink, &outputs).await?;
         return sink.finish(&roots).await;
     }
+
     let mut importer = Importer::new(params, options, sink, describer, outputs)?;
     importer.read(&mut *upload).await?;
     importer.sink.finish(&importer.roots).await
@@ -246,6 +249,7 @@ impl Importer {
             let fanout = i64::try_from(limits.hamt_fanout).unwrap_or(i64::MAX);
             DirectoryLimits::check_fanout(fanout).map_err(api::Error::bad_request)?;
         }
+
         let mut tree = Tree::default();
         if params.wrap_with_directory {
             tree.set_metadata(Dir::ROOT, options.metadata);
@@ -283,46 +287,56 @@ impl Importer {
                 self.walk.depth(),
                 "each open directory must have a tree ID"
             );
-            let path = paths::clean(&entry.path)?;
-            loop {
-                match self.walk.step(&path) {
-                    Step::Leave => self.leave().await?,
-                    Step::Enter => {
-                        let (dir, is_new) = self.tree.child(self.dir(), self.walk.name())?;
-                        self.dirs.push(dir);
-                        self.childless = None;
-                        if is_new {
-                            self.tree.set_metadata(dir, self.options.metadata);
-                        }
-                        if self.walk.depth() == 1 {
-                            self.root_metadata = FileMetadata::default();
-                            self.begin_root(&path, is_new).await?;
-                        }
-                        self.extras
-                            .directory(is_new, self.walk.depth(), self.wrap, &mut self.sink)
-                            .await?;
-                    }
-                    Step::Entry(name) => {
-                        self.import_entry(name, &path, entry, upload).await?;
-                        break;
-                    }
-                    Step::Skip => break,
-                }
-            }
+            self.place_entry(entry, upload).await?;
         }
+
         while self.walk.depth() > 0 {
             self.leave().await?;
         }
+
         if self.wrap {
             self.finish_directory(Dir::ROOT, Vec::new()).await?;
-        } else if self.roots.is_empty() {
-            return Err(if self.sink.needs_contiguous_roots() {
-                Error::NoShard
-            } else {
-                Error::NoParts
-            });
+            return Ok(());
         }
-        Ok(())
+        if !self.roots.is_empty() {
+            Ok(())
+        } else if self.sink.needs_contiguous_roots() {
+            Err(Error::NoShard)
+        } else {
+            Err(Error::NoParts)
+        }
+    }
+
+    /// Closes and opens directories until the parent of `entry` is the innermost one, and imports
+    /// the entry.
+    async fn place_entry(&mut self, entry: Entry, upload: &mut dyn Upload) -> Result<(), Error> {
+        let path = paths::clean(&entry.path)?;
+        loop {
+            match self.walk.step(&path) {
+                Step::Leave => self.leave().await?,
+                Step::Enter => self.enter_implied(&path).await?,
+                Step::Entry(name) => return self.import_entry(name, &path, entry, upload).await,
+                Step::Skip => return Ok(()),
+            }
+        }
+    }
+
+    /// Opens the directory that the walk has just entered, which has no part of its own.
+    async fn enter_implied(&mut self, path: &[Vec<u8>]) -> Result<(), Error> {
+        let (dir, is_new) = self.tree.child(self.dir(), self.walk.name())?;
+        self.dirs.push(dir);
+        self.childless = None;
+        if is_new {
+            self.tree.set_metadata(dir, self.options.metadata);
+        }
+
+        if self.walk.depth() == 1 {
+            self.root_metadata = FileMetadata::default();
+            self.begin_root(path, is_new).await?;
+        }
+        self.extras
+            .directory(is_new, self.walk.depth(), self.wrap, &mut self.sink)
+            .await
     }
 
     /// Closes the innermost open directory. A top-level directory is then written as a root, unless
@@ -334,12 +348,16 @@ impl Importer {
         } else {
             Vec::new()
         };
+
         let dir = self.dir();
         self.walk.leave();
         self.dirs.pop();
-        if self.childless.take() == Some(dir) && !is_root && !self.options.empty_dirs {
+
+        let is_childless = self.childless.take() == Some(dir);
+        if is_childless && !is_root && !self.options.empty_dirs {
             self.tree.remove_if_last(dir);
         }
+
         if is_root {
             self.finish_directory(dir, path).await
         } else {
@@ -365,6 +383,7 @@ impl Importer {
             EntryKind::Directory => self.tree.child(self.dir(), &name)?,
             EntryKind::File | EntryKind::Symlink(_) => (self.dir(), true),
         };
+
         let is_root = self.walk.depth() == 0 && !self.wrap;
         // Reading the metadata takes time, so it is skipped for entries that neither store nor
         // report it.
@@ -375,6 +394,7 @@ impl Importer {
             FileMetadata::default()
         };
         let metadata = self.options.stored_metadata(sent);
+
         if is_root {
             let is_symlink = matches!(entry.kind, EntryKind::Symlink(_));
             self.root_metadata = FileMetadata {
@@ -383,6 +403,7 @@ impl Importer {
             };
             self.begin_root(path, is_new).await?;
         }
+
         self.childless = (entry.kind == EntryKind::Directory && is_new).then_some(dir);
         let root = match &entry.kind {
             EntryKind::Directory => {
@@ -397,33 +418,44 @@ impl Importer {
                 return Ok(());
             }
             EntryKind::Symlink(target) => {
-                self.put_root(
-                    symlink(self.cids, target),
-                    FileKind::Symlink,
-                    FileMetadata {
-                        mode: 0,
-                        ..metadata
-                    },
-                )
-                .await?
+                let node = symlink(self.cids, target);
+                let metadata = FileMetadata {
+                    mode: 0,
+                    ..metadata
+                };
+                self.put_root(node, FileKind::Symlink, metadata).await?
             }
             EntryKind::File => self.import_file(&name, &entry, metadata, upload).await?,
         };
+
+        self.attach_file(dir, &name, &root, is_root).await
+    }
+
+    /// Links an imported file or symlink into `dir`, or records it as a root, and reports it.
+    async fn attach_file(
+        &mut self,
+        dir: Dir,
+        name: &[u8],
+        root: &Root,
+        is_root: bool,
+    ) -> Result<(), Error> {
         let is_single_file = is_root && self.extras.is_unused();
         self.extras.entry(&mut self.sink).await?;
+
         if self.wrap || self.walk.depth() > 0 {
             // An unnamed directory entry gets its CID as its name, as in Kubo.
             let link = if name.is_empty() {
                 root.cid.to_string().into_bytes()
             } else {
-                name.clone()
+                name.to_vec()
             };
             self.tree.insert(dir, &link, root.cid, root.tsize)?;
         } else {
             self.add_root(root.cid);
         }
-        let path = paths::join(self.walk.names().chain([&name[..]]));
-        self.report(&path, &root, Imported::File, is_root).await;
+
+        let path = paths::join(self.walk.names().chain([name]));
+        self.report(&path, root, Imported::File, is_root).await;
         if is_single_file && let Some(block) = self.last.take() {
             self.extras
                 .after_single_file(block, root.tsize, &mut self.sink)
@@ -460,16 +492,9 @@ impl Importer {
         if self.no_copy && entry.abspath.as_ref().is_none_or(String::is_empty) {
             return Err(Error::MissingPath);
         }
-        // By default, paths in progress events omit their first component. Go: `adder/ipfsadd`.
-        let skipped = usize::from(!self.wrap && !self.options.full_progress_paths);
-        let progress_name = paths::text(&paths::join(
-            self.walk
-                .names()
-                .chain([name])
-                .skip(skipped)
-                .collect::<Vec<_>>()
-                .into_iter(),
-        ));
+
+        let progress_name = self.progress_name(name);
+
         let width = self.options.max_file_links.max(2);
         let mut layout = match self.layout {
             LayoutParam::Balanced => Layout::Balanced(Balanced::with_width(self.cids, width)),
@@ -480,6 +505,7 @@ impl Importer {
         } else {
             layout.leaf_kind()
         };
+
         let mut chunks = Chunks::new(upload, chunker, self.buffers.clone(), self.progress);
         let mut buffer = Buffer::default();
         let mut hashing = VecDeque::with_capacity(self.max_hashing);
@@ -499,6 +525,7 @@ impl Importer {
                 Next::End => break,
             }
         }
+
         // The only leaf of a balanced file is its root, so it is held back until it has its
         // metadata.
         let mut only_leaf = None;
@@ -506,11 +533,14 @@ impl Importer {
             && hashing.len() == 1
             && let Some(pending) = hashing.pop_front()
         {
-            layout.push(only_leaf.insert(pending.finish().await?), &mut Vec::new());
+            let leaf = pending.finish().await?;
+            layout.push(&leaf, &mut Vec::new());
+            only_leaf = Some(leaf);
         }
         while !hashing.is_empty() {
             self.push_oldest(&mut layout, &mut hashing).await?;
         }
+
         let mut nodes = Vec::new();
         let reads_at_end = layout
             .finish(&mut nodes)
@@ -520,8 +550,10 @@ impl Importer {
             empty.resize(LEAF_HEAD, 0);
             leaf(kind, self.cids, empty)
         });
+
         self.put_all(nodes).await?;
         let root = self.put_root(root, FileKind::File, metadata).await?;
+
         if self.progress && chunks.ended_on_chunk_boundary() {
             for _ in 0..reads_at_end {
                 self.report_progress(&progress_name, chunks.n_bytes()).await;
@@ -531,6 +563,14 @@ impl Importer {
             size: chunks.n_bytes(),
             ..root
         })
+    }
+
+    /// Returns the path of the file `name` in progress events. By default it omits its first
+    /// component. Go: `adder/ipfsadd`.
+    fn progress_name(&self, name: &[u8]) -> String {
+        let n_skipped = usize::from(!self.wrap && !self.options.full_progress_paths);
+        let names = self.walk.names().chain([name]).skip(n_skipped);
+        paths::text(&paths::join(names))
     }
 
     /// Adds the metadata of a file or symlink to its root node, and sends that node.
@@ -558,6 +598,7 @@ impl Importer {
             return Ok(());
         };
         let leaf = oldest.finish().await?;
+
         let mut nodes = Vec::new();
         layout.push(&leaf, &mut nodes);
         self.put_all(nodes).await?;
@@ -580,6 +621,7 @@ impl Importer {
     /// `dir` as a root.
     async fn finish_directory(&mut self, dir: Dir, path: Vec<u8>) -> Result<(), Error> {
         self.extras.entry(&mut self.sink).await?;
+
         // The tree is moved out of `self` only temporarily, because a later part of the upload may
         // add to the same directory.
         let tree = std::mem::take(&mut self.tree);
@@ -587,6 +629,7 @@ impl Importer {
         let mut nodes = DirectoryNodes::new(&tree, dir, path, self.cids, &self.options)?;
         let mut to_resend = nodes.is_chain().then(Vec::new);
         let mut root = None;
+
         while let Some(step) = nodes.next()? {
             match step {
                 DirectoryStep::Node(node) => self.put(node.block).await?,
@@ -596,24 +639,24 @@ impl Importer {
                     is_sharded,
                 } => {
                     let top = Root::of(&node, FileKind::Directory);
-                    to_resend = to_resend.filter(|_| !is_sharded);
+                    if is_sharded {
+                        to_resend = None;
+                    }
                     if let Some(to_resend) = &mut to_resend {
                         to_resend.push(node.block.clone());
                     }
+
                     self.put(node.block).await?;
-                    self.report(
-                        &path,
-                        &top,
-                        Imported::Directory,
-                        path.len() == root_path_len,
-                    )
-                    .await;
+                    let is_root = path.len() == root_path_len;
+                    self.report(&path, &top, Imported::Directory, is_root).await;
                     root = Some(top.cid);
                 }
             }
         }
+
         drop(nodes);
         self.tree = tree;
+
         extras::resend_chain(&to_resend.unwrap_or_default(), &mut self.sink).await?;
         if let Some(cid) = root {
             self.add_root(cid);
@@ -636,6 +679,7 @@ impl Importer {
         } else {
             self.describer.on_entry(path)
         }
+
         let output = AddedOutput {
             name: paths::text(path),
             cid: Some(root.cid),

@@ -101,6 +101,7 @@ impl Balanced {
             self.add(level, child(&node));
             out.push(node);
         }
+
         self.add(0, child(leaf));
     }
 
@@ -120,6 +121,7 @@ impl Balanced {
     fn finish(mut self, out: &mut Vec<Node>) -> Option<Finished> {
         let mut reads_at_end = 1;
         let mut level = 0;
+
         loop {
             let is_top = level + 1 == self.levels.len();
             let children = std::mem::take(self.levels.get_mut(level)?);
@@ -128,15 +130,17 @@ impl Balanced {
                 // Larger files have at least two.
                 return Some(Finished { reads_at_end });
             }
+
             reads_at_end += usize::from(children.len() < self.max_links);
             let node = file_node(self.cids, &children);
-            let (cid, tsize, file_size) = child(&node);
+            let closed = child(&node);
             out.push(node);
             if is_top {
                 return Some(Finished { reads_at_end });
             }
+
             level += 1;
-            self.add(level, (cid, tsize, file_size));
+            self.add(level, closed);
         }
     }
 }
@@ -212,6 +216,7 @@ impl Trickle {
                 subtree.children.push(child(leaf));
                 return;
             }
+
             if subtree.can_add_subtree() {
                 let depth = subtree.depth;
                 self.open.push(Subtree::new(Some(depth)));
@@ -228,6 +233,7 @@ impl Trickle {
         let node = file_node(self.cids, &subtree.children);
         let closed = child(&node);
         out.push(node);
+
         if let Some(parent) = self.open.last_mut() {
             parent.add(closed);
         }
@@ -239,6 +245,7 @@ impl Trickle {
         let mut reads_at_end = innermost.map_or(0, |node| {
             usize::from(node.n_leaves < self.max_links) + usize::from(node.can_add_subtree())
         });
+
         while self.close(out).is_some() {
             if let Some(parent) = self.open.last() {
                 // Count the reads that Go attempts at the end of the file: after finishing a child,

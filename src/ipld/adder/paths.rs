@@ -72,23 +72,27 @@ impl Walk {
             }
             None => (0, &mut self.last_at_root),
         };
+
         let rest = &path[depth..];
         let [name, below @ ..] = rest else {
             // A part whose path is `/` is an entry without a name.
             *last = Some(Vec::new());
             return Step::Entry(Vec::new());
         };
-        if !below.is_empty()
-            && last
-                .as_ref()
-                .is_some_and(|last| !last.is_empty() && last == name)
-        {
+
+        // Paths below the previous entry arrive here only if that entry is not a directory.
+        let repeats_last = last
+            .as_ref()
+            .is_some_and(|last| !last.is_empty() && last == name);
+        if !below.is_empty() && repeats_last {
             return Step::Skip;
         }
+
         *last = Some(name.clone());
         if below.is_empty() {
             return Step::Entry(name.clone());
         }
+
         self.path.push(name.clone());
         self.open.push(Frame {
             name: name.clone(),

@@ -71,6 +71,7 @@ impl Allocated {
                 allocations,
             });
         }
+
         let local = host.local_peer();
         let was_chosen = options
             .user_allocations
@@ -80,6 +81,7 @@ impl Allocated {
             allocations.pop();
             allocations.push(local);
         }
+
         Ok(Self {
             destinations: vec![local],
             allocations,

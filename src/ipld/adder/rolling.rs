@@ -77,6 +77,7 @@ impl Rabin {
         if data.len() <= self.min {
             return data.len();
         }
+
         // The window is seeded with a 1 so that leading zeros affect the hash. Hashing starts one
         // window before the minimum chunk length.
         let mut window = [0u8; WINDOW];
@@ -84,6 +85,7 @@ impl Rabin {
         slide(&mut digest, 0, 1);
         window[0] = 1;
         let mut oldest = 1;
+
         for (at, &byte) in data
             .iter()
             .enumerate()
@@ -126,12 +128,14 @@ pub(super) fn buzhash_cut(data: &[u8]) -> usize {
     if data.len() < BUZ_MIN {
         return data.len();
     }
+
     let data = &data[..data.len().min(BUZ_MAX)];
     let start = BUZ_MIN - BUZ_WINDOW;
     let roll = |state: u32, byte: u8| state.rotate_left(1) ^ BUZ_TABLE[usize::from(byte)];
     let mut state = data[start..BUZ_MIN]
         .iter()
         .fold(0, |state, &byte| roll(state, byte));
+
     for (at, (&leaves, &enters)) in data[start..].iter().zip(&data[BUZ_MIN..]).enumerate() {
         if state & BUZ_MASK == 0 {
             return BUZ_MIN + at;

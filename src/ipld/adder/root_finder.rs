@@ -30,6 +30,7 @@ impl RootFinder {
     pub fn see(&mut self, block: &Block) {
         self.n_seen += 1;
         self.last = Some(block.cid);
+
         let index = if block.cid.codec() == DAG_CBOR {
             shard_links(&block.data).ok()
         } else {
@@ -38,6 +39,7 @@ impl RootFinder {
         if self.has_overflowed && index.is_none() {
             return;
         }
+
         let is_index = index.is_some();
         for link in index.unwrap_or_else(|| decode::links(block)) {
             // The content blocks of a shard arrive before the index node that links to them. So of
@@ -47,11 +49,14 @@ impl RootFinder {
                 self.awaited.insert(link);
             }
         }
+
         if !block.is_spare && !self.awaited.remove(&block.cid) {
             self.candidates.insert(block.cid, self.n_seen);
         }
+
         if self.candidates.len().max(self.awaited.len()) > MAX_CANDIDATES {
-            (self.candidates, self.awaited) = Default::default();
+            self.candidates = HashMap::new();
+            self.awaited = HashSet::new();
             self.has_overflowed = true;
         }
     }
@@ -61,6 +66,7 @@ impl RootFinder {
         if self.has_overflowed && self.candidates.is_empty() {
             return self.last.into_iter().collect();
         }
+
         let mut candidates: Vec<(u64, Cid)> = self
             .candidates
             .into_iter()

@@ -105,32 +105,33 @@ impl Sharded {
         if self.args.may_lack && !self.args.no_pin {
             self.current.completeness.add(&block.cid, &block.data)?;
         }
+
         let link = if self.args.host.isolates_shards() && has_links(&block) {
             Cid::new_v1(crate::RAW, *block.cid.hash())
         } else {
             block.cid
         };
         let len = block.data.len() as u64;
+
         loop {
             let shard = match &mut self.current.shard {
                 Some(shard) => shard,
                 none => none.insert(Shard::new(&self.args).await?),
             };
-            if shard.n_bytes.saturating_add(len) < self.args.options.shard_size
-                && shard.blocks.len() < MAX_BLOCKS
-            {
+            let fits = shard.n_bytes.saturating_add(len) < self.args.options.shard_size
+                && shard.blocks.len() < MAX_BLOCKS;
+            if fits {
                 shard.blocks.push(&link);
                 shard.n_bytes += len;
                 // Even a block that is not part of the imported DAG is sent as a required block,
                 // because the shard links to every block and cannot be pinned without it.
-                return shard
-                    .transfer
-                    .put(Block {
-                        is_spare: false,
-                        ..block
-                    })
-                    .await;
+                let required = Block {
+                    is_spare: false,
+                    ..block
+                };
+                return shard.transfer.put(required).await;
             }
+
             if shard.n_bytes == 0 {
                 return Err(Error::BlockTooLarge);
             }
@@ -157,8 +158,10 @@ impl Sharded {
             blocks.len() <= MAX_BLOCKS,
             "a shard must fit in a two-level index"
         );
+
         let (cid, nodes) = blocks.into_nodes();
         let guard = self.write(&mut transfer, cid, nodes).await?;
+
         let n = self.current.shards.len();
         let mut options = self.args.options.clone();
         options.name = format!("{}-shard-{n}", options.name);
@@ -173,10 +176,12 @@ impl Sharded {
             timestamp: Time::now(),
         };
         self.pin(pin, guard).await?;
+
         self.current.shards.push(&cid);
         self.current.last_shard = Some(cid);
         self.current.n_bytes += n_bytes;
         debug!(target: "adder", "shard {n} ({cid}) completed: {n_bytes} bytes");
+
         let name = format!("shard-{n}");
         self.report(AddedOutput {
             name,
@@ -193,6 +198,7 @@ impl Sharded {
         let Some(root) = self.current.cid else {
             return Ok(());
         };
+
         if self.complete.iter().any(|complete| complete.root == root) {
             // The upload already contained this root. Its second set of shards is unpinned now,
             // because no meta pin will refer to them.
@@ -202,33 +208,42 @@ impl Sharded {
                 .await;
             self.current.shard = None;
         } else {
-            let inlined = Block {
-                cid: root,
-                data: root.hash().digest().to_vec().into(),
-                is_spare: false,
-            };
-            if self.args.omits(&inlined) {
-                // An inlined root is listed in a shard, so that each root has a shard and a cluster
-                // DAG of its own.
-                self.add(inlined).await?;
-            }
-            if self.args.may_lack && !self.args.no_pin {
-                self.current.completeness.check(root)?;
-            }
-            self.flush().await?;
-            let CurrentRoot {
-                shards, n_bytes, ..
-            } = std::mem::take(&mut self.current);
-            self.complete.push(ShardedRoot {
-                root,
-                shards,
-                n_bytes,
-            });
+            self.complete_root(root).await?;
         }
+
         self.current = CurrentRoot {
             n_pins_before: self.args.rollback.len(),
             ..CurrentRoot::default()
         };
+        Ok(())
+    }
+
+    /// Flushes the last shard of the current root, and moves the root to the complete ones.
+    async fn complete_root(&mut self, root: Cid) -> Result<(), Error> {
+        let inlined = Block {
+            cid: root,
+            data: root.hash().digest().to_vec().into(),
+            is_spare: false,
+        };
+        if self.args.omits(&inlined) {
+            // An inlined root is listed in a shard, so that each root has a shard and a cluster DAG
+            // of its own.
+            self.add(inlined).await?;
+        }
+
+        if self.args.may_lack && !self.args.no_pin {
+            self.current.completeness.check(root)?;
+        }
+        self.flush().await?;
+
+        let CurrentRoot {
+            shards, n_bytes, ..
+        } = std::mem::take(&mut self.current);
+        self.complete.push(ShardedRoot {
+            root,
+            shards,
+            n_bytes,
+        });
         Ok(())
     }
 
@@ -240,53 +255,64 @@ impl Sharded {
     /// its shards) and submits the meta pin (the pin of the root itself).
     pub(super) async fn finish(mut self) -> Result<(), Error> {
         self.begin_root().await?;
-        for ShardedRoot {
+        for root in std::mem::take(&mut self.complete) {
+            self.pin_root(root).await?;
+        }
+
+        self.args.rollback.commit();
+        Ok(())
+    }
+
+    /// Writes and pins the cluster DAG of a root, and submits its meta pin.
+    async fn pin_root(&self, sharded: ShardedRoot) -> Result<(), Error> {
+        let ShardedRoot {
             root,
             shards,
             n_bytes,
-        } in std::mem::take(&mut self.complete)
-        {
-            let n_shards = shards.len();
-            let (cluster_dag, nodes) = shards.into_nodes();
-            let mut transfer = self.args.transfer(vec![self.args.host.local_peer()]);
-            let guard = self.write(&mut transfer, cluster_dag, nodes).await?;
-            let name = format!("{}-clusterDAG", self.args.options.name);
-            let output = AddedOutput {
-                name: name.clone(),
-                cid: Some(cluster_dag),
-                size: n_bytes,
-                ..AddedOutput::default()
-            };
-            self.report(output).await;
-            let mut options = self.args.options.clone();
-            options.name = name;
-            options.replication_factor_min = -1;
-            options.replication_factor_max = -1;
-            let meta = Pin {
-                options: self.args.options.clone(),
-                cid: root,
-                pin_type: PinType::Meta,
-                allocations: None,
-                max_depth: 0,
-                reference: Some(cluster_dag),
-                timestamp: Time::now(),
-            };
-            let pin = Pin {
-                options,
-                cid: cluster_dag,
-                pin_type: PinType::ClusterDag,
-                reference: Some(root),
-                ..meta.clone()
-            };
-            self.pin(pin, guard).await?;
-            self.pin(meta, None).await?;
-            info!(
-                target: "adder",
-                "{root} successfully added to cluster: {n_shards} shards, {n_bytes} bytes, \
-                 cluster DAG {cluster_dag}"
-            );
-        }
-        self.args.rollback.commit();
+        } = sharded;
+        let n_shards = shards.len();
+        let (cluster_dag, nodes) = shards.into_nodes();
+        let mut transfer = self.args.transfer(vec![self.args.host.local_peer()]);
+        let guard = self.write(&mut transfer, cluster_dag, nodes).await?;
+
+        let name = format!("{}-clusterDAG", self.args.options.name);
+        let output = AddedOutput {
+            name: name.clone(),
+            cid: Some(cluster_dag),
+            size: n_bytes,
+            ..AddedOutput::default()
+        };
+        self.report(output).await;
+
+        let mut options = self.args.options.clone();
+        options.name = name;
+        options.replication_factor_min = -1;
+        options.replication_factor_max = -1;
+        let meta = Pin {
+            options: self.args.options.clone(),
+            cid: root,
+            pin_type: PinType::Meta,
+            allocations: None,
+            max_depth: 0,
+            reference: Some(cluster_dag),
+            timestamp: Time::now(),
+        };
+        let pin = Pin {
+            options,
+            cid: cluster_dag,
+            pin_type: PinType::ClusterDag,
+            reference: Some(root),
+            ..meta.clone()
+        };
+
+        self.pin(pin, guard).await?;
+        self.pin(meta, None).await?;
+
+        info!(
+            target: "adder",
+            "{root} successfully added to cluster: {n_shards} shards, {n_bytes} bytes, \
+             cluster DAG {cluster_dag}"
+        );
         Ok(())
     }
 
@@ -302,6 +328,7 @@ impl Sharded {
             transfer.put(node).await?;
         }
         transfer.end().await?;
+
         match transfer.hold() {
             Some(hold) => hold.keep_until(pin).await.map(Some),
             None => Ok(None),
@@ -318,9 +345,11 @@ impl Sharded {
         if *no_pin {
             return Ok(());
         }
+
         if !host.is_pinned(&pin.cid).await? {
             rollback.add(pin.cid);
         }
+
         host.pin(pin).await?;
         if let Some(guard) = guard {
             guard.submitted();

@@ -12,16 +12,10 @@ use multihash_codetable::{Code, MultihashDigest};
 
 use super::decode;
 use crate::DAG_CBOR;
-use crate::cbor::{LINK_TAG, put_head};
+use crate::cbor::{BYTES, LINK_TAG, MAP, TAG, TEXT, put_head};
 
 /// Maximum number of links in an index node. Go: `adder/sharding/dag.go`.
 pub const MAX_INDEX_LINKS: usize = 5984;
-
-/// CBOR major types.
-const BYTES: u8 = 2;
-const TEXT: u8 = 3;
-const MAP: u8 = 5;
-const TAG: u8 = 6;
 
 /// Builds a shard index incrementally.
 #[derive(Debug, Default)]
@@ -51,6 +45,7 @@ impl Index {
             let root = self.last.into_node();
             return (root.cid, vec![root]);
         }
+
         let is_full = self.last.n == MAX_INDEX_LINKS;
         self.leaves.push(self.last.into_node());
         if is_full {
@@ -58,9 +53,13 @@ impl Index {
             // must match.
             self.leaves.push(Entries::default().into_node());
         }
+
         let mut root = Entries::default();
-        self.leaves.iter().for_each(|leaf| root.push(&leaf.cid));
+        for leaf in &self.leaves {
+            root.push(&leaf.cid);
+        }
         let root = root.into_node();
+
         let cid = root.cid;
         let mut nodes = vec![root];
         nodes.append(&mut self.leaves);
@@ -80,11 +79,13 @@ impl Entries {
         let key = self.n.to_string();
         put_head(&mut self.bytes, TEXT, key.len() as u64);
         self.bytes.extend_from_slice(key.as_bytes());
+
         put_head(&mut self.bytes, TAG, LINK_TAG);
         put_head(&mut self.bytes, BYTES, 1 + cid.encoded_len() as u64);
         self.bytes.push(0);
         // Writing to a vector cannot fail.
         let _ = cid.write_bytes(&mut self.bytes);
+
         self.n += 1;
     }
 
@@ -92,6 +93,7 @@ impl Entries {
         let mut node = Vec::with_capacity(self.bytes.len() + 5);
         put_head(&mut node, MAP, self.n as u64);
         node.extend_from_slice(&self.bytes);
+
         let cid = Cid::new_v1(DAG_CBOR, Code::Sha2_256.digest(&node));
         Block {
             cid,

@@ -50,6 +50,7 @@ impl Single {
             return Ok(());
         }
         self.recent = [self.recent[1], Some(block.cid)];
+
         let args = &self.args;
         let (_, transfer) = match &mut self.started {
             Some(started) => started,
@@ -61,6 +62,7 @@ impl Single {
                 none.insert((allocations, args.transfer(destinations)))
             }
         };
+
         if args.omits(&block) {
             return Ok(());
         }
@@ -78,6 +80,7 @@ impl Single {
             ..
         } = self.args;
         host.check_roots(roots)?;
+
         let (mut allocations, mut transfer) = self.started.unzip();
         let mut pre_pinned = PrePinnedRoots {
             host: host.clone(),
@@ -92,6 +95,7 @@ impl Single {
                 pre_pinned.roots = hold.keep(roots, may_lack).await?;
             }
         }
+
         if options.replication_factor_min < 0 {
             allocations = None;
         }
@@ -112,6 +116,7 @@ impl Single {
                 result?;
             }
         }
+
         pre_pinned.roots.clear();
         for root in roots {
             info!(target: "adder", "{root} successfully added to cluster");

@@ -36,6 +36,7 @@ impl Sink {
         if import.only_hash {
             return Self::Discard;
         }
+
         let args = SinkArgs {
             host: rollback.host.clone(),
             // Added content is always pinned recursively and never as an update of another pin.
@@ -52,6 +53,7 @@ impl Sink {
             outputs,
             rollback: rollback.clone(),
         };
+
         if params.shard {
             Self::Sharded(Box::new(Sharded::new(args)))
         } else {
@@ -77,6 +79,7 @@ impl Sink {
                 "hash identity for blocks of more than 64 bytes".into(),
             ));
         }
+
         let size = block.data.len();
         let limit = max_block_bytes(&block.cid);
         if size > limit && !matches!(self, Self::Discard) {
@@ -86,6 +89,7 @@ impl Sink {
                 block.cid
             ))));
         }
+
         match self {
             Self::Single(sink) => sink.put(block).await,
             Self::Sharded(sink) => sink.put(block).await,

@@ -1,7 +1,7 @@
 //! Batches blocks and passes them from the importer to the host through a bounded channel.
 //!
 //! ```text
-//!   Transfer::put ──► channel of batches ──► Host::put_blocks      (polled by `run`, beside the import)
+//!   Transfer::put ──► channel of batches ──► Host::put_blocks   (polled by `run`)
 //!   Transfer::end ◄───────────────────────── its result
 //! ```
 
@@ -100,6 +100,7 @@ impl Transfer {
             self.end().await?;
             self.stream = Some(self.start(function).await?);
         }
+
         if let Some(stream) = &mut self.stream {
             debug_assert!(
                 stream.batch.len() < BATCH_BLOCKS && stream.n_batch_bytes < BATCH_BYTES,
@@ -117,19 +118,19 @@ impl Transfer {
     async fn start(&self, function: (u64, u8)) -> Result<Stream, Error> {
         let (blocks, received) = mpsc::channel(MAX_QUEUED_BATCHES);
         let (result, ended) = oneshot::channel();
-        let destinations = self.destinations.clone();
-        let hold = self.hold.clone();
         let start = TransferRequest {
-            destinations,
-            hold,
+            destinations: self.destinations.clone(),
+            hold: self.hold.clone(),
             blocks: received,
             ended: result,
         };
+
         // The request channel is closed only if the import is being cancelled.
         self.starts
             .send(start)
             .await
             .map_err(|_| Error::Interrupted)?;
+
         Ok(Stream {
             function,
             blocks: Some(blocks),
@@ -141,14 +142,13 @@ impl Transfer {
 
     /// Sends the last batch, closes the stream and waits for the destinations' result.
     pub(super) async fn end(&mut self) -> Result<(), Error> {
-        match self.stream.take() {
-            Some(mut stream) => {
-                stream.flush().await;
-                stream.blocks = None;
-                stream.ended.await.map_err(|_| Error::Interrupted)?
-            }
-            None => Ok(()),
-        }
+        let Some(mut stream) = self.stream.take() else {
+            return Ok(());
+        };
+
+        stream.flush().await;
+        stream.blocks = None;
+        stream.ended.await.map_err(|_| Error::Interrupted)?
     }
 }
 
@@ -157,6 +157,7 @@ impl Stream {
     async fn flush(&mut self) {
         let batch = std::mem::take(&mut self.batch);
         self.n_batch_bytes = 0;
+
         if let Some(blocks) = &self.blocks
             && !batch.is_empty()
             && blocks.send(batch).await.is_err()

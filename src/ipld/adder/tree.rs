@@ -69,6 +69,7 @@ impl Tree {
         if name.is_empty() {
             return Ok((dir, false));
         }
+
         match self.find(dir, name) {
             None => Ok((Dir(self.add(dir, name, None)?), true)),
             Some(id) => match self.entry(id).kind {
@@ -115,6 +116,7 @@ impl Tree {
         if dir == Dir::ROOT || dir.0 as usize + 1 != self.offsets.len() {
             return;
         }
+
         let hash = self.hasher.hash_one((self.parent(dir.0), self.name(dir.0)));
         if let Ok(slot) = self.table.find_entry(hash, |id| *id == dir.0) {
             slot.remove();
@@ -131,21 +133,22 @@ impl Tree {
         } else {
             dir.0 as usize + 1
         };
+
         // A directory has a lower ID than its entries, so one forward pass finds all descendants.
         let mut is_descendant = vec![false; self.offsets.len() - first];
         let mut found = Vec::new();
         for id in first..self.offsets.len() {
             let parent = self.parent(id as u32);
-            let is_here = parent == dir
-                || (parent != Dir::ROOT
-                    && parent.0 as usize >= first
-                    && is_descendant[parent.0 as usize - first]);
-            if is_here {
+            let is_parent_descendant = parent != Dir::ROOT
+                && parent.0 as usize >= first
+                && is_descendant[parent.0 as usize - first];
+            if parent == dir || is_parent_descendant {
                 is_descendant[id - first] = true;
                 found.push(id as u32);
             }
         }
         drop(is_descendant);
+
         found.sort_unstable_by(|a, b| {
             (self.parent(*a), self.name(*a)).cmp(&(self.parent(*b), self.name(*b)))
         });
@@ -191,9 +194,11 @@ impl Tree {
         if self.offsets.len() == MAX_ENTRIES {
             return Err(Error::TooManyEntries);
         }
+
         let offset = self.record(dir, name, leaf)?;
         let id = self.offsets.len() as u32;
         self.offsets.push(offset);
+
         let hash = self.hasher.hash_one((dir, name));
         // The table is moved out of `self` because resizing it rehashes the other entries, which
         // borrows `self`.
@@ -216,7 +221,10 @@ impl Tree {
         let mut cid = [0; 96];
         // An encoded CID has at most 1 + 10 + 10 + 1 + 64 bytes.
         let cid_len = leaf.map_or(0, |(leaf, _)| leaf.write_bytes(&mut cid[..]).unwrap_or(0));
-        let len = HEAD_BYTES + name.len() + if leaf.is_some() { 8 + cid_len } else { 0 };
+        // The size and the CID follow the name of a file. A directory has neither.
+        let rest_len = if leaf.is_some() { 8 + cid_len } else { 0 };
+        let len = HEAD_BYTES + name.len() + rest_len;
+
         let fits = self
             .segments
             .last()
@@ -226,17 +234,13 @@ impl Tree {
             self.segments
                 .push(Vec::with_capacity(size.min(MAX_SEGMENT_BYTES).max(len)));
         }
+
         let segment = self.segments.len() - 1;
         let bytes = &mut self.segments[segment];
         let offset = (segment as u32, bytes.len() as u32);
+
         bytes.extend_from_slice(&dir.0.to_le_bytes());
-        // This byte is the length of the size and CID that follow a file's name, or 0 for a
-        // directory.
-        bytes.push(if leaf.is_some() {
-            (8 + cid_len) as u8
-        } else {
-            0
-        });
+        bytes.push(rest_len as u8);
         bytes.extend_from_slice(&name_len.to_le_bytes());
         bytes.extend_from_slice(name);
         if let Some((_, tsize)) = leaf {

@@ -52,33 +52,16 @@ impl Update {
         let slot = self
             .slot(self.hash, self.path.len())
             .map_err(|cause| cause.to_string())?;
-        let width = prefix_len(self.fanout);
-        let mut slots = Slots::new();
-        let data = pb::each_link(block, |link| {
-            let invalid = "invalid link name in a sharded directory";
-            let (prefix, name) = link.name.split_at_checked(width).ok_or(invalid)?;
-            let slot = str::from_utf8(prefix)
-                .ok()
-                .and_then(|prefix| usize::from_str_radix(prefix, 16).ok());
-            let slot = slot
-                .filter(|slot| (*slot as u64) < self.fanout)
-                .ok_or(invalid)?;
-            let link = Link {
-                name: name.to_vec(),
-                cid: link.cid,
-                tsize: link.tsize,
-            };
-            slots
-                .insert(slot, link)
-                .map_or(Ok(()), |_| Err(invalid.to_owned()))
-        })?;
-        let message = UnixFs::decode(data.unwrap_or_default())?;
+        let (slots, data) = decode_slots(block, self.fanout)?;
+
+        let message = UnixFs::decode(data)?;
         if message.kind != Kind::Hamt || message.fanout != self.fanout {
             return Err(format!(
                 "invalid sharded directory: a node is not a shard with {} slots",
                 self.fanout
             ));
         }
+
         let next = slots
             .get(&slot)
             .filter(|link| link.name.is_empty())
@@ -109,6 +92,7 @@ impl Update {
             cid,
             tsize,
         });
+
         // If another entry has the slot, it moves down until the two hashes differ.
         while let Some(level) = self.path.len().checked_sub(1) {
             let slot = self.slot(self.hash, level)?;
@@ -118,6 +102,7 @@ impl Update {
             else {
                 break;
             };
+
             if link.is_none() {
                 link = Some(other);
                 break;
@@ -125,23 +110,27 @@ impl Update {
             let below = Slots::from([(self.slot(hash(&other.name), level + 1)?, other)]);
             self.path.push(below);
         }
+
         let mut nodes = Vec::new();
         while let Some(mut slots) = self.path.pop() {
             let slot = self.slot(self.hash, self.path.len())?;
             slots.remove(&slot);
-            slots.extend(link.map(|link| (slot, link)));
+            if let Some(link) = link {
+                slots.insert(slot, link);
+            }
+
             // A child node with a single entry is replaced by that entry.
-            if !self.path.is_empty()
-                && slots.len() <= 1
-                && slots.values().all(|link| !link.name.is_empty())
-            {
+            let is_root = self.path.is_empty();
+            let has_child_node = slots.values().any(|link| link.name.is_empty());
+            if !is_root && slots.len() <= 1 && !has_child_node {
                 link = slots.into_values().next();
                 continue;
             }
+
             let mut shard = Shard::new(self.fanout as usize);
-            slots
-                .into_iter()
-                .for_each(|(slot, link)| shard.put(slot, link));
+            for (slot, link) in slots {
+                shard.put(slot, link);
+            }
             let node = shard.into_node(cids);
             link = Some(Link {
                 name: Vec::new(),
@@ -152,6 +141,35 @@ impl Update {
         }
         Ok(nodes)
     }
+}
+
+/// Decodes a HAMT node into its links by slot and its UnixFS message.
+fn decode_slots(block: &[u8], fanout: u64) -> Result<(Slots, &[u8]), String> {
+    const INVALID: &str = "invalid link name in a sharded directory";
+    let width = prefix_len(fanout);
+
+    let mut slots = Slots::new();
+    let data = pb::each_link(block, |link| {
+        let (prefix, name) = link.name.split_at_checked(width).ok_or(INVALID)?;
+        let slot = parse_slot(prefix, fanout).ok_or(INVALID)?;
+        let link = Link {
+            name: name.to_vec(),
+            cid: link.cid,
+            tsize: link.tsize,
+        };
+        if slots.insert(slot, link).is_some() {
+            return Err(INVALID.to_owned());
+        }
+        Ok(())
+    })?;
+
+    Ok((slots, data.unwrap_or_default()))
+}
+
+/// Parses the hexadecimal prefix of a link's name.
+fn parse_slot(prefix: &[u8], fanout: u64) -> Option<usize> {
+    let slot = usize::from_str_radix(str::from_utf8(prefix).ok()?, 16).ok()?;
+    ((slot as u64) < fanout).then_some(slot)
 }
 
 #[cfg(test)]

@@ -75,12 +75,12 @@ impl Export {
             .chain(spec.rest.take())
             .collect::<Vec<_>>()
             .into_iter();
-        let [seen, followed] = [(); 2].map(|()| Visited::with_limit(spec.max_blocks));
+
         Self {
             walk: Walk::new(source),
             starts,
-            seen,
-            followed,
+            seen: Visited::with_limit(spec.max_blocks),
+            followed: Visited::with_limit(spec.max_blocks),
             path: Vec::new(),
             entries: Vec::new(),
             spec,
@@ -95,8 +95,10 @@ impl Export {
                 Err(Error::NotFound(_)) if self.spec.skips_missing => continue,
                 Err(cause) => return Err(cause),
             };
+
             self.follow(cid, block.clone(), scope).await?;
             self.walk.prefetch();
+
             let is_left_out = crate::inline_block(&cid).is_some() && !self.spec.includes_inlined;
             if !is_left_out && is_new {
                 return Ok(Some((cid, block)));
@@ -115,6 +117,7 @@ impl Export {
             let Some((cid, scope, _)) = next else {
                 return true;
             };
+
             let is_local = match cid.codec() {
                 crate::RAW => self.walk.source.size(cid).await.is_ok(),
                 _ => match self.walk.source.block(cid).await {
@@ -134,17 +137,20 @@ impl Export {
     pub async fn check_ahead(&mut self, n_cids: usize, mut n_bytes: usize) -> Result<(), Error> {
         /// What a read counts as at least, which limits the number of reads.
         const MIN_READ_BYTES: usize = 4096;
+
         for _ in 0..n_cids {
             let Some((cid, scope, _)) = self.pop().await? else {
                 break;
             };
+
             self.walk.source.check_block(&cid)?;
             if n_bytes == 0 || cid.codec() == crate::RAW || scope == ExportScope::Block {
                 continue;
             }
+
             let block = self.walk.source.block(cid).await.ok();
-            n_bytes =
-                n_bytes.saturating_sub(block.as_ref().map_or(0, Bytes::len).max(MIN_READ_BYTES));
+            let n_read = block.as_ref().map_or(0, Bytes::len);
+            n_bytes = n_bytes.saturating_sub(n_read.max(MIN_READ_BYTES));
             if let Some(block) = block {
                 self.follow(cid, block, scope).await?;
             }
@@ -160,10 +166,12 @@ impl Export {
             if let Some((link, ExportScope::All)) = &next {
                 self.check_path(link)?;
             }
+
             let next = next.map(|(link, scope)| (link.cid, scope));
             let Some((cid, scope)) = next.or_else(|| self.starts.next()) else {
                 return Ok(None);
             };
+
             let is_new =
                 self.spec.allows_duplicates || self.seen.insert(Fingerprint::of(&cid), ())?;
             if is_new {
@@ -171,12 +179,14 @@ impl Export {
                 // number of missing ones.
                 self.walk.source.record_progress();
             }
+
             // A block that was already written while resolving the path may also be the root of the
             // exported DAG. Its links must then still be followed.
-            let must_follow = !self.spec.allows_duplicates
+            let tracks_links = !self.spec.allows_duplicates
                 && cid.codec() != crate::RAW
-                && scope != ExportScope::Block
-                && self.followed.insert(fingerprint(&cid, &scope), ())?;
+                && scope != ExportScope::Block;
+            let must_follow =
+                tracks_links && self.followed.insert(fingerprint(&cid, &scope), ())?;
             if is_new || must_follow {
                 return Ok(Some((cid, scope, is_new)));
             }
@@ -189,6 +199,7 @@ impl Export {
         let Some(filter) = self.walk.source.filter() else {
             return Ok(());
         };
+
         let n_pending = self.walk.pending.n_links();
         while self
             .entries
@@ -197,13 +208,17 @@ impl Export {
         {
             self.entries.pop();
         }
+
         let parent_len = self.entries.last().map_or(0, |(_, len)| *len);
         // No request can name anything below a longer path.
         if link.name.is_empty() || parent_len > MAX_PATH_BYTES {
             return Ok(());
         }
+
         self.path.truncate(parent_len);
-        self.path.extend((parent_len > 0).then_some(b'/'));
+        if parent_len > 0 {
+            self.path.push(b'/');
+        }
         self.path.extend_from_slice(&link.name);
         self.entries.push((n_pending, self.path.len()));
         filter.check_entry(&self.path, &link.cid)
@@ -249,6 +264,7 @@ fn with_entry_names(cid: Cid, block: &[u8]) -> Result<LinkList<ExportScope>, Err
         }
         _ => return LinkList::of_block(&cid, block, ExportScope::All),
     };
+
     let mut links = LinkList::new();
     let visited = pb::each_link(block, |mut link| {
         link.name = link.name.get(prefix_len..).unwrap_or_default().to_vec();
@@ -268,6 +284,7 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportS
     let Some(Ok((unixfs, data))) = pb::read(block, |_| Ok(()))?.map(UnixFs::decode_apart) else {
         return Ok(next);
     };
+
     let mut start = data.len() as u64;
     let mut sizes = unixfs.block_sizes.iter();
     pb::each_link(block, |link| match unixfs.kind {
@@ -280,6 +297,7 @@ fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportS
             let Some(size) = sizes.next() else {
                 return Ok(());
             };
+
             let end = start.saturating_add(*size);
             if start < range.end && end > range.start {
                 let sub_range = range.start.saturating_sub(start)..(range.end - start).min(*size);
@@ -299,15 +317,13 @@ pub fn write(
     spec: ExportSpec,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
     let header = stream::iter([Ok(section(&header(&[spec.root]), &[]))]);
-    header.chain(stream::try_unfold(
-        Export::new(source, spec),
-        |mut export| async move {
-            let Some((cid, block)) = export.next().await? else {
-                return Ok(None);
-            };
-            Ok(Some((section(&cid.to_bytes(), &block), export)))
-        },
-    ))
+    let blocks = stream::try_unfold(Export::new(source, spec), |mut export| async move {
+        let Some((cid, block)) = export.next().await? else {
+            return Ok(None);
+        };
+        Ok(Some((section(&cid.to_bytes(), &block), export)))
+    });
+    header.chain(blocks)
 }
 
 /// Encodes a block with its CID as `head`, or the header.

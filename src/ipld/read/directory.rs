@@ -33,35 +33,53 @@ pub async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<Child, E
     let mut is_shard = false;
     // The names come from the request, which limits their number.
     source.record_progress();
+
+    // The loop terminates, because each shard consumes bits of the name's hash.
     loop {
         let name = name.clone();
-        let step = source.decode(cid, move |block| {
-            let data = pb::read(&block, |_| Ok(())).map_err(Error::message)?;
-            let found = match UnixFs::decode(data.unwrap_or_default()) {
-                Ok(unixfs) if is_shard || unixfs.kind == Kind::Hamt => {
-                    lookup.step(&block, unixfs.fanout)
-                }
-                Err(cause) if is_shard => Err(cause),
-                Ok(UnixFs {
-                    kind: Kind::File | Kind::Raw,
-                    ..
-                }) => return Ok(None),
-                _ => {
-                    pb::find_link(&block, |other| other == name).map(|link| link.map(Listed::Entry))
-                }
-            };
-            Ok(Some((found.map_err(Error::message)?, lookup)))
+        let search = source.decode(cid, move |block| {
+            search_node(&block, &name, lookup, is_shard)
         });
-        // The loop terminates, because each shard consumes bits of the name's hash.
-        match step.await? {
-            None => return Ok(Child::InFile),
-            Some((None, _)) => return Ok(Child::Missing),
-            Some((Some(Listed::Entry(link)), _)) => return Ok(Child::Found(Box::new(link))),
-            Some((Some(Listed::Node(shard)), rest)) => {
-                (cid, lookup, is_shard) = (shard, rest, true)
+        match search.await? {
+            Search::Done(child) => return Ok(child),
+            Search::Below(shard, rest) => {
+                cid = shard;
+                lookup = rest;
+                is_shard = true;
             }
         }
     }
+}
+
+/// The result of searching one DAG node for a name.
+enum Search {
+    Done(Child),
+    /// The search continues in a shard.
+    Below(Cid, Lookup),
+}
+
+/// Searches one dag-pb block for a name. `is_shard` says that a HAMT has linked to it as a shard.
+fn search_node(
+    block: &[u8],
+    name: &[u8],
+    mut lookup: Lookup,
+    is_shard: bool,
+) -> Result<Search, Error> {
+    let data = pb::read(block, |_| Ok(())).map_err(Error::message)?;
+    let found = match UnixFs::decode(data.unwrap_or_default()) {
+        Ok(unixfs) if is_shard || unixfs.kind == Kind::Hamt => lookup.step(block, unixfs.fanout),
+        Err(cause) if is_shard => Err(cause),
+        Ok(unixfs) if matches!(unixfs.kind, Kind::File | Kind::Raw) => {
+            return Ok(Search::Done(Child::InFile));
+        }
+        _ => pb::find_link(block, |other| other == name).map(|link| link.map(Listed::Entry)),
+    };
+
+    Ok(match found.map_err(Error::message)? {
+        None => Search::Done(Child::Missing),
+        Some(Listed::Entry(link)) => Search::Done(Child::Found(Box::new(link))),
+        Some(Listed::Node(shard)) => Search::Below(shard, lookup),
+    })
 }
 
 /// The target of a directory's link: an entry or a HAMT shard.
@@ -97,6 +115,7 @@ impl Entries {
         if cid.codec() == RAW {
             return Ok(None);
         }
+
         let mut entries = Self {
             walk: Walk::with_limit(source.clone(), max_bytes),
             shards: HashSet::new(),
@@ -113,6 +132,7 @@ impl Entries {
                 self.walk.source.record_progress();
                 return Ok(Some(link));
             }
+
             let cid = link.cid;
             let shard = Fingerprint::of(&link.cid);
             if self.shards.contains(&shard) {
@@ -123,6 +143,7 @@ impl Entries {
             if self.shards.len() < MAX_REMEMBERED_SHARDS {
                 self.shards.insert(shard);
             }
+
             if self.read(cid).await? != Some(Kind::Hamt) {
                 return Err(Error::message(format!(
                     "invalid sharded directory: {cid} is not a shard"
@@ -141,6 +162,7 @@ impl Entries {
             let unsortable = |cause| Error::message(format!("{cause}; list it with `ls --stream`"));
             all.push(&link, link.tsize).map_err(unsortable)?;
         }
+
         let n_bytes = MAX_LINK_BYTES - all.unused_bytes();
         let sorted = compute(n_bytes, move || {
             all.sort_by_name();
@@ -176,6 +198,7 @@ impl Entries {
             if !matches!(kind, Kind::Directory | Kind::Hamt) {
                 return Ok((None, LinkList::new()));
             }
+
             let mut links = LinkList::new();
             let visited = pb::each_link(&block, |link| {
                 let listed = if kind == Kind::Hamt {
@@ -188,6 +211,7 @@ impl Entries {
                     Listed::Node(cid) => links.push(&PbLink::unnamed(cid, None), Target::Shard),
                 }
             });
+
             visited.map_err(Error::message)?;
             Ok((Some(kind), links))
         });

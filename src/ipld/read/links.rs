@@ -101,7 +101,7 @@ impl<T> LinkList<T> {
     fn push_bytes(&mut self, cid: &[u8], name: &[u8], value: T) -> Result<(), String> {
         let start = self.bytes.len();
         let name_start = start + cid.len();
-        let end = start + cid.len() + name.len();
+        let end = name_start + name.len();
         let n_bytes = end + (self.items.len() + 1) * size_of::<Item<T>>();
         if n_bytes > self.max_bytes {
             // The error names the memory limit of the whole request. This list's own limit may be
@@ -112,6 +112,7 @@ impl<T> LinkList<T> {
                 "the DAG is too wide: its links exceed the limit of {limit} MiB for one request"
             ));
         }
+
         self.peak_bytes = self.peak_bytes.max(n_bytes);
         self.bytes.extend_from_slice(cid);
         self.bytes.extend_from_slice(name);
@@ -140,6 +141,7 @@ impl<T> LinkList<T> {
         let Some(item) = self.items.pop() else {
             return Ok(None);
         };
+
         let link = item.link(&self.bytes)?;
         self.bytes.truncate(item.start as usize);
         Ok(Some((link, item.value)))
@@ -252,6 +254,7 @@ impl<T: Copy> Visited<T> {
                 "the DAG exceeds the limit of {limit} blocks for one request"
             )));
         }
+
         Ok(self.blocks.insert(block, value).is_none())
     }
 }

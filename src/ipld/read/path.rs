@@ -65,65 +65,62 @@ pub async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Error> {
     else {
         return Err(Error::message("could not resolve name"));
     };
-    let namespace = *namespace;
-    let root = *root;
     source.record_progress();
+
     let mut long_cid = None;
     if let Some((block, long)) = inlined.as_deref().cloned() {
         source.add_inlined(block);
         long_cid = Some(long);
     }
-    let mut cid = root;
-    let mut roots = vec![root];
-    let mut at = 0;
-    while at < segments.len() {
-        let found = match (namespace, cid.codec()) {
-            (Namespace::Ipfs, crate::DAG_PB) => {
-                let name = &segments[at];
-                match directory::child(source, cid, name).await? {
-                    Child::Found(link) => Step::Link(link.cid, link.long_cid, 1),
-                    Child::Missing => return Err(no_link(name, cid)),
-                    Child::InFile => return Err(wrong_kind("data.Bytes", "bytes")),
-                }
-            }
-            _ => {
-                let rest = segments[at..].to_vec();
-                source
-                    .decode(cid, move |block| resolve_in_block(cid, &block, &rest))
-                    .await?
-            }
+
+    let mut cid = *root;
+    let mut roots = vec![cid];
+    let mut remainder = &segments[..];
+    while !remainder.is_empty() {
+        let Step::Link(next, long, n_segments) = step(source, *namespace, cid, remainder).await?
+        else {
+            break;
         };
-        match found {
-            Step::Link(next, long, n_segments) => {
-                if let Some(block) = long.as_deref().and_then(inline::block_of_long) {
-                    source.add_inlined(block);
-                }
-                at += n_segments;
-                cid = next;
-                long_cid = long;
-                roots.push(next);
-            }
-            Step::Value => {
-                let remainder = segments[at..].to_vec();
-                return Ok(Resolved {
-                    namespace,
-                    cid,
-                    long_cid,
-                    remainder,
-                    roots,
-                    max_age: None,
-                });
-            }
+        if let Some(block) = long.as_deref().and_then(inline::block_of_long) {
+            source.add_inlined(block);
         }
+
+        remainder = &remainder[n_segments..];
+        cid = next;
+        long_cid = long;
+        roots.push(next);
     }
+
     Ok(Resolved {
-        namespace,
+        namespace: *namespace,
         cid,
         long_cid,
-        remainder: Vec::new(),
+        remainder: remainder.to_vec(),
         roots,
         max_age: None,
     })
+}
+
+/// Resolves as many of `segments` as lie within the block `cid`. There must be at least one.
+async fn step(
+    source: &Source,
+    namespace: Namespace,
+    cid: Cid,
+    segments: &[String],
+) -> Result<Step, Error> {
+    if namespace == Namespace::Ipfs && cid.codec() == crate::DAG_PB {
+        let name = &segments[0];
+        return match directory::child(source, cid, name).await? {
+            Child::Found(link) => Ok(Step::Link(link.cid, link.long_cid, 1)),
+            Child::Missing => Err(no_link(name, cid)),
+            Child::InFile => Err(wrong_kind("data.Bytes", "bytes")),
+        };
+    }
+
+    let segments = segments.to_vec();
+    source
+        .decode(cid, move |block| resolve_in_block(cid, &block, &segments))
+        .await
 }
 
 enum Step {
@@ -164,6 +161,7 @@ fn wrong_kind(node: &str, kind: &str) -> Error {
 /// the path.
 fn resolve_in_block(cid: Cid, block: &[u8], segments: &[String]) -> Result<Step, Error> {
     let value = crate::value(&cid, block).map_err(Error::message)?;
+
     let mut current = &value;
     for (at, segment) in segments.iter().enumerate() {
         current = current

@@ -30,6 +30,7 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Rule>, String> {
             "redirects file size cannot exceed {MAX_BYTES} bytes"
         ));
     }
+
     let text = String::from_utf8_lossy(bytes);
     let lines = text
         .lines()
@@ -46,44 +47,60 @@ fn rule(line: &str) -> Result<Rule, String> {
         [] | [_] => return Err(format!("missing 'to' path: {line:?}")),
         _ => return Err(format!("must match format 'from to [status]': {line:?}")),
     };
-    let wrong = |what: &str, text: &str, why: &str| Err(format!("parsing {what}: {why}: {text:?}"));
-    if !from.starts_with('/') {
-        return wrong("'from'", from, "path must begin with '/'");
-    }
-    match from.find('*') {
-        Some(at) if from[at..].len() > 1 && from.ends_with('*') => {
-            return wrong("'from'", from, "path can have at most one asterisk");
-        }
-        Some(at) if from[at..].len() > 1 => {
-            return wrong("'from'", from, "path must end with asterisk");
-        }
-        _ => {}
-    }
-    let scheme = to
-        .split_once(':')
-        .map(|(scheme, _)| scheme.to_ascii_lowercase());
-    if !to.starts_with('/') && !scheme.is_some_and(|scheme| SCHEMES.contains(&scheme.as_str())) {
-        return wrong("'to'", to, "invalid URL scheme");
-    }
+
+    check_source(from).map_err(|why| format!("parsing 'from': {why}: {from:?}"))?;
+    check_target(to).map_err(|why| format!("parsing 'to': {why}: {to:?}"))?;
     let status = match status {
         None => 301,
-        Some(text) if text.ends_with('!') => {
-            return wrong(
-                "status",
-                text,
-                "forced redirects (or \"shadowing\") are not supported",
-            );
+        Some(text) => {
+            parse_status(text).map_err(|why| format!("parsing status: {why}: {text:?}"))?
         }
-        Some(text) => match text.parse() {
-            Ok(status) if STATUSES.contains(&status) => status,
-            _ => return wrong("status", text, "status code is not supported"),
-        },
     };
+
     Ok(Rule {
         from: from.to_owned(),
         to: to.to_owned(),
         status,
     })
+}
+
+fn check_source(from: &str) -> Result<(), &'static str> {
+    if !from.starts_with('/') {
+        return Err("path must begin with '/'");
+    }
+
+    let has_inner_asterisk = from.find('*').is_some_and(|at| at + 1 < from.len());
+    if !has_inner_asterisk {
+        Ok(())
+    } else if from.ends_with('*') {
+        Err("path can have at most one asterisk")
+    } else {
+        Err("path must end with asterisk")
+    }
+}
+
+fn check_target(to: &str) -> Result<(), &'static str> {
+    let has_known_scheme = to.split_once(':').is_some_and(|(scheme, _)| {
+        SCHEMES
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(scheme))
+    });
+    if to.starts_with('/') || has_known_scheme {
+        Ok(())
+    } else {
+        Err("invalid URL scheme")
+    }
+}
+
+fn parse_status(text: &str) -> Result<u16, &'static str> {
+    if text.ends_with('!') {
+        return Err("forced redirects (or \"shadowing\") are not supported");
+    }
+
+    match text.parse() {
+        Ok(status) if STATUSES.contains(&status) => Ok(status),
+        _ => Err("status code is not supported"),
+    }
 }
 
 impl Rule {
@@ -93,15 +110,19 @@ impl Rule {
         let mut captured: Vec<(&str, &str)> = Vec::new();
         let mut rest = Some(path.trim_end_matches('/'));
         let mut segments = self.from.trim_end_matches('/').split('/').peekable();
+
         while let Some(segment) = segments.next() {
+            // A path with fewer segments than the rule does not match.
+            let unmatched = rest.take()?;
             if segment == "*" && segments.peek().is_none() {
-                captured.push(("splat", rest?));
-                rest = None;
+                captured.push(("splat", unmatched));
                 break;
             }
-            let (head, tail) = rest?
-                .split_once('/')
-                .map_or((rest?, None), |(head, tail)| (head, Some(tail)));
+
+            let (head, tail) = match unmatched.split_once('/') {
+                Some((head, tail)) => (head, Some(tail)),
+                None => (unmatched, None),
+            };
             match segment.strip_prefix(':') {
                 Some(name) => captured.push((name, head)),
                 None if segment == head => {}
@@ -109,10 +130,15 @@ impl Rule {
             }
             rest = tail;
         }
+
+        if rest.is_some() {
+            return None;
+        }
+
         if !captured.iter().any(|(name, _)| *name == "splat") {
             captured.push(("splat", ""));
         }
-        rest.is_none().then(|| self.expand_target(&captured))
+        Some(self.expand_target(&captured))
     }
 
     /// Substitutes the captured segments into the target in one pass, so that captured text is
@@ -126,6 +152,7 @@ impl Rule {
         } else {
             self.to.split(['?', '#']).next().unwrap_or_default()
         };
+
         let mut out = String::new();
         let mut rest = to;
         while out.len() <= MAX_TARGET_BYTES
@@ -133,21 +160,23 @@ impl Rule {
         {
             out.push_str(&rest[..at]);
             rest = &rest[at + 1..];
+
             let named = captured
                 .iter()
                 .filter(|(name, _)| !name.is_empty() && rest.starts_with(name));
-            match named.max_by_key(|(name, _)| name.len()) {
-                None => out.push(':'),
-                Some((name, text)) => {
-                    out.push_str(&if is_url {
-                        escape_path(&byte_text::to_bytes(text))
-                    } else {
-                        (*text).to_owned()
-                    });
-                    rest = &rest[name.len()..];
-                }
+            let Some((name, text)) = named.max_by_key(|(name, _)| name.len()) else {
+                out.push(':');
+                continue;
+            };
+
+            if is_url {
+                out.push_str(&escape_path(&byte_text::to_bytes(text)));
+            } else {
+                out.push_str(text);
             }
+            rest = &rest[name.len()..];
         }
+
         if out.len() + rest.len() > MAX_TARGET_BYTES {
             return Err(format!(
                 "the target of a rule exceeds the limit of {MAX_TARGET_BYTES} bytes"

@@ -65,6 +65,7 @@ pub async fn compute<R: Send + 'static>(
             .await
             .map_err(|_| Error::Stopped)?;
     }
+
     tokio::task::coop::consume_budget().await;
     job()
 }
@@ -148,6 +149,7 @@ impl Source {
             inlined: None,
             segments: segments.to_vec(),
         };
+
         // The rest of the path is known only if each segment is one link.
         if resolved.roots.len() == segments.len() + 1 {
             for (at, cid) in resolved.roots.iter().enumerate().skip(1) {
@@ -155,6 +157,7 @@ impl Source {
                 tokio::task::coop::consume_budget().await;
             }
         }
+
         filter.check_block(&resolved.cid)?;
         filter.enter(&below(resolved.cid, &[]))
     }
@@ -205,17 +208,17 @@ impl Source {
 
     /// Applies the rules for every read: the budget, the filter and the turn of other tasks.
     pub(super) async fn admit(&self, cid: &Cid) -> Result<(), Error> {
-        if self
+        let n_reads = self
             .request
             .n_reads_without_progress
-            .fetch_add(1, Ordering::Relaxed)
-            >= MAX_READS_WITHOUT_PROGRESS
-        {
+            .fetch_add(1, Ordering::Relaxed);
+        if n_reads >= MAX_READS_WITHOUT_PROGRESS {
             return Err(Error::Message(format!(
                 "the DAG exceeds the limit of {MAX_READS_WITHOUT_PROGRESS} consecutive blocks \
                  without content at {cid}"
             )));
         }
+
         tokio::task::coop::consume_budget().await;
         self.check_block(cid)
     }
@@ -225,6 +228,7 @@ impl Source {
         if let Some(recorded) = &self.recorded {
             recorded.lock().push(cid);
         }
+
         match self.inlined(&cid) {
             Some(block) => Ok(block.data),
             None => self.blocks.block(cid).await,
@@ -256,6 +260,7 @@ impl Source {
         if block.len() <= MAX_INLINE_BYTES {
             return decode(block);
         }
+
         let permit = Arc::clone(&self.request.decoding)
             .acquire_owned()
             .await

@@ -49,6 +49,7 @@ pub fn pack(
     } else {
         entry.cid.to_string().into_bytes()
     };
+
     let state = State {
         source,
         root: Some((entry.cid, name)),
@@ -101,23 +102,27 @@ impl State {
             }
             self.body = None;
             if self.padding > 0 {
-                return Ok(Some(Bytes::from(vec![
-                    0;
-                    std::mem::take(&mut self.padding)
-                ])));
+                let padding = std::mem::take(&mut self.padding);
+                return Ok(Some(Bytes::from(vec![0; padding])));
             }
         }
+
         let Some((cid, path)) = self.next_entry().await? else {
-            let was_done = std::mem::replace(&mut self.is_done, true);
-            return Ok((!was_done).then(|| Bytes::from(vec![0; 2 * BLOCK])));
+            if self.is_done {
+                return Ok(None);
+            }
+            // Two empty tar blocks end the archive.
+            self.is_done = true;
+            return Ok(Some(Bytes::from(vec![0; 2 * BLOCK])));
         };
+
         // The first segment is the name of the archive's root.
-        if let (Some(filter), Some(at)) = (
-            self.source.filter(),
-            path.iter().position(|byte| *byte == b'/'),
-        ) {
+        if let Some(filter) = self.source.filter()
+            && let Some(at) = path.iter().position(|byte| *byte == b'/')
+        {
             filter.check_entry(&path[at + 1..], &cid)?;
         }
+
         let entry = unixfs::stat(&self.source, cid).await?;
         self.check(&entry, &path).map_err(|why| {
             Error::message(format!(
@@ -125,6 +130,7 @@ impl State {
                 shown(&path)
             ))
         })?;
+
         let header = header(&entry, &path, self.times);
         match &entry.kind {
             EntryKind::Directory => self.enter(cid, path).await?,
@@ -141,12 +147,11 @@ impl State {
     async fn next_entry(&mut self) -> Result<Option<(Cid, Vec<u8>)>, Error> {
         while let Some(directory) = self.open.last_mut() {
             if let Some(link) = directory.entries.next().await? {
-                let path = paths::join(&self.path, &link.name);
-                return Ok(Some((
-                    link.cid,
-                    path.map_err(|why| bad_name(&directory.cid, &link.name, why))?,
-                )));
+                let path = paths::join(&self.path, &link.name)
+                    .map_err(|why| bad_name(&directory.cid, &link.name, why))?;
+                return Ok(Some((link.cid, path)));
             }
+
             let (n_shared, rest) = &directory.parent_path;
             self.path.truncate(*n_shared);
             self.path.extend_from_slice(rest);
@@ -161,6 +166,7 @@ impl State {
             EntryKind::Symlink(target) => Some(&target[..]),
             _ => None,
         };
+
         for (what, text) in [("path", path), ("target", target.unwrap_or_default())] {
             if text.len() > MAX_PATH_BYTES {
                 return Err(format!(
@@ -169,9 +175,11 @@ impl State {
                 ));
             }
         }
+
         if target.is_some_and(|target| target.contains(&0)) {
             return Err("its target has a NUL byte".into());
         }
+
         // The limit applies to both the number of open directories and the depth of the path. They
         // can differ, because entry names may contain `..` or `/`.
         if entry.kind == EntryKind::Directory
@@ -181,6 +189,7 @@ impl State {
                 "the tree is nested too deep, the limit is {MAX_DEPTH} levels"
             ));
         }
+
         self.symlinks.admit(path, target)
     }
 
@@ -192,12 +201,14 @@ impl State {
             .map_or(MAX_LINK_BYTES, |parent| parent.entries.unused_bytes());
         let entries = Entries::open_within(&self.source, cid, max_bytes).await?;
         let entries = entries.ok_or_else(|| Error::message(format!("{cid} is no directory")))?;
+
         // Checking the names now lets an invalid name in the root directory fail the request before
         // the response starts.
         let depth = paths::depth(&path);
         for name in entries.known_names() {
             paths::check_name(name, depth).map_err(|why| bad_name(&cid, name, why))?;
         }
+
         let n_shared = self
             .path
             .iter()
@@ -234,61 +245,63 @@ fn header(entry: &Entry, name: &[u8], times: Times) -> Vec<u8> {
         EntryKind::File => (b'0', entry.mode.unwrap_or(0o644), entry.size, &[][..]),
         EntryKind::Symlink(target) => (b'2', 0o777, 0, &target[..]),
     };
-    let mut records = Vec::new();
-    let mut record = |key: &str, value: &[u8]| {
-        // A PAX record starts with its total length, which includes the digits of the length
-        // itself.
-        let rest = key.len() + value.len() + 3;
-        let mut len = rest + rest.to_string().len();
-        if rest + len.to_string().len() != len {
-            len = rest + len.to_string().len();
-        }
-        records.extend_from_slice(format!("{len} {key}=").as_bytes());
-        records.extend_from_slice(value);
-        records.push(b'\n');
-    };
-    if name.len() > 100 || !name.is_ascii() {
-        record("path", name);
-    }
-    if target.len() > 100 || !target.is_ascii() {
-        record("linkpath", target);
-    }
-    if size > MAX_OCTAL {
-        record("size", size.to_string().as_bytes());
-    }
     let (seconds, nanos) = match entry.mtime.unwrap_or((times.now, 0)) {
         exact if times.has_fractions => exact,
         (seconds, nanos) => (seconds.saturating_add(i64::from(nanos >= 500_000_000)), 0),
     };
     let mtime = seconds.clamp(0, MAX_OCTAL as i64);
-    if mtime != seconds || nanos > 0 {
-        let total = (i128::from(seconds) * 1_000_000_000 + i128::from(nanos)).unsigned_abs();
-        let sign = if seconds < 0 { "-" } else { "" };
-        let text = format!(
-            "{sign}{}.{:09}",
-            total / 1_000_000_000,
-            total % 1_000_000_000
-        );
-        record(
-            "mtime",
-            text.trim_end_matches('0').trim_end_matches('.').as_bytes(),
-        );
+
+    // Each value that does not fit its ustar field gets a PAX record.
+    let mut records = Vec::new();
+    if name.len() > 100 || !name.is_ascii() {
+        put_pax_record(&mut records, "path", name);
     }
+    if target.len() > 100 || !target.is_ascii() {
+        put_pax_record(&mut records, "linkpath", target);
+    }
+    if size > MAX_OCTAL {
+        put_pax_record(&mut records, "size", size.to_string().as_bytes());
+    }
+    if mtime != seconds || nanos > 0 {
+        put_pax_time(&mut records, seconds, nanos);
+    }
+
     let mut out = Vec::new();
     if !records.is_empty() {
-        out.extend(ustar(
-            b"PaxHeaders.0",
-            b'x',
-            0o644,
-            records.len() as u64,
-            &[],
-            mtime,
-        ));
+        let n_bytes = records.len() as u64;
+        out.extend(ustar(b"PaxHeaders.0", b'x', 0o644, n_bytes, &[], mtime));
         out.extend_from_slice(&records);
         out.resize(out.len().next_multiple_of(BLOCK), 0);
     }
     out.extend(ustar(name, kind, mode, size.min(MAX_OCTAL), target, mtime));
     out
+}
+
+/// Appends a PAX record. It starts with its total length, which includes the digits of the length
+/// itself.
+fn put_pax_record(records: &mut Vec<u8>, key: &str, value: &[u8]) {
+    let rest = key.len() + value.len() + 3;
+    // Adding the digits can make the length one digit longer.
+    let estimate = rest + rest.to_string().len();
+    let len = rest + estimate.to_string().len();
+
+    records.extend_from_slice(format!("{len} {key}=").as_bytes());
+    records.extend_from_slice(value);
+    records.push(b'\n');
+}
+
+/// Appends the PAX record of a modification time, as a decimal number of seconds.
+fn put_pax_time(records: &mut Vec<u8>, seconds: i64, nanos: u32) {
+    let total = (i128::from(seconds) * 1_000_000_000 + i128::from(nanos)).unsigned_abs();
+    let sign = if seconds < 0 { "-" } else { "" };
+    let text = format!(
+        "{sign}{}.{:09}",
+        total / 1_000_000_000,
+        total % 1_000_000_000
+    );
+
+    let shortest = text.trim_end_matches('0').trim_end_matches('.');
+    put_pax_record(records, "mtime", shortest.as_bytes());
 }
 
 fn ustar(name: &[u8], kind: u8, mode: u32, size: u64, target: &[u8], mtime: i64) -> [u8; BLOCK] {
@@ -297,12 +310,14 @@ fn ustar(name: &[u8], kind: u8, mode: u32, size: u64, target: &[u8], mtime: i64)
         let len = bytes.len().min(width);
         header[at..at + len].copy_from_slice(&bytes[..len]);
     };
+
     // An extractor that ignores PAX records sees a truncated name, and truncation must not turn
     // `..x` into `..`.
     put(0, 100, name);
     if name.len() > 100 && name[..100].ends_with(b"..") {
         put(99, 1, b"_");
     }
+
     put(100, 8, format!("{mode:07o}").as_bytes());
     put(108, 8, b"0000000");
     put(116, 8, b"0000000");
@@ -312,6 +327,7 @@ fn ustar(name: &[u8], kind: u8, mode: u32, size: u64, target: &[u8], mtime: i64)
     put(156, 1, &[kind]);
     put(157, 100, target);
     put(257, 8, b"ustar\x0000");
+
     let sum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
     header[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
     header

@@ -80,15 +80,14 @@ pub struct Tree {
 impl Tree {
     pub fn new(source: Source, root: Cid) -> Result<Self, Error> {
         let mut walk = Walk::new(source);
-        walk.push(
-            &root,
-            Place {
-                role: Role::Entry,
-                depth: 0,
-                level: 0,
-                number: 0,
-            },
-        )?;
+        let place = Place {
+            role: Role::Entry,
+            depth: 0,
+            level: 0,
+            number: 0,
+        };
+        walk.push(&root, place)?;
+
         Ok(Self {
             walk,
             position: Vec::new(),
@@ -112,6 +111,7 @@ impl Tree {
         let Some((link, place)) = self.walk.next().await? else {
             return Ok(None);
         };
+
         let level = usize::from(place.level);
         let depth = usize::from(place.depth);
         if level > 0 {
@@ -119,13 +119,9 @@ impl Tree {
             self.position.push(place.number);
         }
         if place.role == Role::Entry {
-            self.path_lengths.truncate(depth);
-            self.path
-                .truncate(self.path_lengths.last().copied().unwrap_or(0));
-            self.path.extend((depth > 1).then_some(b'/'));
-            self.path.extend_from_slice(&link.name);
-            self.path_lengths.push(self.path.len());
+            self.set_path(depth, &link.name);
         }
+
         if depth > MAX_DEPTH || level > MAX_LEVELS {
             return Err(Error::Message(format!(
                 "{} is nested too deep: the limit is {MAX_DEPTH} directories and {MAX_LEVELS} \
@@ -139,6 +135,7 @@ impl Tree {
                 link.cid
             )));
         }
+
         let long = link.long_cid.as_deref().and_then(inline::block_of_long);
         let inlined = long
             .map(|block| block.data)
@@ -152,16 +149,26 @@ impl Tree {
         }))
     }
 
+    /// Makes the path that of the entry `name`, which has `depth` directories above it.
+    fn set_path(&mut self, depth: usize, name: &[u8]) {
+        self.path_lengths.truncate(depth);
+        let parent_len = self.path_lengths.last().copied().unwrap_or(0);
+        self.path.truncate(parent_len);
+
+        if depth > 1 {
+            self.path.push(b'/');
+        }
+        self.path.extend_from_slice(name);
+        self.path_lengths.push(self.path.len());
+    }
+
     /// Reads the block of a step from the source.
     pub async fn read(&mut self, step: &Step) -> Result<Part, Error> {
-        if let Some(filter) = self
-            .walk
-            .source
-            .filter()
-            .filter(|_| step.entry.is_some() && !self.path.is_empty())
-        {
+        let is_entry_below_root = step.entry.is_some() && !self.path.is_empty();
+        if is_entry_below_root && let Some(filter) = self.walk.source.filter() {
             filter.check_entry(&self.path, &step.cid)?;
         }
+
         match step.inlined.clone() {
             Some(block) => self.accept(step, block).await,
             None => {
@@ -184,6 +191,7 @@ impl Tree {
             .walk
             .expand(cid, block, move |block| open(cid, place, block))
             .await?;
+
         if part.entry.is_some() || !part.content.is_empty() {
             self.walk.source.record_progress();
         }
@@ -197,6 +205,7 @@ impl Tree {
             let Some(step) = self.next().await? else {
                 break;
             };
+
             self.walk.source.record_progress();
             if self.read(&step).await?.n_links <= *number as usize {
                 return Err(Error::NoPath(format!(
@@ -204,6 +213,7 @@ impl Tree {
                     step.cid
                 )));
             }
+
             for _ in 0..*number {
                 self.walk.next().await?;
             }
@@ -224,6 +234,7 @@ fn open(cid: Cid, place: Place, block: Bytes) -> Result<(Part, LinkList<Place>),
             (message.kind, message.fanout, data)
         }
     };
+
     let is_file = matches!(kind, Kind::File | Kind::Raw);
     let entry = match place.role {
         Role::Entry => Some(unixfs::describe(cid, &block).map_err(|cause| invalid(&cause))?),
@@ -231,43 +242,46 @@ fn open(cid: Cid, place: Place, block: Bytes) -> Result<(Part, LinkList<Place>),
         Role::Chunk if !is_file => return Err(invalid(&"it is not a part of a file")),
         Role::Shard | Role::Chunk => None,
     };
+
     let mut links = LinkList::new();
     if cid.codec() == DAG_PB && kind != Kind::Symlink {
         let depth = place.depth + u16::from(place.role == Role::Entry && !is_file);
         let visited = pb::each_link(&block, |link| {
-            let (role, link) = match kind {
-                Kind::Directory => (Role::Entry, link),
-                Kind::Hamt => {
-                    let long_cid = link.long_cid.clone();
-                    match hamt::listed(link, fanout)? {
-                        Listed::Entry(link) => (Role::Entry, link),
-                        Listed::Node(cid) => (Role::Shard, PbLink::unnamed(cid, long_cid)),
-                    }
-                }
-                _ => (Role::Chunk, PbLink::unnamed(link.cid, link.long_cid)),
+            let (role, link) = classify(link, kind, fanout)?;
+            let below = Place {
+                role,
+                depth,
+                level: place.level + 1,
+                number: links.n_links() as u32,
             };
-            links.push(
-                &link,
-                Place {
-                    role,
-                    depth,
-                    level: place.level + 1,
-                    number: links.n_links() as u32,
-                },
-            )
+            links.push(&link, below)
         });
         visited.map_err(Error::message)?;
     }
-    let content = if is_file { content } else { Bytes::new() };
-    Ok((
-        Part {
-            block,
-            entry,
-            content,
-            n_links: links.n_links(),
-        },
-        links,
-    ))
+
+    let part = Part {
+        block,
+        entry,
+        content: if is_file { content } else { Bytes::new() },
+        n_links: links.n_links(),
+    };
+    Ok((part, links))
+}
+
+/// Returns what the target of a link is to a node of the given kind. Only the link to an entry
+/// keeps a name.
+fn classify(link: PbLink, kind: Kind, fanout: u64) -> Result<(Role, PbLink), String> {
+    Ok(match kind {
+        Kind::Directory => (Role::Entry, link),
+        Kind::Hamt => {
+            let long_cid = link.long_cid.clone();
+            match hamt::listed(link, fanout)? {
+                Listed::Entry(link) => (Role::Entry, link),
+                Listed::Node(cid) => (Role::Shard, PbLink::unnamed(cid, long_cid)),
+            }
+        }
+        _ => (Role::Chunk, PbLink::unnamed(link.cid, link.long_cid)),
+    })
 }
 
 /// Streams the blocks of a tree from a position on, as a CAR file. It fails at once if the first
@@ -279,6 +293,7 @@ pub async fn write(
 ) -> Result<BoxStream<'static, Result<Bytes, Error>>, Error> {
     let mut tree = Tree::new(source, root)?;
     tree.seek(from).await?;
+
     let blocks = stream::try_unfold(tree, |mut tree| async move {
         while let Some(step) = tree.next().await? {
             let Part { block, .. } = tree.read(&step).await?;
@@ -289,6 +304,7 @@ pub async fn write(
         }
         Ok::<_, Error>(None)
     });
+
     let mut pieces = blocks.try_flatten().fuse().boxed();
     let first = pieces.try_next().await?;
     let header = section(&car::header(&[root]), &[]);
@@ -302,6 +318,7 @@ fn frames(cid: Cid, block: Bytes) -> Vec<Bytes> {
     if block.len() <= MAX_COPIED_BYTES {
         return vec![section(&cid.to_bytes(), &block)];
     }
+
     let mut head = Vec::new();
     car::put_section_head(&mut head, &cid.to_bytes(), block.len());
     vec![head.into(), block]

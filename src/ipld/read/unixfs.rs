@@ -70,6 +70,7 @@ pub async fn stat(source: &Source, cid: Cid) -> Result<Entry, Error> {
     if cid.codec() == RAW {
         return Ok(Entry::of_raw(cid, source.size(cid).await?));
     }
+
     check_codec(&cid)?;
     source.decode(cid, move |block| describe(cid, &block)).await
 }
@@ -79,6 +80,7 @@ pub(super) fn describe(cid: Cid, block: &[u8]) -> Result<Entry, Error> {
     if cid.codec() == RAW {
         return Ok(Entry::of_raw(cid, block.len() as u64));
     }
+
     let unixfs = decode(block)?;
     let size = unixfs.size();
     let (kind, total) = match unixfs.kind {
@@ -87,6 +89,7 @@ pub(super) fn describe(cid: Cid, block: &[u8]) -> Result<Entry, Error> {
         Kind::Symlink => (EntryKind::Symlink(unixfs.data), size),
         Kind::Metadata => return Err(Error::message("unrecognized object in IPFS")),
     };
+
     let mode = unixfs
         .mode
         .map(|mode| mode & 0o7777)
@@ -164,14 +167,13 @@ pub fn bytes_with_prefetch(
         ahead: VecDeque::new(),
         blocks: FuturesOrdered::new(),
     };
-    reader.request(
-        cid,
-        Position {
-            start: 0,
-            size: None,
-            depth: 1,
-        },
-    );
+    let root = Position {
+        start: 0,
+        size: None,
+        depth: 1,
+    };
+    reader.request(cid, root);
+
     stream::try_unfold(reader, |mut reader| async move {
         Ok(reader.next().await?.map(|piece| (piece, reader)))
     })
@@ -204,29 +206,32 @@ impl FileReader {
             {
                 self.request(link.cid, position);
             }
+
             // Parts that are declared empty are checked before the piece that precedes them is
             // released, because a client that stops or resumes after that piece would never see the
             // error.
-            if piece.is_some()
-                && self
-                    .ahead
-                    .front()
-                    .is_none_or(|(_, next)| next.size != Some(0))
-            {
+            let is_empty_part_next = self
+                .ahead
+                .front()
+                .is_some_and(|(_, next)| next.size == Some(0));
+            if piece.is_some() && !is_empty_part_next {
                 return Ok(piece);
             }
+
             let Some((cid, position)) = self.ahead.pop_front() else {
                 return Ok(None);
             };
             let Some(block) = self.blocks.next().await else {
                 return Ok(None);
             };
+
             let mut data = block?;
             if cid.codec() == RAW {
                 check_size(&cid, data.len() as u64, position.size)?;
             } else {
                 data = self.descend(cid, position, data).await?;
             }
+
             let data = slice_to_range(&data, position.start, &self.range);
             if !data.is_empty() {
                 self.walk.source.record_progress();
@@ -259,6 +264,7 @@ impl FileReader {
                 .decode_loaded(block, move |block| open(&cid, position, &block, &range))
                 .await?
         };
+
         if !children.is_empty() {
             // Blocks that were prefetched for later siblings are dropped and read again later,
             // because keeping them would use memory at every level of the DAG.
@@ -284,6 +290,7 @@ fn open(
     if !matches!(unixfs.kind, Kind::File | Kind::Raw) {
         return Err(Error::message("this dag node is a directory"));
     }
+
     let mut start = position.start.saturating_add(data.len() as u64);
     let mut sizes = unixfs.block_sizes.iter();
     let mut children = LinkList::new();
@@ -293,30 +300,31 @@ fn open(
                 "{cid} is nested too deep: the limit for a file is {MAX_DEPTH} levels"
             ));
         }
+
         let size = sizes
             .next()
             .ok_or_else(|| format!("{cid} does not say how large its parts are"))?;
         let end = start
             .checked_add(*size)
             .ok_or_else(|| format!("{cid} has more bytes than there are"))?;
+
         let is_needed = match size {
             0 => (range.start..=range.end).contains(&start),
             _ => start.max(range.start) < end.min(range.end),
         };
         if is_needed {
-            children.push(
-                &link,
-                Position {
-                    start,
-                    size: Some(*size),
-                    depth: position.depth + 1,
-                },
-            )?;
+            let child = Position {
+                start,
+                size: Some(*size),
+                depth: position.depth + 1,
+            };
+            children.push(&link, child)?;
         }
         start = end;
         Ok(())
     });
     visited.map_err(Error::message)?;
+
     // Only the root's `filesize` matters, because the offset of every other node comes from its
     // parent.
     let declared = position

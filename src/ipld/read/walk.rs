@@ -70,6 +70,7 @@ impl<T: Send + 'static> Walk<T> {
         } else {
             self.source.decode_loaded(block, open).await?
         };
+
         self.pending.push_reversed(links)?;
         Ok(result)
     }

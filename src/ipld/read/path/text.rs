@@ -63,9 +63,11 @@ impl std::fmt::Display for Path {
                 segments
             }
         };
-        segments
-            .iter()
-            .try_for_each(|segment| write!(f, "/{segment}"))
+
+        for segment in segments {
+            write!(f, "/{segment}")?;
+        }
+        Ok(())
     }
 }
 
@@ -77,6 +79,7 @@ pub fn check_limits(text: &str) -> Result<(), Error> {
             "of {n_bytes} bytes: the limit is {MAX_PATH_BYTES} bytes"
         )));
     }
+
     let n_segments = text
         .split('/')
         .filter(|segment| !segment.is_empty())
@@ -110,6 +113,7 @@ fn strict(text: &str) -> Result<Path, Error> {
             .ok_or(cause),
     });
     let ContentPath { segments, root, .. } = path.map_err(Error::BadPath)?;
+
     let rest = segments[2..]
         .iter()
         .map(|segment| (*segment).to_owned())
@@ -120,6 +124,7 @@ fn strict(text: &str) -> Result<Path, Error> {
             segments: rest,
         });
     };
+
     let namespace = if segments[0] == "ipld" {
         Namespace::Ipld
     } else {

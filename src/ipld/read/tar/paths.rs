@@ -25,6 +25,7 @@ pub(super) fn check_name(name: &[u8], mut depth: usize) -> Result<(), &'static s
     if name.contains(&0) {
         return Err("names with a NUL byte are not allowed, use CAR instead");
     }
+
     // Windows ignores spaces at the end of a path component, so `..` followed by spaces also means
     // the parent.
     let is_parent = |component: &[u8]| component.trim_ascii_end() == b"..";
@@ -36,6 +37,7 @@ pub(super) fn check_name(name: &[u8], mut depth: usize) -> Result<(), &'static s
             _ => depth += 1,
         }
     }
+
     if depth == 0 { Err(OUTSIDE) } else { Ok(()) }
 }
 
@@ -48,6 +50,7 @@ pub(super) fn depth(path: &[u8]) -> usize {
 /// `directory` is the root.
 pub(super) fn join(directory: &[u8], name: &[u8]) -> Result<Vec<u8>, &'static str> {
     check_name(name, depth(directory))?;
+
     let mut path = directory.to_vec();
     for step in name.split(|byte| *byte == b'/') {
         match step {
@@ -76,68 +79,80 @@ impl Symlinks {
         if self.paths.is_empty() && target.is_none() {
             return Ok(());
         }
+
         let components = path.split(|byte| matches!(byte, b'/' | b'\\'));
         let mut components = components
             .filter(|component| !matches!(*component, b"" | b"."))
             .peekable();
         let mut parent = Sha256::new();
+
         while let Some(component) = components.next() {
             let exact = Fingerprint::from_hasher(
                 parent.clone().chain_update(b"\0").chain_update(component),
             );
             parent = parent.chain_update(b"/").chain_update(fold(component));
             let folded = Fingerprint::from_hasher(parent.clone());
-            match target.filter(|_| components.peek().is_none()) {
-                // A symbolic link may repeat the path of an earlier link, because creating a link
-                // never follows the existing one.
-                Some(_) if self.paths.len() == MAX_SYMLINKS => {
-                    return Err(format!(
-                        "the tree exceeds the limit of {MAX_SYMLINKS} symbolic links, use CAR \
-                         instead"
-                    ));
-                }
+
+            // A symbolic link may repeat the path of an earlier link, because creating a link never
+            // follows the existing one.
+            if let Some(target) = target
+                && components.peek().is_none()
+            {
                 // A symbolic link like `Readme -> README` is harmless: on a case-insensitive file
                 // system it points to itself. Its name is therefore recorded case-sensitively, so
                 // that the archive may contain `README` later.
-                Some(target) if target.eq_ignore_ascii_case(component) => {
-                    drop(self.paths.insert(exact))
-                }
-                Some(_) => drop(self.paths.insert(folded)),
-                None if self.paths.contains(&exact) || self.paths.contains(&folded) => {
-                    return Err(
-                        "paths through a symbolic link are not allowed, use CAR instead".into(),
-                    );
-                }
-                None => {}
+                let points_to_itself = target.eq_ignore_ascii_case(component);
+                return self.record(if points_to_itself { exact } else { folded });
+            }
+
+            if self.paths.contains(&exact) || self.paths.contains(&folded) {
+                return Err(
+                    "paths through a symbolic link are not allowed, use CAR instead".into(),
+                );
             }
         }
         Ok(())
     }
+
+    fn record(&mut self, symlink: Fingerprint) -> Result<(), String> {
+        if self.paths.len() == MAX_SYMLINKS {
+            return Err(format!(
+                "the tree exceeds the limit of {MAX_SYMLINKS} symbolic links, use CAR instead"
+            ));
+        }
+
+        self.paths.insert(symlink);
+        Ok(())
+    }
+}
+
+/// Returns whether a character is an invisible format character, which macOS ignores in names.
+fn is_invisible(char: char) -> bool {
+    matches!(
+    char,
+    '\u{200c}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{206a}'..='\u{206f}' | '\u{feff}'
+    )
 }
 
 /// Normalizes a name by removing the differences that macOS or Windows ignore: case, Unicode
 /// normalization, invisible format characters, and trailing dots and spaces.
 fn fold(name: &[u8]) -> Vec<u8> {
-    let is_ignored = |char: &char| matches!(char, '\u{200c}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{206a}'..='\u{206f}' | '\u{feff}');
     let mut folded = Vec::with_capacity(name.len());
     for chunk in name.utf8_chunks() {
         if chunk.valid().is_ascii() {
             folded.extend(chunk.valid().as_bytes().to_ascii_lowercase());
         } else {
-            let visible = chunk.valid().chars().filter(|char| !is_ignored(char));
+            let visible = chunk.valid().chars().filter(|char| !is_invisible(*char));
             let decomposed = DecomposingNormalizerBorrowed::new_nfd().normalize_iter(visible);
             let upper = decomposed
                 .flat_map(char::to_lowercase)
                 .flat_map(char::to_uppercase);
-            folded.extend(
-                upper
-                    .flat_map(char::to_lowercase)
-                    .collect::<String>()
-                    .into_bytes(),
-            );
+            let lower: String = upper.flat_map(char::to_lowercase).collect();
+            folded.extend(lower.into_bytes());
         }
         folded.extend_from_slice(chunk.invalid());
     }
+
     if let Some(last) = folded.iter().rposition(|byte| !matches!(byte, b'.' | b' ')) {
         folded.truncate(last + 1);
     }
