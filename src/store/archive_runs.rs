@@ -22,19 +22,17 @@ pub fn state_created_at(view: &dyn KvRead) -> Result<Option<Time>, Error> {
     let started_at = view
         .get(Table::Meta, meta::TRACKER_HISTORY_START)?
         .and_then(parse);
-    Ok(started_at.max(
-        view.get(Table::Meta, meta::ARCHIVE_CLEANED_AT)?
-            .and_then(parse),
-    ))
+    let cleaned_at = view
+        .get(Table::Meta, meta::ARCHIVE_CLEANED_AT)?
+        .and_then(parse);
+    Ok(started_at.max(cleaned_at))
 }
 
 /// Deletes the record. A peer that has lost its pinset must not continue the runs that were made
 /// from it.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     transaction.delete(Table::Meta, meta::ARCHIVE_RUNS)?;
-    transaction.put(
-        Table::Meta,
-        meta::ARCHIVE_CLEANED_AT,
-        &Time::now().unix().to_be_bytes(),
-    )
+
+    let now = Time::now().unix().to_be_bytes();
+    transaction.put(Table::Meta, meta::ARCHIVE_CLEANED_AT, &now)
 }

@@ -34,9 +34,11 @@ pub fn is_go_state(dir: &Path) -> bool {
         .into_iter()
         .flatten()
         .flatten();
-    dir.join(GO_RAFT_LOG).exists()
-        || (!super::exists(dir)
-            && snapshots.any(|snapshot| snapshot.path().join("meta.json").exists()))
+    if dir.join(GO_RAFT_LOG).exists() {
+        return true;
+    }
+
+    !super::exists(dir) && snapshots.any(|snapshot| snapshot.path().join("meta.json").exists())
 }
 
 /// Moves the state in a Raft directory to a new backup, and keeps at most `keep` backups. Returns
@@ -45,6 +47,7 @@ pub fn set_aside(dir: &Path, keep: usize) -> io::Result<Option<PathBuf>> {
     if !dir.exists() {
         return Ok(None);
     }
+
     let directory = DataDirectory::raft(dir)?;
     let backup = directory.back_up(keep)?;
     directory.clear()?;
@@ -80,9 +83,14 @@ impl DataDirectory {
         let name = self.path.file_name().unwrap_or("state".as_ref());
         let sibling = self.path.parent().unwrap_or(&self.path).join(name);
         let backup = self.back_up_as(&sibling, keep).or_else(|cause| {
-            warn!(target: "service", "cannot keep the old state beside {}: {cause}", self.path.display());
+            warn!(
+            target: "service",
+            "cannot keep the old state beside {}: {cause}",
+            self.path.display()
+            );
             self.back_up_as(&self.path.join(name), keep)
         })?;
+
         info!(target: "service", "the old state is kept in {}", backup.display());
         Ok(backup)
     }
@@ -119,27 +127,37 @@ impl DataDirectory {
 
     fn back_up_as(&self, base: &Path, keep: usize) -> io::Result<PathBuf> {
         let partial = backup(base, "tmp");
-        let newest = backup(base, 0);
         remove_path(&partial)?;
-        let result = link_or_copy_all(&self.path, &partial, self.files).and_then(|()| {
-            // If an interrupted attempt already backed up this state, replace that backup instead
-            // of rotating out an older one. The write-ahead log does not identify a state, because
-            // a crash can leave it to the next one.
-            let mut identifying = self
-                .files
-                .iter()
-                .filter(|name| [DATA_FILE, GO_RAFT_LOG].contains(name));
-            if identifying.any(|name| is_same_file(&self.path.join(name), &newest.join(name))) {
-                remove_path(&newest)?;
-            }
-            rotate(base, keep.max(1))?;
-            fs::rename(&partial, &newest)?;
-            base.parent().map_or(Ok(()), sync_directory)
-        });
+
+        let result = link_or_copy_all(&self.path, &partial, self.files)
+            .and_then(|()| self.commit_backup(base, &partial, keep));
         if result.is_err() {
             let _ = remove_path(&partial);
         }
-        result.map(|()| newest)
+        result
+    }
+
+    /// Makes the complete copy in `partial` the newest backup, and returns its new path.
+    fn commit_backup(&self, base: &Path, partial: &Path, keep: usize) -> io::Result<PathBuf> {
+        let newest = backup(base, 0);
+
+        // If an interrupted attempt already backed up this state, replace that backup instead of
+        // rotating out an older one. The write-ahead log does not identify a state, because a crash
+        // can leave it to the next one.
+        let mut identifying = self
+            .files
+            .iter()
+            .filter(|name| [DATA_FILE, GO_RAFT_LOG].contains(name));
+        if identifying.any(|name| is_same_file(&self.path.join(name), &newest.join(name))) {
+            remove_path(&newest)?;
+        }
+
+        rotate(base, keep.max(1))?;
+        fs::rename(partial, &newest)?;
+        if let Some(parent) = base.parent() {
+            sync_directory(parent)?;
+        }
+        Ok(newest)
     }
 }
 
@@ -157,9 +175,11 @@ fn rotate(base: &Path, keep: usize) -> io::Result<()> {
     if n_backups == keep {
         remove_path(&backup(base, keep - 1))?;
     }
-    (0..n_backups.min(keep - 1))
-        .rev()
-        .try_for_each(|n| fs::rename(backup(base, n), backup(base, n + 1)))
+
+    for n in (0..n_backups.min(keep - 1)).rev() {
+        fs::rename(backup(base, n), backup(base, n + 1))?;
+    }
+    Ok(())
 }
 
 fn exists(path: &Path) -> io::Result<bool> {
@@ -179,12 +199,14 @@ fn is_same_file(a: &Path, b: &Path) -> bool {
 /// be linked.
 fn link_or_copy_all(from: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(to)?;
+
     for name in names {
         let from = from.join(name);
         let to = to.join(name);
         if !exists(&from)? {
             continue;
         }
+
         if from.symlink_metadata()?.is_dir() {
             let names = fs::read_dir(&from)?.map(|entry| Ok(entry?.file_name()));
             link_or_copy_all(&from, &to, &names.collect::<io::Result<Vec<_>>>()?)?;

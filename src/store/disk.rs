@@ -85,13 +85,16 @@ struct Checkpointer {
 
 impl Checkpointer {
     fn start(inner: &Arc<Inner>) -> std::io::Result<Self> {
-        let watched = Arc::clone(inner);
-        let thread = std::thread::Builder::new().name("checkpoints".into());
-        let thread =
-            (inner.mode == Mode::Logged).then(|| thread.spawn(move || watched.run_checkpointer()));
+        let mut thread = None;
+        if inner.mode == Mode::Logged {
+            let watched = Arc::clone(inner);
+            let builder = std::thread::Builder::new().name("checkpoints".into());
+            thread = Some(builder.spawn(move || watched.run_checkpointer())?);
+        }
+
         Ok(Self {
             inner: Arc::clone(inner),
-            thread: thread.transpose()?,
+            thread,
         })
     }
 }
@@ -100,7 +103,9 @@ impl Drop for Checkpointer {
     fn drop(&mut self) {
         self.inner.stop_checkpointer();
         // If the thread panicked, the next start replays the write-ahead log.
-        let _ = self.thread.take().map(JoinHandle::join);
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
     }
 }
 
@@ -139,39 +144,17 @@ impl Db {
     }
 
     fn open_for(dir: &Path, map_size_bytes: u64, mode: Mode) -> Result<Self, Error> {
-        let failed = |message: String| Error::Open {
-            folder: dir.to_owned(),
-            message,
-        };
-        if mode == Mode::Filling {
-            create_private_dir(dir).map_err(|e| failed(e.to_string()))?;
-        } else if !super::exists(dir) {
-            // Build the new database in a subdirectory and rename it into place. A crash then
-            // leaves no partial file, so an empty `data.mdb` always means damage.
-            Staged::build(dir, map_size_bytes, |_, _| Ok::<_, Error>(()))?
-                .0
-                .commit()?;
-        } else if mode == Mode::Logged
-            && dir
-                .join(DATA_FILE)
-                .metadata()
-                .is_ok_and(|file| file.len() == 0)
-        {
-            // LMDB would treat an empty file as a new database.
-            return Err(Error::Page {
-                path: dir.join(DATA_FILE),
-                table: "header".into(),
-                page: 0,
-            });
-        }
+        prepare_directory(dir, map_size_bytes, mode)?;
         space::preallocate_lock_file(dir);
+
         let opened = open_env(dir, map_size_bytes, mode == Mode::Filling);
         let (env, map_size_bytes) = opened.map_err(|e| filesystem::failed(dir, &e))?;
-        let last = env
+        let last_transaction = env
             .read_txn()
             .map_err(|e| filesystem::failed(dir, &e))?
             .id();
         let tables = open_tables(&env).map_err(|e| filesystem::failed(dir, &e))?;
+
         let inner = Arc::new(Inner {
             writer: Mutex::new(Writer::new()),
             writer_changed: Condvar::new(),
@@ -184,19 +167,20 @@ impl Db {
             readers: Readers::default(),
             reserved_bytes: Mutex::new(0),
         });
-        let checkpointer =
-            Arc::new(Checkpointer::start(&inner).map_err(|e| failed(e.to_string()))?);
+        let checkpointer = Checkpointer::start(&inner).map_err(|cause| open_failed(dir, &cause))?;
         let db = Self {
             inner,
-            checkpointer,
+            checkpointer: Arc::new(checkpointer),
         };
+
         db.check_format()?;
         db.inner.recover()?;
-        db.check_index_watermark(last as u64)?;
+        db.check_index_watermark(last_transaction as u64)?;
         db.checkpoint();
         db.inner.reserve();
         // If the checkpoint above failed, the checkpoint thread retries it.
         db.inner.writer_changed.notify_one();
+
         if mode != Mode::Filling {
             filesystem::warn_if_networked(dir);
         }
@@ -227,6 +211,7 @@ impl Db {
         let dir = self.inner.dir.clone();
         let map_size_bytes = self.inner.map_size_bytes;
         let old = self.into_last()?;
+
         let (staged, result) = Staged::build(&dir, map_size_bytes, |db, scratch| {
             let result = job(&old, db, scratch)?;
             outbox::enqueue_unpins(db, &outbox::unpins(&old)?)?;
@@ -275,6 +260,7 @@ impl Db {
             .rows(table)
             .stat(&transaction)
             .map_err(|e| self.inner.error(e))?;
+
         let n_pages = stat.branch_pages + stat.leaf_pages + stat.overflow_pages;
         Ok(n_pages as u64 * u64::from(stat.page_size))
     }
@@ -286,40 +272,71 @@ impl Db {
 
     /// Verifies the format version, or writes it if the database is new.
     fn check_format(&self) -> Result<(), Error> {
-        let inner = &self.inner;
-        let refused = |found: &[u8]| {
-            let found = String::from_utf8_lossy(found).into_owned();
-            // Every release writes a version number before any other row, so anything else is
-            // damage.
-            if found.starts_with(|c| matches!(c, '1'..='9')) {
-                Error::Format {
-                    folder: inner.dir.clone(),
-                    found,
-                }
-            } else {
-                Error::damaged_row(
-                    &inner.dir,
-                    Table::Meta.name(),
-                    format!("the format is {found:?}"),
-                )
-            }
-        };
+        let dir = &self.inner.dir;
         kv::write(self, |transaction| {
-            match transaction.get(Table::Meta, meta::FORMAT)? {
-                Some(found) if found == FORMAT.as_bytes() || found == FORMAT_LOGGING.as_bytes() => {
+            if let Some(found) = transaction.get(Table::Meta, meta::FORMAT)? {
+                let is_known = found == FORMAT.as_bytes() || found == FORMAT_LOGGING.as_bytes();
+                return if is_known {
                     Ok(())
-                }
-                Some(found) => Err(refused(found)),
-                None => {
-                    for table in Table::ALL {
-                        if transaction.len(table)? > 0 {
-                            return Err(refused(b""));
-                        }
-                    }
-                    transaction.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())
+                } else {
+                    Err(format_error(dir, found))
+                };
+            }
+
+            for table in Table::ALL {
+                if transaction.len(table)? > 0 {
+                    return Err(format_error(dir, b""));
                 }
             }
+            transaction.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())
         })
+    }
+}
+
+/// Creates what LMDB needs to open `dir`, and refuses a data file that has been emptied.
+fn prepare_directory(dir: &Path, map_size_bytes: u64, mode: Mode) -> Result<(), Error> {
+    if mode == Mode::Filling {
+        return create_private_dir(dir).map_err(|cause| open_failed(dir, &cause));
+    }
+
+    if !super::exists(dir) {
+        // Build the new database in a subdirectory and rename it into place. A crash then leaves no
+        // partial file, so an empty `data.mdb` always means damage.
+        let (staged, ()) = Staged::build(dir, map_size_bytes, |_, _| Ok::<_, Error>(()))?;
+        return staged.commit();
+    }
+
+    // LMDB would treat an empty file as a new database.
+    let path = dir.join(DATA_FILE);
+    if mode == Mode::Logged && path.metadata().is_ok_and(|file| file.len() == 0) {
+        return Err(Error::Page {
+            path,
+            table: "header".into(),
+            page: 0,
+        });
+    }
+    Ok(())
+}
+
+fn open_failed(dir: &Path, cause: &std::io::Error) -> Error {
+    Error::Open {
+        folder: dir.to_owned(),
+        message: cause.to_string(),
+    }
+}
+
+/// Returns the error for a format version that this release cannot read.
+fn format_error(dir: &Path, found: &[u8]) -> Error {
+    let found = String::from_utf8_lossy(found).into_owned();
+
+    // Every release writes a version number before any other row, so anything else is damage.
+    if found.starts_with(|c| matches!(c, '1'..='9')) {
+        Error::Format {
+            folder: dir.to_owned(),
+            found,
+        }
+    } else {
+        Error::damaged_row(dir, Table::Meta.name(), format!("the format is {found:?}"))
     }
 }
 
@@ -345,6 +362,7 @@ fn open_env(
         let mut options = EnvOpenOptions::new().read_txn_without_tls();
         options.max_dbs(MAX_TABLES).max_readers(MAX_READERS);
         options.map_size(usize::try_from(size).unwrap_or(usize::MAX / 2));
+
         if is_filling {
             // SAFETY: `NO_SYNC` weakens only durability, and a staged database is not used until it
             // has been synced.
@@ -353,6 +371,7 @@ fn open_env(
         // SAFETY: `cluster.lock` reserves the directory for this peer, and no flag that weakens
         // LMDB's locking is set.
         let opened = unsafe { options.open(dir) };
+
         match opened {
             Ok(env) => {
                 // Free the reader slots of processes that were killed.
@@ -416,6 +435,7 @@ fn open_tables(env: &Env<WithoutTls>) -> Result<[RawTable; Table::ALL.len()], he
         ];
         Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit(tables))
     })?;
+
     match opened {
         CommitOrAbort::Commit(tables) => Ok(tables),
         CommitOrAbort::Abort(()) => Err(heed::Error::Io(std::io::Error::other(
@@ -433,6 +453,7 @@ impl Inner {
         if let Some(damage) = filesystem::damage(&self.dir, &cause) {
             return damage;
         }
+
         match cause {
             heed::Error::Mdb(heed::MdbError::Panic) => {
                 fatal::report(&self.dir, &cause);

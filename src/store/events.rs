@@ -44,15 +44,11 @@ pub fn extent(view: &dyn KvRead) -> Result<Extent, Error> {
 /// Returns the first chunk that has an event with an id greater than `after`.
 pub fn next(view: &dyn KvRead, after: u64) -> Result<Option<Chunk>, Error> {
     let mut found = None;
-    view.scan(
-        Table::Events,
-        b"",
-        Some(&after.to_be_bytes()),
-        &mut |key, row| {
-            found = Some(parse(key, row));
-            ControlFlow::Break(())
-        },
-    )?;
+    let after = after.to_be_bytes();
+    view.scan(Table::Events, b"", Some(&after), &mut |key, row| {
+        found = Some(parse(key, row));
+        ControlFlow::Break(())
+    })?;
     found.transpose()
 }
 
@@ -66,6 +62,7 @@ pub fn append(
 ) -> Result<u64, Error> {
     let row = [&chunk.after.to_be_bytes(), &chunk.lines[..]].concat();
     t.put(Table::Events, &chunk.last.to_be_bytes(), &row)?;
+
     let mut n_bytes = n_bytes + row.len() as u64;
     let mut old = Vec::new();
     t.scan(Table::Events, b"", None, &mut |key, row| {
@@ -76,8 +73,10 @@ pub fn append(
         old.push(key.to_vec());
         ControlFlow::Continue(())
     })?;
-    old.iter()
-        .try_for_each(|key| t.delete(Table::Events, key).map(drop))?;
+
+    for key in &old {
+        t.delete(Table::Events, key)?;
+    }
     Ok(n_bytes)
 }
 
@@ -92,6 +91,7 @@ fn parse(key: &[u8], row: &[u8]) -> Result<Chunk, Error> {
     };
     let (after, lines) = row.split_first_chunk::<ID_BYTES>().ok_or_else(damaged)?;
     let last = id(key).ok_or_else(damaged)?;
+
     Ok(Chunk {
         after: u64::from_be_bytes(*after),
         last,

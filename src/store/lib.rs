@@ -57,7 +57,9 @@ pub fn exists(dir: &Path) -> bool {
 /// Returns when the database in a directory was last written. Performs blocking I/O.
 pub fn modified_at(dir: &Path) -> io::Result<std::time::SystemTime> {
     let modified_at = |name: &str| dir.join(name).metadata()?.modified();
-    Ok(modified_at(disk::DATA_FILE)?.max(modified_at(wal::FILE).unwrap_or(std::time::UNIX_EPOCH)))
+    let data_at = modified_at(disk::DATA_FILE)?;
+    let log_at = modified_at(wal::FILE).unwrap_or(std::time::UNIX_EPOCH);
+    Ok(data_at.max(log_at))
 }
 
 /// Removes a file or a directory tree. A missing path is not an error.
@@ -98,7 +100,10 @@ pub enum Error {
         setting: String,
     },
     /// The database has a format version that this release cannot read.
-    #[error("the database in {} has format {found:?}, this program reads format {FORMAT:?}", folder.display())]
+    #[error(
+        "the database in {} has format {found:?}, this program reads format {FORMAT:?}",
+        folder.display()
+    )]
     Format {
         /// The database directory.
         folder: PathBuf,

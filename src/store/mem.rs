@@ -127,6 +127,7 @@ impl Kv for Mem {
         let mut tables = self.tables.write();
         tables.n_begun += 1;
         let outcome = job(&mut *tables);
+
         let undo = std::mem::take(&mut tables.undo);
         if outcome == Outcome::Abort {
             for (table, stored, before) in undo.into_iter().rev() {

@@ -17,16 +17,17 @@ pub const WAL_EPOCH: &[u8] = b"wal epoch";
 
 // The following keys hold data for membership, placement and access control.
 
-/// [`crate::members`]: key prefix, followed by a peer id. Value: when the member was last seen (`i64`), then its name.
+/// [`crate::members`]: key prefix, followed by a peer id. Value: when the member was last seen
+/// (`i64`), then its name.
 pub const MEMBER_PREFIX: &[u8] = b"member/";
 
-/// [`crate::move_requests`]: key prefix, followed by a CID. Value: the pin's number of allocations (`u32`), the length
-/// of the source peer's id (`u8`), the source id, the target id, and `replication_factor_max`
-/// (`i64`), which older releases omit.
+/// [`crate::move_requests`]: key prefix, followed by a CID. Value: the pin's number of allocations
+/// (`u32`), the length of the source peer's id (`u8`), the source id, the target id, and
+/// `replication_factor_max` (`i64`), which older releases omit.
 pub const MOVE_PREFIX: &[u8] = b"move/";
 
-/// [`crate::move_requests`]: key prefix, followed by the kind of an operator's instruction (drain or maintenance) and a
-/// peer id. Value: the instruction in its wire format.
+/// [`crate::move_requests`]: key prefix, followed by the kind of an operator's instruction (drain
+/// or maintenance) and a peer id. Value: the instruction in its wire format.
 pub const DIRECTIVE_PREFIX: &[u8] = b"directive/";
 
 /// [`crate::move_requests`], older releases only: key prefix, followed by the id of a drained peer.
@@ -43,12 +44,12 @@ pub const DRAIN_SURPLUS_PREFIX: &[u8] = b"undrained/";
 /// notified, each preceded by its length (`u8`).
 pub const DRAIN_END_PREFIX: &[u8] = b"drain end/";
 
-/// [`crate::tokens`]: key prefix, followed by the id of an API token. Value: the token's record, in the JSON that peers
-/// exchange.
+/// [`crate::tokens`]: key prefix, followed by the id of an API token. Value: the token's record, in
+/// the JSON that peers exchange.
 pub const TOKEN_PREFIX: &[u8] = b"token/";
 
-/// [`crate::archive_runs`]: the latest runs of archives that the cluster has made or restored, in the JSON that peers
-/// exchange.
+/// [`crate::archive_runs`]: the latest runs of archives that the cluster has made or restored, in
+/// the JSON that peers exchange.
 pub const ARCHIVE_RUNS: &[u8] = b"archive/runs";
 
 /// [`crate::archive_runs`]: when the state was last cleaned, in Unix seconds (`i64`).
@@ -90,8 +91,8 @@ pub const TEMP_PIN_PREFIX: &[u8] = b"keeper/";
 
 // The following keys belong to the CRDT.
 
-/// [`crate::sync_state`]: the byte 1 if this replica knows the pinset. Otherwise the byte 0, and the time of the replica's
-/// creation in big-endian Unix seconds.
+/// [`crate::sync_state`]: the byte 1 if this replica knows the pinset. Otherwise the byte 0, and
+/// the time of the replica's creation in big-endian Unix seconds.
 pub const CRDT_SYNCED: &[u8] = b"crdt/synced";
 /// CRDT: present while a branch of the DAG is known to be incomplete. Value: `unfinished` if
 /// [`Table::Unfinished`](crate::Table::Unfinished) lists the missing nodes, and otherwise empty.

@@ -75,18 +75,15 @@ pub fn remove_drain(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), 
 /// than they need.
 pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     let mut peers = Vec::new();
-    view.scan(
-        Table::Meta,
-        meta::DRAIN_SURPLUS_PREFIX,
-        None,
-        &mut |key, _| {
-            peers.extend(
-                key.strip_prefix(meta::DRAIN_SURPLUS_PREFIX)
-                    .and_then(|id| PeerId::from_bytes(id).ok()),
-            );
-            ControlFlow::Continue(())
-        },
-    )?;
+    let prefix = meta::DRAIN_SURPLUS_PREFIX;
+    view.scan(Table::Meta, prefix, None, &mut |key, _| {
+        if let Some(id) = key.strip_prefix(prefix)
+            && let Ok(peer) = PeerId::from_bytes(id)
+        {
+            peers.push(peer);
+        }
+        ControlFlow::Continue(())
+    })?;
     Ok(peers)
 }
 
@@ -125,12 +122,14 @@ pub fn put_drain_end(transaction: &mut dyn KvWrite, end: &DrainEnd) -> Result<()
     if end.unaware.is_empty() {
         return transaction.delete(Table::Meta, &key).map(drop);
     }
+
     let mut row = end.at.to_be_bytes().to_vec();
     for peer in &end.unaware {
         let id = peer.to_bytes();
         row.push(length_of(&id));
         row.extend(id);
     }
+
     transaction.put(Table::Meta, &key, &row)
 }
 
@@ -178,10 +177,11 @@ pub fn put_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, Err
     let to = order.to.to_bytes();
     let length = [length_of(&from)];
     let max = order.max.map(i64::to_be_bytes);
-    let key = move_key(&order.cid);
-    let is_new = !transaction.has(Table::Meta, &key)?;
     let max = max.as_ref().map_or(&[][..], |max| &max[..]);
     let row = [&order.n_peers.to_be_bytes()[..], &length, &from, &to, max].concat();
+
+    let key = move_key(&order.cid);
+    let is_new = !transaction.has(Table::Meta, &key)?;
     transaction.put(Table::Meta, &key, &row)?;
     Ok(is_new)
 }
@@ -222,9 +222,11 @@ pub fn replace_directives(
             meta::DRAIN_END_PREFIX,
         ],
     )?;
-    rows.iter().try_for_each(|(key, row)| {
-        transaction.put(Table::Meta, &[meta::DIRECTIVE_PREFIX, key].concat(), row)
-    })
+
+    for (key, row) in rows {
+        transaction.put(Table::Meta, &[meta::DIRECTIVE_PREFIX, key].concat(), row)?;
+    }
+    Ok(())
 }
 
 /// Deletes all move, drain and maintenance requests. The peer may join another cluster next, which
@@ -250,8 +252,11 @@ fn remove_prefixes(transaction: &mut dyn KvWrite, prefixes: &[&[u8]]) -> Result<
             ControlFlow::Continue(())
         })?;
     }
-    keys.iter()
-        .try_for_each(|key| transaction.delete(Table::Meta, key).map(drop))
+
+    for key in &keys {
+        transaction.delete(Table::Meta, key)?;
+    }
+    Ok(())
 }
 
 /// Returns the length of a peer id as one byte. Peer ids are about 40 bytes long.
@@ -275,6 +280,7 @@ fn parse_drain(key: &[u8], row: &[u8]) -> Option<Drain> {
     } else {
         Some(PeerId::from_bytes(to).ok()?)
     };
+
     Some(Drain {
         peer,
         to,
@@ -287,6 +293,7 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
     let (n_peers, row) = row.split_first_chunk::<4>()?;
     let (length, ids) = row.split_first()?;
     let (from, to) = ids.split_at_checked(usize::from(*length))?;
+
     let (to, max) = match PeerId::from_bytes(to) {
         Ok(to) => (to, None),
         // The target peer id may be followed by a replication factor. Parsing both as one peer id
@@ -296,6 +303,7 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
             (PeerId::from_bytes(to).ok()?, Some(i64::from_be_bytes(*max)))
         }
     };
+
     let from = PeerId::from_bytes(from).ok()?;
     let n_peers = u32::from_be_bytes(*n_peers);
     Some(Move {
@@ -310,12 +318,14 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
 fn parse_end(key: &[u8], row: &[u8]) -> Option<DrainEnd> {
     let peer = PeerId::from_bytes(key.strip_prefix(meta::DRAIN_END_PREFIX)?).ok()?;
     let (at, mut ids) = row.split_first_chunk::<8>()?;
+
     let mut unaware = Vec::new();
     while let Some((length, rest)) = ids.split_first() {
         let (id, rest) = rest.split_at_checked(usize::from(*length))?;
         unaware.push(PeerId::from_bytes(id).ok()?);
         ids = rest;
     }
+
     Some(DrainEnd {
         peer,
         at: i64::from_be_bytes(*at),

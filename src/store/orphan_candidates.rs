@@ -22,37 +22,54 @@ pub fn carry_over(
     for (source, table) in [(old, Table::Former), (pinset, Table::Values)] {
         let mut after = None::<Vec<u8>>;
         loop {
-            let mut rows = Vec::new();
-            kv::read(source, |view| {
-                view.scan(table, b"", after.as_deref(), &mut |key, value| {
-                    rows.push((key.to_vec(), value.to_vec()));
-                    if rows.len() < ROWS_PER_PAGE {
-                        ControlFlow::Continue(())
-                    } else {
-                        ControlFlow::Break(())
-                    }
-                })
-            })?;
+            let mut rows = read_page(source, table, after.as_deref())?;
             let Some((last, _)) = rows.last() else { break };
             after = Some(last.clone());
-            kv::read(next, |view| {
-                let mut failure = None;
-                rows.retain(|(key, _)| match view.has(Table::Values, key) {
-                    Ok(exists) => !exists,
-                    Err(cause) => {
-                        failure = Some(cause);
-                        false
-                    }
-                });
-                failure.map_or(Ok(()), Err)
-            })?;
+
+            kv::read(next, |view| remove_pinned(view, &mut rows))?;
             if !rows.is_empty() {
-                kv::write(next, |t| {
-                    rows.iter()
-                        .try_for_each(|(key, value)| t.put(Table::Former, key, value))
-                })?;
+                kv::write(next, |transaction| put_all(transaction, &rows))?;
             }
         }
+    }
+    Ok(())
+}
+
+/// A pinset key and its encoded pin.
+type Row = (Vec<u8>, Vec<u8>);
+
+/// Reads the next rows of a table in a snapshot of their own.
+fn read_page(source: &dyn Reads, table: Table, after: Option<&[u8]>) -> Result<Vec<Row>, Error> {
+    let mut rows = Vec::new();
+    kv::read(source, |view| {
+        view.scan(table, b"", after, &mut |key, value| {
+            rows.push((key.to_vec(), value.to_vec()));
+            if rows.len() < ROWS_PER_PAGE {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })
+    })?;
+    Ok(rows)
+}
+
+/// Removes the rows whose keys are in the pinset of `view`.
+fn remove_pinned(view: &dyn KvRead, rows: &mut Vec<Row>) -> Result<(), Error> {
+    let mut result = Ok(());
+    rows.retain(|(key, _)| match view.has(Table::Values, key) {
+        Ok(exists) => !exists,
+        Err(cause) => {
+            result = Err(cause);
+            false
+        }
+    });
+    result
+}
+
+fn put_all(transaction: &mut dyn KvWrite, rows: &[Row]) -> Result<(), Error> {
+    for (key, value) in rows {
+        transaction.put(Table::Former, key, value)?;
     }
     Ok(())
 }

@@ -89,22 +89,24 @@ pub fn unpins(kv: &(impl Reads + ?Sized)) -> Result<Vec<Vec<u8>>, Error> {
             match view.has(Table::Values, key) {
                 Ok(true) => {}
                 Ok(false) => keys.push(key.to_vec()),
-                Err(cause) => failure = Some(cause),
+                Err(cause) => {
+                    failure = Some(cause);
+                    return ControlFlow::Break(());
+                }
             }
-            if failure.is_some() {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
+            ControlFlow::Continue(())
         })
     })?;
+
     failure.map_or(Ok(keys), Err)
 }
 
 /// Adds the pending unpins of a replaced database to the outbox of the new database.
 pub fn enqueue_unpins(kv: &(impl Kv + ?Sized), keys: &[Vec<u8>]) -> Result<(), Error> {
-    keys.chunks(KEYS_PER_WRITE)
-        .try_for_each(|keys| kv::write(kv, |t| keys.iter().try_for_each(|key| enqueue(t, key))))
+    for keys in keys.chunks(KEYS_PER_WRITE) {
+        kv::write(kv, |t| keys.iter().try_for_each(|key| enqueue(t, key)))?;
+    }
+    Ok(())
 }
 
 fn encode(row: &Row) -> Vec<u8> {
@@ -127,6 +129,7 @@ pub fn decode(bytes: &[u8]) -> Result<Row, Error> {
         table: Table::Pending.name(),
         message: "it is cut short".into(),
     };
+
     let (noted_by, rest) = bytes
         .split_first_chunk::<INTEGER_BYTES>()
         .ok_or_else(damaged)?;
@@ -137,6 +140,7 @@ pub fn decode(bytes: &[u8]) -> Result<Row, Error> {
             failure: None,
         });
     }
+
     let ([kind, cause, is_damaged], rest) = rest.split_first_chunk().ok_or_else(damaged)?;
     let (numbers, reason) = rest
         .split_at_checked(5 * INTEGER_BYTES)
@@ -145,6 +149,7 @@ pub fn decode(bytes: &[u8]) -> Result<Row, Error> {
     let [n_attempts, n_failures, since, failed_at, next_at] = numbers else {
         return Err(damaged());
     };
+
     let failure = Failure {
         kind: *kind,
         cause: *cause,
@@ -156,6 +161,7 @@ pub fn decode(bytes: &[u8]) -> Result<Row, Error> {
         next_at: i64::from_be_bytes(*next_at),
         reason: String::from_utf8_lossy(reason).into_owned(),
     };
+
     Ok(Row {
         noted_by,
         failure: Some(failure),

@@ -80,26 +80,31 @@ pub fn check(dir: &Path, scope: Scope) -> Result<(), Error> {
             message: cause.to_string(),
         },
     };
+
     let opened = Checker::open(&path, scope).map_err(|fault| failed("header", fault))?;
     let Some((mut checker, free, main)) = opened else {
         return Ok(());
     };
+
     checker
         .tree(&main)
         .map_err(|fault| failed(&main.name, fault))?;
+
     let mut trees = std::mem::take(&mut checker.tables);
     trees.push(free);
     trees.sort_by_key(|tree| (tree.name != Table::RaftLog.name(), tree.n_pages));
+
     let mut n_left = START_PAGES;
     for tree in trees {
         let is_wanted = match checker.scope {
-            Scope::Start => n_left
-                .checked_sub(tree.n_pages)
-                .inspect(|n| n_left = *n)
-                .is_some(),
+            Scope::Start if tree.n_pages <= n_left => {
+                n_left -= tree.n_pages;
+                true
+            }
+            Scope::Start => false,
             Scope::Pins => [Table::Meta, Table::IndexState, Table::Values]
-                .map(Table::name)
-                .contains(&&*tree.name),
+                .iter()
+                .any(|table| table.name() == tree.name),
             Scope::All => true,
         };
         if is_wanted {
@@ -152,9 +157,13 @@ impl Meta {
             number::<4>(page, 40).filter(|n| n.is_power_of_two() && (512..=1 << 16).contains(n))?;
         let is_meta =
             number::<2>(page, 10)? & META != 0 && number::<4>(page, 16)? == u64::from(MAGIC);
-        is_meta.then_some(Self {
-            version: number::<4>(page, 20)
-                .filter(|version| (VERSION..=MAX_VERSION).contains(version))?,
+        let version = number::<4>(page, 20)?;
+        if !is_meta || !(VERSION..=MAX_VERSION).contains(&version) {
+            return None;
+        }
+
+        Some(Self {
+            version,
             page_bytes,
             free: Tree::parse(b"free pages", page.get(40..)?)?,
             main: Tree {
@@ -170,34 +179,34 @@ impl Meta {
     /// layout.
     fn read(file: &File) -> Result<Option<Self>, Fault> {
         let page = read_page(file, 0, 0, META_BYTES)?;
+
         // Recognize the layouts of 32-bit machines, LMDB 1.0 and big-endian machines, which this
         // check skips.
         let has = |at: usize, magic: u32| number::<4>(&page, at) == Some(magic.into());
-        if has(12, MAGIC)
-            || has(24, MAGIC)
-            || [12, 16].iter().any(|at| has(*at, MAGIC.swap_bytes()))
-        {
+        let is_big_endian = has(12, MAGIC.swap_bytes()) || has(16, MAGIC.swap_bytes());
+        if has(12, MAGIC) || has(24, MAGIC) || is_big_endian {
             return Ok(None);
         }
+
         let first = Self::parse(&page).ok_or(Fault::Page(0))?;
-        let second =
-            Self::parse(&read_page(file, 1, first.page_bytes, META_BYTES)?).filter(|second| {
-                (second.version, second.page_bytes) == (first.version, first.page_bytes)
-                    && second.transaction.abs_diff(first.transaction) <= 1
-            });
-        let newer = std::cmp::max_by_key(second.ok_or(Fault::Page(1))?, first, |meta| {
-            meta.transaction
-        });
+        let page = read_page(file, 1, first.page_bytes, META_BYTES)?;
+        let second = Self::parse(&page).ok_or(Fault::Page(1))?;
+        let has_same_layout =
+            second.version == first.version && second.page_bytes == first.page_bytes;
+        if !has_same_layout || second.transaction.abs_diff(first.transaction) > 1 {
+            return Err(Fault::Page(1));
+        }
+
+        let newer = std::cmp::max_by_key(second, first, |meta| meta.transaction);
         Ok((newer.version == VERSION).then_some(newer))
     }
 }
 
 /// Reads an `N`-byte little-endian number at an offset.
 fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<u64> {
+    let bytes = bytes.get(at..)?.first_chunk::<N>()?;
     Some(
         bytes
-            .get(at..)?
-            .first_chunk::<N>()?
             .iter()
             .rev()
             .fold(0, |n, byte| n << 8 | u64::from(*byte)),
@@ -247,6 +256,7 @@ impl Checker {
             Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(Fault::Io)?,
         };
+
         let Some(Meta {
             page_bytes,
             free,
@@ -258,10 +268,12 @@ impl Checker {
         else {
             return Ok(None);
         };
+
         let n_stored = file.metadata().map_err(Fault::Io)?.len() / page_bytes;
         if last_page > n_stored + MAX_UNWRITTEN_PAGES {
             return Err(Fault::Page(transaction % 2));
         }
+
         // The file may be truncated, and reading a page beyond its end through the map would kill
         // the process.
         let scope = if scope == Scope::Start && n_stored <= last_page {
@@ -269,21 +281,17 @@ impl Checker {
         } else {
             scope
         };
-        let until = (scope == Scope::Start).then(|| Instant::now() + START_LIMIT);
-        let n_pages = n_stored.min(last_page + 1);
-        Ok(Some((
-            Self {
-                file,
-                scope,
-                page_bytes,
-                n_pages,
-                n_read: 0,
-                until,
-                tables: Vec::new(),
-            },
-            free,
-            main,
-        )))
+
+        let checker = Self {
+            file,
+            scope,
+            page_bytes,
+            n_pages: n_stored.min(last_page + 1),
+            n_read: 0,
+            until: (scope == Scope::Start).then(|| Instant::now() + START_LIMIT),
+            tables: Vec::new(),
+        };
+        Ok(Some((checker, free, main)))
     }
 
     /// Checks one B-tree, stopping at the first damaged page.
@@ -299,6 +307,7 @@ impl Checker {
         if self.until.is_some_and(|until| Instant::now() > until) {
             return Ok(());
         }
+
         let page = self.page(at, if depth == 1 { LEAF } else { BRANCH })?;
         let nodes = nodes(&page).ok_or(at)?;
         // LMDB ignores the first key of a branch page.
@@ -309,6 +318,7 @@ impl Checker {
         if tree.is_sorted && !keys.is_sorted_by(|a, b| a < b) {
             return Err(at.into());
         }
+
         for Node {
             size,
             flags,
@@ -341,6 +351,7 @@ impl Checker {
         if at >= self.n_pages || self.n_read > self.n_pages {
             return Err(at.into());
         }
+
         let page = read_page(&self.file, at, self.page_bytes, self.page_bytes as usize)?;
         let is_valid = number::<8>(&page, 0) == Some(at) && number::<1>(&page, 10) == Some(kind);
         if is_valid { Ok(page) } else { Err(at.into()) }
@@ -364,19 +375,28 @@ fn nodes(page: &[u8]) -> Option<Vec<Node<'_>>> {
     let offsets = page
         .get(PAGE_HEADER_BYTES..lower)
         .filter(|offsets| !offsets.is_empty() && lower <= upper)?;
-    let node = |offset: &[u8]| {
-        let node = page.get(number::<2>(offset, 0).filter(|at| *at >= upper as u64)? as usize..)?;
-        let (key, rest) = node
-            .get(NODE_HEADER_BYTES..)?
-            .split_at_checked(number::<2>(node, 6)? as usize)?;
-        Some(Node {
-            size: number::<4>(node, 0)?,
-            flags: number::<2>(node, 4)?,
-            key,
-            rest,
-        })
-    };
-    offsets.chunks(2).map(node).collect()
+
+    offsets
+        .chunks(2)
+        .map(|offset| node_at(page, number::<2>(offset, 0)? as usize, upper))
+        .collect()
+}
+
+/// Parses the entry at an offset of a page, whose entries begin at `upper`.
+fn node_at(page: &[u8], at: usize, upper: usize) -> Option<Node<'_>> {
+    if at < upper {
+        return None;
+    }
+
+    let node = page.get(at..)?;
+    let key_len = number::<2>(node, 6)? as usize;
+    let (key, rest) = node.get(NODE_HEADER_BYTES..)?.split_at_checked(key_len)?;
+    Some(Node {
+        size: number::<4>(node, 0)?,
+        flags: number::<2>(node, 4)?,
+        key,
+        rest,
+    })
 }
 
 #[cfg(test)]

@@ -64,14 +64,9 @@ impl<T: Rows> KvRead for T {
             _ if first.is_empty() => Bound::Unbounded,
             _ => Bound::Included(first),
         };
-        visit_prefixed(
-            self,
-            table,
-            prefix,
-            (from, Bound::Unbounded),
-            Order::Ascending,
-            visit,
-        )
+
+        let range = (from, Bound::Unbounded);
+        visit_prefixed(self, table, prefix, range, Order::Ascending, visit)
     }
 
     fn scan_back(
@@ -87,14 +82,9 @@ impl<T: Rows> KvRead for T {
             Some([]) => return Ok(()),
             until => until.map_or(Bound::Unbounded, Bound::Excluded),
         };
-        visit_prefixed(
-            self,
-            table,
-            prefix,
-            (Bound::Unbounded, until),
-            Order::Descending,
-            visit,
-        )
+
+        let range = (Bound::Unbounded, until);
+        visit_prefixed(self, table, prefix, range, Order::Descending, visit)
     }
 
     fn len(&self, table: Table) -> Result<u64, Error> {
@@ -117,11 +107,13 @@ fn visit_prefixed(
         if !stored.starts_with(stored_prefix(prefix)) {
             return ControlFlow::Break(());
         }
-        match if is_long(stored) {
+
+        let full = if is_long(stored) {
             split_long(table, row)
         } else {
             Ok((stored, row))
-        } {
+        };
+        match full {
             Ok((key, value)) if key.starts_with(prefix) => visit(key, value),
             Ok(_) => ControlFlow::Continue(()),
             Err(cause) => {
@@ -148,14 +140,9 @@ pub(super) fn stored_row<'v>(key: &[u8], value: &'v [u8]) -> Cow<'v, [u8]> {
     if key.len() < MAX_KEY_BYTES {
         return Cow::Borrowed(value);
     }
-    Cow::Owned(
-        [
-            &u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes(),
-            key,
-            value,
-        ]
-        .concat(),
-    )
+
+    let key_len = u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes();
+    Cow::Owned([&key_len, key, value].concat())
 }
 
 /// Whether a stored key is the truncated and hashed form of a long key.

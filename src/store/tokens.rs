@@ -37,6 +37,9 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
         keys.push(key.to_vec());
         ControlFlow::Continue(())
     })?;
-    keys.iter()
-        .try_for_each(|key| transaction.delete(Table::Meta, key).map(drop))
+
+    for key in &keys {
+        transaction.delete(Table::Meta, key)?;
+    }
+    Ok(())
 }

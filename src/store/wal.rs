@@ -6,11 +6,11 @@
 //! | epoch | 8 |
 //! | CRC-32 of the epoch, the length and the changes | 4 |
 //! | length of the changes | 4 |
-//! | each change: table, key length, value length (all ones for a delete), key, value | 1 + 2 + 4 + … |
+//! | each change: table, key length, value length, key, value | 1 + 2 + 4 + … |
 //!
-//! Numbers are big-endian. The epoch is random, and only records of the epoch stored in LMDB are
-//! valid. Each checkpoint chooses a new epoch, so the file is overwritten from its start and never
-//! needs to be cleared.
+//! Numbers are big-endian, and a delete has a value length of all ones. The epoch is random, and
+//! only records of the epoch stored in LMDB are valid. Each checkpoint chooses a new epoch, so the
+//! file is overwritten from its start and never needs to be cleared.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -57,14 +57,10 @@ pub struct Change<'a> {
 impl<'a> Change<'a> {
     /// Appends the encoded change to a record's payload.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        let row_length = self.row.map_or(REMOVED, |row| row.len() as u32);
         out.push(self.table as u8);
         out.extend_from_slice(&(self.key.len() as u16).to_be_bytes());
-        out.extend_from_slice(
-            &self
-                .row
-                .map_or(REMOVED, |row| row.len() as u32)
-                .to_be_bytes(),
-        );
+        out.extend_from_slice(&row_length.to_be_bytes());
         out.extend_from_slice(self.key);
         out.extend_from_slice(self.row.unwrap_or_default());
     }
@@ -75,6 +71,7 @@ impl<'a> Change<'a> {
         let (table, rest) = changes.split_first()?;
         let (key_length, rest) = rest.split_first_chunk()?;
         let (row_length, rest) = rest.split_first_chunk()?;
+
         let (key, rest) = rest.split_at_checked(u16::from_be_bytes(*key_length).into())?;
         let (row, rest) = match u32::from_be_bytes(*row_length) {
             REMOVED => (None, rest),
@@ -82,14 +79,9 @@ impl<'a> Change<'a> {
                 .split_at_checked(length as usize)
                 .map(|(row, rest)| (Some(row), rest))?,
         };
-        Some((
-            Self {
-                table: *Table::ALL.get(usize::from(*table))?,
-                key,
-                row,
-            },
-            rest,
-        ))
+
+        let table = *Table::ALL.get(usize::from(*table))?;
+        Some((Self { table, key, row }, rest))
     }
 }
 
@@ -120,6 +112,8 @@ pub fn decode(epoch: Epoch, file: &[u8]) -> Result<Vec<Change<'_>>, usize> {
         }
         at += HEADER_BYTES + record.len();
     }
+
+    // An intact record after this point shows that the one here is damaged, and not torn.
     let rest = &file[at..];
     let mut later = memchr::memmem::find_iter(rest, &epoch);
     if later.any(|start| decode_record(epoch, &rest[start..]).is_some()) {
@@ -139,9 +133,9 @@ fn decode_record(epoch: Epoch, bytes: &[u8]) -> Option<&[u8]> {
 
 fn checksum(epoch: Epoch, length: [u8; 4], changes: &[u8]) -> [u8; 4] {
     let mut hasher = crc32fast::Hasher::new();
-    [&epoch[..], &length, changes]
-        .into_iter()
-        .for_each(|part| hasher.update(part));
+    hasher.update(&epoch);
+    hasher.update(&length);
+    hasher.update(changes);
     hasher.finalize().to_be_bytes()
 }
 
@@ -162,6 +156,7 @@ impl Wal {
             .write(true)
             .custom_flags(OFlags::DSYNC.bits().cast_signed());
         let file = options.open(dir.join(FILE))?;
+
         match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Self { file, next: None })),
             Err(Errno::AGAIN | Errno::ACCESS) => Ok(None),
@@ -177,6 +172,7 @@ impl Wal {
         if dir.join(FILE).metadata().is_ok_and(|file| file.nlink() > 1) {
             std::fs::remove_file(dir.join(FILE))?;
         }
+
         let mut options = File::options();
         let file = options
             .write(true)
@@ -189,6 +185,7 @@ impl Wal {
                 file.write_all_at(&[0; PAGE_BYTES], at)?;
             }
         }
+
         file.sync_all()?;
         File::open(dir)?.sync_all()
     }
@@ -233,6 +230,7 @@ impl Wal {
             .next
             .take()
             .ok_or_else(|| io::Error::other("it is sealed"))?;
+
         let record = encode_record(epoch, changes);
         self.file.write_all_at(&record, at as u64)?;
         // On macOS, `O_DSYNC` leaves the record in the drive's cache. `sync_data` flushes it with
@@ -240,6 +238,7 @@ impl Wal {
         if cfg!(target_os = "macos") {
             self.file.sync_data()?;
         }
+
         self.next = Some((epoch, at + record.len()));
         Ok(())
     }

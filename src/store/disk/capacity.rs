@@ -15,6 +15,7 @@ impl Db {
         for table in Table::ALL {
             in_map = in_map.saturating_sub(self.bytes_of(table)?);
         }
+
         // Some file systems do not report their size. On those, only the memory map is checked.
         let disk = rustix::fs::statvfs(self.folder())
             .ok()
@@ -23,6 +24,7 @@ impl Db {
         let on_disk = available
             .saturating_add(self.free_bytes()?)
             .saturating_sub(RESERVED_BYTES);
+
         Ok(in_map.min(on_disk) < MIN_SPACE_BYTES)
     }
 }

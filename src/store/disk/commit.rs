@@ -81,12 +81,14 @@ impl Writer {
             self.n_small = 0;
             self.counted_since = now;
         }
+
         self.n_small += u32::from(n_bytes <= MAX_RECORD_BYTES);
         if self.n_small >= BURST_TRANSACTIONS {
             self.n_small = 0;
             self.counted_since = now;
             self.burst_ends_at = self.burst_ends_at.max(now + BURST_SPAN);
         }
+
         now < self.burst_ends_at
     }
 
@@ -98,7 +100,8 @@ impl Writer {
 
     fn warn(&mut self, inner: &Inner, cause: impl std::fmt::Display, consequence: &str) {
         if !std::mem::replace(&mut self.has_warned, true) {
-            warn!(target: "service", "{}: {cause}; {consequence}", inner.dir.join(wal::FILE).display());
+            let path = inner.dir.join(wal::FILE);
+            warn!(target: "service", "{}: {cause}; {consequence}", path.display());
         }
     }
 }
@@ -113,6 +116,7 @@ impl Kv for Db {
         if job(&mut transaction) == Outcome::Abort || transaction.n_bytes == 0 {
             return Ok(());
         }
+
         self.inner.commit(&mut writer, transaction)
     }
 }
@@ -129,12 +133,14 @@ impl Inner {
     pub(super) fn begin(&self, writer: &Writer) -> Result<Transaction<'_>, Error> {
         let lmdb = self.env.write_txn().map_err(|e| self.error(e))?;
         let overlay = Overlay::clone(&self.published.lock().overlay);
+
         let wal = writer
             .wal
             .as_ref()
             .filter(|_| overlay.len() < MAX_OVERLAY_ROWS);
         let capacity = wal.map_or(0, |wal| wal.capacity().min(MAX_RECORD_BYTES));
         let number = ((lmdb.id() as u64) << RECORD_BITS) + writer.n_records;
+
         Ok(Transaction {
             inner: self,
             lmdb,
@@ -153,24 +159,25 @@ impl Inner {
                 record.len() <= wal.capacity(),
                 "a transaction that does not fit bypasses the log"
             );
+
             if let Err(cause) = wal.append(record) {
                 writer.warn(self, cause, "writes go to the database one by one");
                 return self.checkpoint(writer, transaction, false);
             }
-            writer.n_records = writer.n_records + 1;
+
+            writer.n_records += 1;
             writer.has_warned = false;
             debug_assert!(
                 writer.n_records < 1 << RECORD_BITS,
                 "transaction numbers must stay unique"
             );
+
             self.publish(transaction.lmdb.id() - 1, transaction.overlay);
             return Ok(());
         }
-        self.checkpoint(
-            writer,
-            transaction,
-            is_burst && self.mode == Mode::Logged && self.has_free_space(),
-        )
+
+        let keep_logging = is_burst && self.mode == Mode::Logged && self.has_free_space();
+        self.checkpoint(writer, transaction, keep_logging)
     }
 
     /// Commits a transaction to LMDB together with all writes in the write-ahead log. If
@@ -178,7 +185,7 @@ impl Inner {
     pub(super) fn checkpoint(
         &self,
         writer: &mut Writer,
-        mut t: Transaction<'_>,
+        mut transaction: Transaction<'_>,
         keep_logging: bool,
     ) -> Result<(), Error> {
         let mut opened = None;
@@ -186,7 +193,7 @@ impl Inner {
             // Stop appends to the log first. If the commit fails, we must not acknowledge more
             // writes that LMDB might never accept.
             Some(wal) => wal.seal(),
-            None if t.has(Table::Meta, meta::WAL_EPOCH)? => {
+            None if transaction.has(Table::Meta, meta::WAL_EPOCH)? => {
                 return Err(Error::Database(format!(
                     "another process writes to {}",
                     self.dir.display()
@@ -195,42 +202,43 @@ impl Inner {
             None if keep_logging => opened = self.open_log(writer),
             None => {}
         }
-        t.bypass_log()?;
-        let epoch: Option<Epoch> =
-            (keep_logging && (writer.wal.is_some() || opened.is_some())).then(rand::random);
+
+        transaction.bypass_log()?;
+        let has_log = writer.wal.is_some() || opened.is_some();
+        let epoch: Option<Epoch> = (keep_logging && has_log).then(rand::random);
         match epoch {
-            Some(epoch) => {
-                t.put(Table::Meta, meta::WAL_EPOCH, &epoch)?;
-                t.put(Table::Meta, meta::FORMAT, FORMAT_LOGGING.as_bytes())?;
-            }
-            None if writer.wal.is_some() => detach_log(&mut t)?,
+            Some(epoch) => attach_log(&mut transaction, epoch)?,
+            None if writer.wal.is_some() => detach_log(&mut transaction)?,
             None => {}
         }
-        t.write_index_watermark()?;
+        transaction.write_index_watermark()?;
+
         debug_assert!(
-            t.record.is_none() && t.overlay.len() == 0,
+            transaction.record.is_none() && transaction.overlay.len() == 0,
             "a checkpoint includes all logged writes"
         );
-        let id = t.lmdb.id();
-        t.lmdb.commit().map_err(|e| self.commit_error(e))?;
+        let id = transaction.lmdb.id();
+        transaction
+            .lmdb
+            .commit()
+            .map_err(|e| self.commit_error(e))?;
         let flushed = self.flush_meta_page();
         // LMDB has the logged writes even if the flush failed, so the overlay must not be applied
         // again.
         self.publish(id, Overlay::default());
         flushed?;
+
         if opened.is_some() {
             self.writer_changed.notify_one();
         }
         writer.n_records = 0;
-        writer.wal = writer
-            .wal
-            .take()
-            .or(opened)
-            .zip(epoch)
-            .map(|(mut wal, epoch)| {
-                wal.restart(epoch);
-                wal
-            });
+        // Without a new epoch, the log is closed.
+        let wal = writer.wal.take().or(opened);
+        if let Some((mut wal, epoch)) = wal.zip(epoch) {
+            wal.restart(epoch);
+            writer.wal = Some(wal);
+        }
+
         self.reserve();
         Ok(())
     }
@@ -242,6 +250,7 @@ impl Inner {
         if !cfg!(target_os = "macos") || self.is_filling() {
             return Ok(());
         }
+
         self.env.force_sync().map_err(|cause| {
             crate::fatal::report(&self.dir, &cause);
             self.error(cause)
@@ -277,11 +286,15 @@ impl Inner {
     pub(super) fn end_burst(&self, writer: &mut Writer) {
         writer.n_small = 0;
         writer.burst_ends_at = Instant::now();
-        if writer.wal.is_some()
-            && let Err(cause) = self
-                .begin(writer)
-                .and_then(|t| self.checkpoint(writer, t, false))
-        {
+
+        if writer.wal.is_none() {
+            return;
+        }
+
+        let checkpointed = self
+            .begin(writer)
+            .and_then(|transaction| self.checkpoint(writer, transaction, false));
+        if let Err(cause) = checkpointed {
             writer.warn(
                 self,
                 cause,
@@ -304,6 +317,7 @@ impl Inner {
         if writer.wal.is_none() {
             return self.writer_changed.wait(writer);
         }
+
         let left = writer.burst_ends_at.checked_duration_since(Instant::now());
         if left.is_none() {
             self.end_burst(writer);
@@ -321,24 +335,14 @@ impl Inner {
     /// disk space. Does nothing if another running process holds the log's lock.
     pub(super) fn recover(&self) -> Result<(), Error> {
         let mut writer = self.writer.lock();
-        let mut t = self.begin(&writer)?;
-        let Some(epoch) = t.get(Table::Meta, meta::WAL_EPOCH)? else {
+        let mut transaction = self.begin(&writer)?;
+        let Some(epoch) = transaction.get(Table::Meta, meta::WAL_EPOCH)? else {
             return Ok(());
         };
-        let damaged = |cause: &dyn std::fmt::Display| Error::Log {
-            path: self.dir.join(wal::FILE),
-            message: cause.to_string(),
-        };
-        // A log that cannot be opened or read may be intact, so only truncation counts as damage.
-        let unreadable = |cause: std::io::Error| match cause.kind() {
-            ErrorKind::UnexpectedEof => damaged(&cause),
-            _ => Error::Open {
-                folder: self.dir.clone(),
-                message: format!("{}: {cause}", wal::FILE),
-            },
-        };
-        let epoch =
-            Epoch::try_from(epoch).map_err(|_| damaged(&"the database names no epoch of it"));
+
+        let epoch = Epoch::try_from(epoch)
+            .map_err(|_| self.damaged_log("the database names no epoch of it".into()));
+
         let mut wal = match Wal::lock(&self.dir) {
             Ok(Some(wal)) => wal,
             Ok(None) => return Ok(()),
@@ -349,27 +353,54 @@ impl Inner {
                     "the last writes before the database was copied or its peer was killed are \
                      missing",
                 );
-                detach_log(&mut t)?;
-                return self.checkpoint(&mut writer, t, false);
+                detach_log(&mut transaction)?;
+                return self.checkpoint(&mut writer, transaction, false);
             }
-            Err(cause) => return Err(unreadable(cause)),
+            Err(cause) => return Err(self.unreadable_log(&cause)),
         };
-        let file = wal.read().map_err(unreadable)?;
+
+        let file = wal.read().map_err(|cause| self.unreadable_log(&cause))?;
         let changes = wal::decode(epoch?, &file)
-            .map_err(|at| damaged(&format!("the record at byte {at} is damaged")))?;
-        changes
-            .iter()
-            .try_for_each(|change| t.apply_to_overlay(*change).map(drop))?;
+            .map_err(|at| self.damaged_log(format!("the record at byte {at} is damaged")))?;
+        for change in &changes {
+            transaction.apply_to_overlay(*change)?;
+        }
+
         writer.wal = Some(wal);
         writer.n_records = changes.len() as u64;
-        self.publish(t.lmdb.id() - 1, t.overlay);
+        self.publish(transaction.lmdb.id() - 1, transaction.overlay);
         Ok(())
     }
+
+    fn damaged_log(&self, message: String) -> Error {
+        Error::Log {
+            path: self.dir.join(wal::FILE),
+            message,
+        }
+    }
+
+    /// A log that cannot be opened or read may be intact, so only truncation counts as damage.
+    fn unreadable_log(&self, cause: &std::io::Error) -> Error {
+        match cause.kind() {
+            ErrorKind::UnexpectedEof => self.damaged_log(cause.to_string()),
+            _ => Error::Open {
+                folder: self.dir.clone(),
+                message: format!("{}: {cause}", wal::FILE),
+            },
+        }
+    }
+}
+
+/// Stores the write-ahead log's epoch id in LMDB, and the format version that releases without a
+/// log refuse.
+fn attach_log(transaction: &mut Transaction<'_>, epoch: Epoch) -> Result<(), Error> {
+    transaction.put(Table::Meta, meta::WAL_EPOCH, &epoch)?;
+    transaction.put(Table::Meta, meta::FORMAT, FORMAT_LOGGING.as_bytes())
 }
 
 /// Removes the write-ahead log's epoch id from LMDB and restores the normal format version. This
 /// declares that LMDB's file is complete without the log.
-fn detach_log(t: &mut Transaction<'_>) -> Result<(), Error> {
-    t.delete(Table::Meta, meta::WAL_EPOCH)?;
-    t.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())
+fn detach_log(transaction: &mut Transaction<'_>) -> Result<(), Error> {
+    transaction.delete(Table::Meta, meta::WAL_EPOCH)?;
+    transaction.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())
 }

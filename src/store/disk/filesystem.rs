@@ -37,6 +37,7 @@ fn non_local_file_system(dir: &Path) -> Option<&'static str> {
     if number == FUSE {
         return Some("FUSE");
     }
+
     NETWORK_FILE_SYSTEMS
         .iter()
         .find(|(other, _)| *other == number)
@@ -51,6 +52,7 @@ fn non_local_file_system(dir: &Path) -> Option<&'static str> {
         .ok()?
         .f_fstypename
         .map(|character| character as u8);
+
     // FreeBSD appends the name of the FUSE driver, as in `fusefs.sshfs`.
     match name.split(|byte| matches!(byte, 0 | b'.')).next()? {
         b"nfs" => Some("NFS"),
@@ -92,29 +94,29 @@ pub(super) fn failed(dir: &Path, cause: &heed::Error) -> Error {
     if let Some(damage) = damage(dir, cause) {
         return damage;
     }
-    let dir = dir.to_owned();
-    let message = cause.to_string();
+
     let errno = match cause {
         heed::Error::Io(cause) => Errno::from_io_error(cause),
         _ => None,
     };
-    let file_system = non_local_file_system(&dir);
-    match errno {
+    let file_system = non_local_file_system(dir);
+    let is_unsuitable = match errno {
         // These errors mean that the file system lacks memory maps or locks.
-        Some(Errno::NODEV | Errno::NOLCK | Errno::NOSYS | Errno::OPNOTSUPP) => {}
-        Some(Errno::INVAL | Errno::IO | Errno::STALE) if file_system.is_some() => {}
-        _ => {
-            return Error::Open {
-                folder: dir,
-                message,
-            };
-        }
+        Some(Errno::NODEV | Errno::NOLCK | Errno::NOSYS | Errno::OPNOTSUPP) => true,
+        Some(Errno::INVAL | Errno::IO | Errno::STALE) => file_system.is_some(),
+        _ => false,
+    };
+
+    let folder = dir.to_owned();
+    let message = cause.to_string();
+    if !is_unsuitable {
+        return Error::Open { folder, message };
     }
-    let file_system = file_system.map_or(String::new(), |name| format!(" ({name})"));
+
     Error::Unsuitable {
-        folder: dir,
+        folder,
         message,
-        file_system,
+        file_system: file_system.map_or(String::new(), |name| format!(" ({name})")),
         setting: String::new(),
     }
 }

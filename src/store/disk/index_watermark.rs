@@ -21,23 +21,28 @@ impl Db {
     /// last transaction before opening.
     pub(super) fn check_index_watermark(&self, last: u64) -> Result<(), Error> {
         let mut writer = self.inner.writer.lock();
-        let mut t = self.inner.begin(&writer)?;
-        let Some(watermark) = t.get(Table::IndexState, WATERMARK_KEY)? else {
+        let mut transaction = self.inner.begin(&writer)?;
+        let Some(watermark) = transaction.get(Table::IndexState, WATERMARK_KEY)? else {
             return Ok(());
         };
-        if watermark == (t.lmdb.id() as u64 - 1).to_be_bytes() {
+        if watermark == (transaction.lmdb.id() as u64 - 1).to_be_bytes() {
             return Ok(());
         }
+
         // If the stored transaction id equals `last`, the only later write was our own creation of
         // missing tables. The index is then still valid, and the commit below updates the stored
         // id.
         if watermark != last.to_be_bytes() {
-            info!(target: "dsstate", "another build has written pins since the index of the pinset \
-                was: it is built again");
-            t.clear(Table::Index)?;
-            t.clear(Table::IndexState)?;
+            info!(
+                target: "dsstate",
+                "another build has written pins since the index of the pinset was: it is built \
+                 again"
+            );
+            transaction.clear(Table::Index)?;
+            transaction.clear(Table::IndexState)?;
         }
-        self.inner.checkpoint(&mut writer, t, false)
+
+        self.inner.checkpoint(&mut writer, transaction, false)
     }
 }
 
@@ -48,6 +53,7 @@ impl Transaction<'_> {
         if self.len(Table::IndexState)? == 0 {
             return Ok(());
         }
+
         let number = self.lmdb.id() as u64;
         self.put(Table::IndexState, WATERMARK_KEY, &number.to_be_bytes())
     }

@@ -48,6 +48,7 @@ impl Overlay {
     pub(super) fn apply(&mut self, change: Change<'_>, is_in_lmdb: bool) -> bool {
         let Change { table, key, row } = change;
         let existed = self.get(table, key).map_or(is_in_lmdb, |row| row.is_some());
+
         let layer = &mut self.tables[table as usize];
         layer.n_added += i64::from(row.is_some()) - i64::from(existed);
         if row.is_some() || is_in_lmdb {
@@ -90,9 +91,11 @@ impl Overlay {
                 above.next_back()
             }
         };
+
         let mut upper = next_above();
         let mut lower = below.next().transpose()?;
         loop {
+            // `Less` means that the overlay's row is next, and `Equal` that it hides LMDB's row.
             let turn = match (upper, lower) {
                 (None, None) => return Ok(()),
                 (Some(_), None) => Ordering::Less,
@@ -102,6 +105,7 @@ impl Overlay {
                 }
                 (Some((upper, _)), Some((lower, _))) => lower.cmp(upper),
             };
+
             let shown = match upper {
                 Some((key, row)) if turn.is_le() => row.as_deref().map(|row| (&key[..], row)),
                 _ => lower,
@@ -109,6 +113,7 @@ impl Overlay {
             if shown.is_some_and(|(key, row)| visit(key, row).is_break()) {
                 return Ok(());
             }
+
             if turn.is_le() {
                 upper = next_above();
             }

@@ -72,13 +72,12 @@ impl Readers {
         let mut readers = self.by_snapshot.lock();
         let snapshot = begin()?;
         *readers.entry(snapshot.id()).or_insert(0) += 1;
-        Ok((
-            ReaderGuard {
-                readers: self,
-                id: snapshot.id(),
-            },
-            snapshot,
-        ))
+
+        let guard = ReaderGuard {
+            readers: self,
+            id: snapshot.id(),
+        };
+        Ok((guard, snapshot))
     }
 
     /// Unregisters one reader of the snapshot `id`.
@@ -109,6 +108,7 @@ impl Db {
             .map_err(|e| inner.failed(&e))?
             .blocks()
             * 512;
+
         let transaction = inner.env.read_txn().map_err(|e| inner.error(e))?;
         let mut used = 0;
         for table in Table::ALL {
@@ -118,6 +118,7 @@ impl Db {
                 .map_err(|e| inner.error(e))?;
             used += stat.non_free_page_size() as u64;
         }
+
         Ok(on_disk.saturating_sub(used))
     }
 
@@ -126,6 +127,7 @@ impl Db {
     /// run between batches of pages.
     pub fn punch_holes(&self) -> Result<u64, Error> {
         let inner = &*self.inner;
+
         // Commit once more, because pages that the latest transaction freed cannot be released
         // until another one follows.
         let mut writer = inner.writer.lock();
@@ -133,6 +135,7 @@ impl Db {
         transaction.put(Table::Meta, crate::meta::FORMAT, super::FORMAT.as_bytes())?;
         inner.checkpoint(&mut writer, transaction, false)?;
         drop(writer);
+
         let file = inner.file()?;
         let page_bytes = inner.env.unnamed_database_stat().page_size.into();
         let mut holes = HolePuncher {
@@ -141,6 +144,7 @@ impl Db {
             n_to_skip: RESERVED_BYTES / page_bytes,
             n_bytes: 0,
         };
+
         let mut next = Some(0);
         while let Some(from) = next {
             let writing = inner.env.write_txn().map_err(|e| inner.error(e))?;
@@ -150,12 +154,14 @@ impl Db {
                 .readers
                 .oldest()
                 .map_or(last, |reader| reader.min(last));
+
             let began = Instant::now();
             let done = visit_free_list(&inner.dir, from..oldest, &mut |pages| {
                 holes.punch(pages)?;
                 Ok(began.elapsed() < MAX_LOCK_TIME)
             });
             writing.abort();
+
             next = match done {
                 Ok(next) => next,
                 Err(cause) if Errno::from_io_error(&cause) == Some(Errno::OPNOTSUPP) => None,
@@ -172,9 +178,12 @@ impl Inner {
     pub(super) fn reserve(&self) {
         let n_bytes = self.used_bytes();
         let mut reserved = self.reserved_bytes.lock();
-        if !self.is_filling()
-            && *reserved < n_bytes + RESERVED_BYTES / 2
-            && let Ok(file) = self.file()
+        let is_due = !self.is_filling() && *reserved < n_bytes + RESERVED_BYTES / 2;
+        if !is_due {
+            return;
+        }
+
+        if let Ok(file) = self.file()
             && preallocate(&file, n_bytes, RESERVED_BYTES).is_ok()
         {
             *reserved = n_bytes + RESERVED_BYTES;
@@ -258,6 +267,7 @@ impl HolePuncher<'_> {
     /// in descending order.
     fn punch(&mut self, list: &[u8]) -> io::Result<()> {
         let mut run = 0..0;
+
         for page in list.chunks_exact(PAGE_NUMBER_BYTES).skip(1).rev() {
             let page = page
                 .first_chunk::<PAGE_NUMBER_BYTES>()
@@ -271,6 +281,7 @@ impl HolePuncher<'_> {
                 run = page..page + 1;
             }
         }
+
         self.punch_range(run)
     }
 
@@ -322,16 +333,17 @@ fn visit_free_list(
         env: ptr::null_mut(),
         transaction: ptr::null_mut(),
     };
+
     // SAFETY: All pointers come from LMDB and are used in the documented order. A reader without
     // locks must not run concurrently with a writer, which the caller's write transaction
-    // guarantees. The lock file is neither opened nor closed. Each row is read before the cursor
-    // advances.
+    // guarantees. The lock file is neither opened nor closed.
     unsafe {
         let created = ffi::mdb_env_create(&mut reader.env);
         if created != 0 {
             std::mem::forget(reader);
             return check(created).map(|()| None);
         }
+
         check(ffi::mdb_env_open(reader.env, path.as_ptr(), flags, 0o600))?;
         check(ffi::mdb_txn_begin(
             reader.env,
@@ -339,54 +351,59 @@ fn visit_free_list(
             ffi::MDB_RDONLY,
             &mut reader.transaction,
         ))?;
+
         let mut cursor = ptr::null_mut();
         check(ffi::mdb_cursor_open(
             reader.transaction,
             FREE_PAGES,
             &mut cursor,
         ))?;
-        let mut from = transactions.start;
-        let mut key = ffi::MDB_val {
-            mv_size: PAGE_NUMBER_BYTES,
-            mv_data: (&raw mut from).cast(),
-        };
-        let mut row = ffi::MDB_val {
-            mv_size: 0,
-            mv_data: ptr::null_mut(),
-        };
-        let mut step = ffi::MDB_SET_RANGE;
-        let mut next = Ok(None);
-        loop {
-            match ffi::mdb_cursor_get(cursor, &mut key, &mut row, step) {
-                0 => {}
-                ffi::MDB_NOTFOUND => break,
-                code => {
-                    next = check(code).map(|()| None);
-                    break;
-                }
-            }
-            step = ffi::MDB_NEXT;
-            let id = key.mv_data.cast::<usize>().read_unaligned();
-            if id >= transactions.end {
-                break;
-            }
-            match visit(std::slice::from_raw_parts(
-                row.mv_data.cast::<u8>(),
-                row.mv_size,
-            )) {
-                Ok(true) => {}
-                Ok(false) => {
-                    next = Ok(Some(id + 1));
-                    break;
-                }
-                Err(cause) => {
-                    next = Err(cause);
-                    break;
-                }
-            }
-        }
+        let next = visit_with_cursor(cursor, transactions, visit);
         ffi::mdb_cursor_close(cursor);
         next
+    }
+}
+
+/// The loop of [`visit_free_list`].
+///
+/// # Safety
+/// `cursor` must be an open cursor on the free list, and no writer may run.
+#[allow(unsafe_code, reason = "heed does not expose LMDB's free list")]
+unsafe fn visit_with_cursor(
+    cursor: *mut ffi::MDB_cursor,
+    transactions: Range<usize>,
+    visit: &mut dyn FnMut(&[u8]) -> io::Result<bool>,
+) -> io::Result<Option<usize>> {
+    let mut from = transactions.start;
+    let mut key = ffi::MDB_val {
+        mv_size: PAGE_NUMBER_BYTES,
+        mv_data: (&raw mut from).cast(),
+    };
+    let mut row = ffi::MDB_val {
+        mv_size: 0,
+        mv_data: ptr::null_mut(),
+    };
+
+    let mut step = ffi::MDB_SET_RANGE;
+    loop {
+        // SAFETY: The cursor is open, and `key` points to `from` or to the previous row's key.
+        match unsafe { ffi::mdb_cursor_get(cursor, &mut key, &mut row, step) } {
+            ffi::MDB_NOTFOUND => return Ok(None),
+            code => check(code)?,
+        }
+        step = ffi::MDB_NEXT;
+
+        // SAFETY: The keys of the free list are transaction ids.
+        let id = unsafe { key.mv_data.cast::<usize>().read_unaligned() };
+        if id >= transactions.end {
+            return Ok(None);
+        }
+
+        // SAFETY: LMDB has set `row`, and it is read before the cursor advances.
+        let pages = unsafe { std::slice::from_raw_parts(row.mv_data.cast::<u8>(), row.mv_size) };
+        if !visit(pages)? {
+            return Ok(Some(id + 1));
+        }
     }
 }
 

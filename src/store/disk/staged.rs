@@ -37,8 +37,10 @@ impl Staged {
         super::create_private_dir(dir)
             .and_then(|()| remove_path(&next))
             .map_err(|e| staged.failed(&e))?;
+
         let db = Db::open_for(&next, map_size_bytes, Mode::Filling)?;
         let result = job(&db, &next)?;
+
         db.inner.env.force_sync().map_err(|e| db.inner.error(e))?;
         drop(db.into_last()?);
         Ok((staged, result))
@@ -47,19 +49,19 @@ impl Staged {
     /// Installs this database in place of the old one, which must be closed. The change is durable
     /// when this returns.
     pub fn commit(self) -> Result<(), Error> {
+        self.install().map_err(|e| self.failed(&e))
+    }
+
+    fn install(&self) -> io::Result<()> {
         let next = self.dir.join(STAGING_DIR).join(DATA_FILE);
-        File::open(&next)
-            .and_then(|file| file.sync_all())
-            .and_then(|()| fs::rename(&next, self.dir.join(DATA_FILE)))
-            .and_then(|()| sync_directory(&self.dir))
-            .and_then(|()| {
-                if self.is_dir_new {
-                    sync_directory(&self.dir.join(".."))
-                } else {
-                    Ok(())
-                }
-            })
-            .map_err(|e| self.failed(&e))
+        File::open(&next)?.sync_all()?;
+        fs::rename(&next, self.dir.join(DATA_FILE))?;
+
+        sync_directory(&self.dir)?;
+        if self.is_dir_new {
+            sync_directory(&self.dir.join(".."))?;
+        }
+        Ok(())
     }
 
     fn failed(&self, cause: &io::Error) -> Error {

@@ -41,13 +41,15 @@ impl Transaction<'_> {
     /// Copies all writes that are only in the write-ahead log into the LMDB transaction. Further
     /// changes of this transaction then go directly to LMDB.
     pub(super) fn bypass_log(&mut self) -> Result<(), Error> {
-        if self.record.take().is_some() {
-            // If copying fails midway, LMDB refuses the commit, so the logged writes are never
-            // applied partially.
-            let overlay = std::mem::take(&mut self.overlay);
-            overlay
-                .changes()
-                .try_for_each(|change| self.apply_to_lmdb(change).map(drop))?;
+        if self.record.take().is_none() {
+            return Ok(());
+        }
+
+        // If copying fails midway, LMDB refuses the commit, so the logged writes are never applied
+        // partially.
+        let overlay = std::mem::take(&mut self.overlay);
+        for change in overlay.changes() {
+            self.apply_to_lmdb(change)?;
         }
         Ok(())
     }
@@ -66,6 +68,7 @@ impl Transaction<'_> {
         let Some(row) = row else {
             return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e));
         };
+
         // Appending sorted keys fills pages completely. A key that is out of order falls back to a
         // normal insert.
         if inner.is_filling() && matches!(table, Table::Values | Table::Blocks) {
@@ -74,6 +77,7 @@ impl Transaction<'_> {
                 put => return put.map(|()| true).map_err(|e| inner.error(e)),
             }
         }
+
         rows.put(&mut self.lmdb, key, row)
             .map(|()| true)
             .map_err(|e| inner.error(e))
@@ -89,15 +93,17 @@ impl Transaction<'_> {
         if n_bytes > self.capacity {
             self.bypass_log()?;
         }
+
         let is_change = match self.record {
             Some(_) => self.apply_to_overlay(change)? || change.row.is_some(),
             None => self.apply_to_lmdb(change)?,
         };
+
         if is_change {
             self.n_bytes = n_bytes;
-            self.record
-                .iter_mut()
-                .for_each(|record| change.encode(record));
+            if let Some(record) = &mut self.record {
+                change.encode(record);
+            }
         }
         Ok(is_change)
     }

@@ -38,9 +38,10 @@ impl<'a> View<'a> {
 
     /// Looks up a row in the overlay, and then in LMDB.
     pub(super) fn into_row(self, table: Table, stored: &[u8]) -> Result<Option<&'a [u8]>, Error> {
-        self.overlay
-            .get(table, stored)
-            .map_or_else(|| self.lmdb_row(table, stored), Ok)
+        match self.overlay.get(table, stored) {
+            Some(row) => Ok(row),
+            None => self.lmdb_row(table, stored),
+        }
     }
 }
 
@@ -90,12 +91,14 @@ impl Reads for Db {
                 .readers
                 .enter(|| inner.env.read_txn())
                 .map_err(|e| inner.error(e))?;
+
             // LMDB reads a snapshot's transaction id first and its root page afterwards. If two
             // commits happen in between, the snapshot is newer than its id says. In that case
             // `published` has changed too, so detect that and retry.
             if lmdb.id() == base && inner.published.lock().base != base {
                 continue;
             }
+
             let overlay = if lmdb.id() == base {
                 overlay
             } else {

@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::{
-    BIG, BRANCH, Checker, Fault, LEAF, MAX_DEPTH, PAGE_HEADER_BYTES, Scope, Tree, nodes, number,
-    read_page,
+    BIG, BRANCH, Checker, Fault, LEAF, MAX_DEPTH, Node, PAGE_HEADER_BYTES, Scope, Tree, nodes,
+    number, read_page,
 };
 use crate::disk::DATA_FILE;
 use crate::{Error, Table};
@@ -52,36 +52,35 @@ enum Decoded {
 impl Reader {
     /// Opens the database in a directory. Fails if its list of tables cannot be read.
     pub fn open(dir: &Path) -> Result<Self, Error> {
-        let path = dir.join(DATA_FILE);
         let failed = |message: String| Error::Open {
             folder: dir.to_owned(),
             message,
         };
-        let opened = Checker::open(&path, Scope::All).and_then(|opened| {
-            let Some((mut checker, _, main)) = opened else {
-                return Ok(None);
-            };
-            checker.tree(&main).map(|()| Some(checker))
-        });
-        match opened {
-            Ok(Some(Checker {
-                file,
-                page_bytes,
-                n_pages,
-                tables,
-                ..
-            })) => Ok(Self {
-                file,
-                page_bytes,
-                n_pages,
-                tables,
-            }),
+
+        match Self::read_tables(&dir.join(DATA_FILE)) {
+            Ok(Some(reader)) => Ok(reader),
             Ok(None) => Err(failed(format!(
                 "{DATA_FILE} is missing, or was not written by a 64-bit little-endian machine"
             ))),
             Err(Fault::Page(page)) => Err(failed(format!("{DATA_FILE} is damaged at page {page}"))),
             Err(Fault::Io(cause)) => Err(failed(cause.to_string())),
         }
+    }
+
+    /// Opens a data file and reads its list of tables. Returns `None` if the file is missing or has
+    /// an unsupported layout.
+    fn read_tables(path: &Path) -> Result<Option<Self>, Fault> {
+        let Some((mut checker, _, main)) = Checker::open(path, Scope::All)? else {
+            return Ok(None);
+        };
+        checker.tree(&main)?;
+
+        Ok(Some(Self {
+            file: checker.file,
+            page_bytes: checker.page_bytes,
+            n_pages: checker.n_pages,
+            tables: checker.tables,
+        }))
     }
 
     /// Finds a row. A row below a damaged page is not found.
@@ -91,7 +90,8 @@ impl Reader {
             match self.decode(at, depth) {
                 // LMDB ignores the first key of a branch page.
                 Decoded::Branch(children) => {
-                    at = children[children[1..].partition_point(|(first, _)| **first <= *key)].1;
+                    let next = children[1..].partition_point(|(first, _)| **first <= *key);
+                    at = children[next].1;
                 }
                 Decoded::Leaf(Leaf::Rows(_, rows)) => {
                     return rows.into_iter().find(|row| row.key == key);
@@ -117,12 +117,14 @@ impl Reader {
     ) -> Result<(), E> {
         let mut todo = Vec::from_iter(self.root(table));
         let mut n_read = 0;
+
         while let Some((at, depth)) = todo.pop() {
             // Damaged branch pages can link to a page many times.
             n_read += 1;
             if n_read > 2 * self.n_pages + self.page_bytes {
                 return visit(Leaf::Damaged);
             }
+
             match self.decode(at, depth) {
                 Decoded::Branch(children) => todo.extend(
                     children
@@ -155,44 +157,47 @@ impl Reader {
     }
 
     fn parse(&self, page: &[u8], at: u64, depth: u64) -> Option<Decoded> {
-        if number::<8>(page, 0)? != at
-            || number::<1>(page, 10)? != if depth > 1 { BRANCH } else { LEAF }
-        {
+        let kind = if depth > 1 { BRANCH } else { LEAF };
+        if number::<8>(page, 0)? != at || number::<1>(page, 10)? != kind {
             return None;
         }
+
         let nodes = nodes(page)?.into_iter();
-        if depth > 1 {
-            return Some(Decoded::Branch(
-                nodes
-                    .map(|node| (node.key.to_vec(), node.flags << 32 | node.size))
-                    .collect(),
-            ));
+        if kind == BRANCH {
+            let children = nodes.map(|node| (node.key.to_vec(), node.flags << 32 | node.size));
+            return Some(Decoded::Branch(children.collect()));
         }
+
         let end = (at + 1) * self.page_bytes;
-        let file_bytes = self.n_pages * self.page_bytes;
-        let rows = nodes.map(|node| {
-            let (start, own_pages) = if node.flags == BIG {
-                let first = number::<8>(node.rest, 0)?
-                    .checked_mul(self.page_bytes)
-                    .filter(|at| *at < 1 << 62)?;
-                let start = first + PAGE_HEADER_BYTES as u64;
-                (
-                    start,
-                    first..(start + node.size).next_multiple_of(self.page_bytes),
-                )
-            } else {
-                (end - node.rest.len() as u64, 0..0)
-            };
-            let value = start..start + node.size;
-            (node.size <= file_bytes).then(|| RowExtent {
-                key: node.key.to_vec(),
-                value,
-                own_pages,
-            })
-        });
-        Some(Decoded::Leaf(Leaf::Rows(
-            end - self.page_bytes..end,
-            rows.collect::<Option<_>>()?,
-        )))
+        let rows = nodes
+            .map(|node| self.locate(&node, end))
+            .collect::<Option<_>>()?;
+        Some(Decoded::Leaf(Leaf::Rows(end - self.page_bytes..end, rows)))
+    }
+
+    /// Locates the value of a row whose leaf page ends at the offset `page_end`. Returns `None` if
+    /// the place is impossible.
+    fn locate(&self, node: &Node<'_>, page_end: u64) -> Option<RowExtent> {
+        if node.size > self.n_pages * self.page_bytes {
+            return None;
+        }
+
+        let (start, own_pages) = if node.flags == BIG {
+            let first_page = number::<8>(node.rest, 0)?;
+            let first = first_page
+                .checked_mul(self.page_bytes)
+                .filter(|at| *at < 1 << 62)?;
+            let start = first + PAGE_HEADER_BYTES as u64;
+            let end = (start + node.size).next_multiple_of(self.page_bytes);
+            (start, first..end)
+        } else {
+            (page_end - node.rest.len() as u64, 0..0)
+        };
+
+        Some(RowExtent {
+            key: node.key.to_vec(),
+            value: start..start + node.size,
+            own_pages,
+        })
     }
 }
