@@ -154,28 +154,16 @@ pub fn encode(report: &Report) -> Vec<u8> {
         record.text("w", &report.network_fault);
         record.text("i", &report.ipns_fault);
         record.text("l", &report.denylist_fault);
+
         if report.store != StoreReport::default() {
             write_store(record.field("k"), &report.store);
         }
         write_cids(record.field("f"), &report.failing);
+
         if let Some(unconfirmed) = &report.unconfirmed {
             // Older peers read this list of queued and running pins.
-            let pending = unconfirmed
-                .iter()
-                .filter(|pin| !pin.has_failed)
-                .map(|pin| pin.cid);
-            write_cids(
-                record.field("p"),
-                &pending.take(MAX_LISTED).collect::<Vec<_>>(),
-            );
-            let list = record.field("c");
-            list.list(unconfirmed.len());
-            for pin in unconfirmed {
-                list.list(3);
-                list.cid(&pin.cid);
-                list.uint(number_of(pin.replica));
-                list.bool(pin.has_failed);
-            }
+            write_pending(record.field("p"), unconfirmed);
+            write_unconfirmed(record.field("c"), unconfirmed);
         }
         record.end();
     })
@@ -207,6 +195,7 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
         }
         Ok(())
     })?;
+
     if let Some(unconfirmed) = &mut unconfirmed
         && unconfirmed.len() > MAX_UNCONFIRMED
     {
@@ -215,6 +204,23 @@ pub fn decode(data: &[u8]) -> Result<Report, Error> {
     }
     report.unconfirmed = unconfirmed;
     Ok(report)
+}
+
+/// Writes the CIDs of the first unconfirmed pins that have not failed.
+fn write_pending(out: &mut Writer, unconfirmed: &[Unconfirmed]) {
+    let pending = unconfirmed.iter().filter(|pin| !pin.has_failed);
+    let cids: Vec<Cid> = pending.map(|pin| pin.cid).take(MAX_LISTED).collect();
+    write_cids(out, &cids);
+}
+
+fn write_unconfirmed(out: &mut Writer, unconfirmed: &[Unconfirmed]) {
+    out.list(unconfirmed.len());
+    for pin in unconfirmed {
+        out.list(3);
+        out.cid(&pin.cid);
+        out.uint(number_of(pin.replica));
+        out.bool(pin.has_failed);
+    }
 }
 
 fn write_store(out: &mut Writer, store: &StoreReport) {
@@ -307,6 +313,7 @@ fn read_unconfirmed(reader: &mut Reader<'_>) -> Result<Vec<Unconfirmed>, Error> 
             }
             Ok(())
         })?;
+
         let cid = cid.ok_or(Error::RowWithoutCid)?;
         if pins.len() <= MAX_UNCONFIRMED {
             pins.push(Unconfirmed {

@@ -66,18 +66,18 @@ pub(super) struct Member {
 
 impl Member {
     fn report(&self) -> Option<&Report> {
-        self.report
-            .as_ref()
-            .ok()
-            .filter(|_| self.is_online)
-            .map(|member| &member.report)
+        match &self.report {
+            Ok(member) if self.is_online => Some(&member.report),
+            _ => None,
+        }
     }
 
     fn is_daemon_up(&self) -> Option<bool> {
-        let checked = (self.is_online && self.has_failed_daemon_check).then_some(false);
-        self.report()
-            .map(|report| report.daemon_error.is_empty())
-            .or(checked)
+        match self.report() {
+            Some(report) => Some(report.daemon_error.is_empty()),
+            None if self.is_online && self.has_failed_daemon_check => Some(false),
+            None => None,
+        }
     }
 
     /// Returns whether the member's replicas can be read, as far as is known.
@@ -87,8 +87,11 @@ impl Member {
 
     /// Returns the state of the member's replicas that its report does not list.
     pub(super) fn unlisted_replicas(&self) -> Replica {
+        if !self.works() {
+            return Replica::Lost;
+        }
+
         match self.report() {
-            _ if !self.works() => Replica::Lost,
             Some(report) if report.gap.is_empty() => Replica::Confirmed,
             _ => Replica::Unknown,
         }
@@ -105,16 +108,21 @@ impl Member {
     /// Returns the used bytes of the member's repository, and its limit if it has one. Both are
     /// unknown while a fault makes the node report that nothing is free.
     fn disk(&self) -> (Option<u64>, Option<u64>) {
-        let is_known =
-            |report: &&Report| report.daemon_error.is_empty() && !is_closed_by_fault(report);
-        let repo = self.report().filter(is_known).map(|report| report.repo);
+        let Some(report) = self.report() else {
+            return (None, None);
+        };
+        if !report.daemon_error.is_empty() || is_closed_by_fault(report) {
+            return (None, None);
+        }
+
         // A node without free space reports its size as its limit, so an empty one reports a limit
         // of zero.
-        let limited = repo.filter(|repo| repo.storage_max > 0 || repo.repo_size == 0);
-        let limit = limited
-            .map(|repo| repo.storage_max)
-            .filter(|limit| *limit < u64::MAX);
-        (repo.map(|repo| repo.repo_size), limit)
+        let repo = report.repo;
+        let has_limit = match repo.storage_max {
+            0 => repo.repo_size == 0,
+            limit => limit < u64::MAX,
+        };
+        (Some(repo.repo_size), has_limit.then_some(repo.storage_max))
     }
 }
 
@@ -133,59 +141,28 @@ fn is_closed_by_fault(report: &Report) -> bool {
 /// Computes the health summary.
 pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSummary {
     let replicas = Replicas::of(facts, could_spread);
-    let mut problems = cluster_problems(facts, &replicas);
     let mut members: Vec<&Member> = facts.members.iter().collect();
     members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
-    let mut peers = Vec::new();
-    for member in &members {
-        let n_allocated = replicas.n_allocated.get(&member.id).copied().unwrap_or(0);
-        let pins = facts
-            .counts
-            .covers_pinset
-            .then_some(n_allocated + replicas.n_everywhere);
-        let (used_bytes, total_bytes) = member.disk();
-        peers.push(HealthPeer {
-            id: member.id,
-            name: member.name.clone(),
-            online: member.is_online,
-            daemon_up: member.is_daemon_up(),
-            drained: member.drain.is_some(),
-            build: member
-                .report()
-                .map(|report| report.build.clone())
-                .filter(|build| !build.is_empty()),
-            pins,
-            used_bytes,
-            total_bytes,
-        });
-    }
+    let peers: Vec<HealthPeer> = members
+        .iter()
+        .map(|member| describe_peer(facts, &replicas, member))
+        .collect();
+
+    let mut problems = pin_problems(facts, &replicas);
+    problems.extend(cluster_problems(facts, &replicas));
     for (member, peer) in members.iter().zip(&peers) {
         // An untrusted peer that the cluster does not rely on must not be able to raise problems.
         if member.is_trusted || replicas.n_allocated.get(&member.id).is_some_and(|n| *n > 0) {
-            problems.extend(member_problems(
-                member,
-                peer.pins,
-                SpaceRemedy::of(peer, &peers),
-            ));
+            let remedy = SpaceRemedy::of(peer, &peers);
+            problems.extend(member_problems(member, peer.pins, remedy));
         }
     }
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
+
     members.retain(|member| member.is_trusted || replicas.n_allocated.contains_key(&member.id));
     let notes = notes(facts, &members, &replicas);
-    let state = if facts.never_synced.is_some() {
-        HealthState::Unknown
-    } else if replicas.unavailable.n_pins > 0 || !facts.broken_roots.is_empty() {
-        HealthState::DataUnavailable
-    } else if problems
-        .iter()
-        .any(|problem| problem.severity != Severity::Info)
-    {
-        HealthState::Degraded
-    } else if notes.is_empty() {
-        HealthState::Healthy
-    } else {
-        HealthState::Unknown
-    };
+    let state = overall_state(facts, &replicas, &problems, &notes);
+
     HealthSummary {
         state,
         problems,
@@ -205,6 +182,49 @@ pub(super) fn assess(facts: &Facts, could_spread: CouldSpread<'_>) -> HealthSumm
     }
 }
 
+fn describe_peer(facts: &Facts, replicas: &Replicas, member: &Member) -> HealthPeer {
+    let n_allocated = replicas.n_allocated.get(&member.id).copied().unwrap_or(0);
+    let n_pins = n_allocated + replicas.n_everywhere;
+    let (used_bytes, total_bytes) = member.disk();
+    let build = member.report().map(|report| report.build.clone());
+
+    HealthPeer {
+        id: member.id,
+        name: member.name.clone(),
+        online: member.is_online,
+        daemon_up: member.is_daemon_up(),
+        drained: member.drain.is_some(),
+        build: build.filter(|build| !build.is_empty()),
+        pins: facts.counts.covers_pinset.then_some(n_pins),
+        used_bytes,
+        total_bytes,
+    }
+}
+
+fn overall_state(
+    facts: &Facts,
+    replicas: &Replicas,
+    problems: &[HealthProblem],
+    notes: &[String],
+) -> HealthState {
+    let is_data_unavailable = replicas.unavailable.n_pins > 0 || !facts.broken_roots.is_empty();
+    let is_degraded = problems
+        .iter()
+        .any(|problem| problem.severity != Severity::Info);
+
+    if facts.never_synced.is_some() {
+        HealthState::Unknown
+    } else if is_data_unavailable {
+        HealthState::DataUnavailable
+    } else if is_degraded {
+        HealthState::Degraded
+    } else if notes.is_empty() {
+        HealthState::Healthy
+    } else {
+        HealthState::Unknown
+    }
+}
+
 fn problem(kind: ProblemKind, severity: Severity, message: String, command: &str) -> HealthProblem {
     let command = format!("ipfs-cluster-ctl {command}");
     HealthProblem {
@@ -216,6 +236,30 @@ fn problem(kind: ProblemKind, severity: Severity, message: String, command: &str
     }
 }
 
+/// Creates a problem of the embedded IPFS node that the service's `doctor` examines.
+fn doctor_problem(severity: Severity, message: String) -> HealthProblem {
+    HealthProblem {
+        kind: ProblemKind::Other,
+        severity,
+        message,
+        command: "ipfs-cluster-service doctor".to_owned(),
+        ..HealthProblem::default()
+    }
+}
+
+/// Creates a problem of a member's disk.
+fn disk_problem(severity: Severity, message: String) -> HealthProblem {
+    problem(ProblemKind::DiskFull, severity, message, "peers ls")
+}
+
+/// Returns the command that explains the first of `examples`, or `fallback` if there is none.
+fn why_command(examples: &[Cid], fallback: &str) -> String {
+    match examples.first() {
+        Some(cid) => format!("why {cid}"),
+        None => fallback.to_owned(),
+    }
+}
+
 /// Formats a number with the singular or the plural of a phrase, such as `1 pin has` or
 /// `2 pins have`.
 fn counted(n: u64, singular: &str, plural: &str) -> String {
@@ -224,41 +268,53 @@ fn counted(n: u64, singular: &str, plural: &str) -> String {
 
 /// Joins the first few of `items` with commas, and says how many are left out.
 fn enumerate(items: &[String]) -> String {
-    let named = items[..items.len().min(MAX_NAMED)].join(", ");
-    match items.len().saturating_sub(MAX_NAMED) {
-        0 => named,
-        n_more => format!("{named} and {n_more} more"),
+    enumerate_first(&items[..items.len().min(MAX_NAMED)], items.len())
+}
+
+/// Joins `named` with commas, and says how many of `n_items` are left out.
+fn enumerate_first(named: &[String], n_items: usize) -> String {
+    let text = named.join(", ");
+    match n_items - named.len() {
+        0 => text,
+        n_more => format!("{text} and {n_more} more"),
     }
 }
 
 /// Says what is wrong with the peers of the affected pins.
 fn cause(facts: &Facts, affected: &Affected) -> String {
-    let describe = |(n, (peer, holder)): (usize, (&PeerId, &Holder))| {
-        if n >= MAX_NAMED {
-            return String::new();
-        }
-        match facts.members.iter().find(|member| member.id == *peer) {
-            None => format!("{peer} is not a member"),
-            Some(member) if !member.is_online => format!("{} is offline", member.label()),
-            Some(member) if !member.works() => {
-                format!("the IPFS daemon of {} is offline", member.label())
-            }
-            Some(member) if holder.replica == Replica::Lost => {
-                format!("the IPFS daemon of {} has lost content", member.label())
-            }
-            Some(member) if holder.has_failed => format!("pinning fails on {}", member.label()),
-            Some(member) => format!("{} is still fetching", member.label()),
-        }
+    if affected.peers.is_empty() {
+        return "too few peers are allocated".to_owned();
+    }
+
+    let named = affected.peers.iter().take(MAX_NAMED);
+    let causes: Vec<String> = named
+        .map(|(peer, holder)| cause_of_peer(facts, peer, holder))
+        .collect();
+    enumerate_first(&causes, affected.peers.len())
+}
+
+/// Says why a peer does not provide a replica.
+fn cause_of_peer(facts: &Facts, peer: &PeerId, holder: &Holder) -> String {
+    let Some(member) = facts.members.iter().find(|member| member.id == *peer) else {
+        return format!("{peer} is not a member");
     };
-    let causes: Vec<String> = affected.peers.iter().enumerate().map(describe).collect();
-    if causes.is_empty() {
-        "too few peers are allocated".to_owned()
+
+    let name = member.label();
+    if !member.is_online {
+        format!("{name} is offline")
+    } else if !member.works() {
+        format!("the IPFS daemon of {name} is offline")
+    } else if holder.replica == Replica::Lost {
+        format!("the IPFS daemon of {name} has lost content")
+    } else if holder.has_failed {
+        format!("pinning fails on {name}")
     } else {
-        enumerate(&causes)
+        format!("{name} is still fetching")
     }
 }
 
-fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
+/// Returns one problem for each way in which pins lack replicas.
+fn pin_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
     let Replicas {
         unavailable,
         under_replicated,
@@ -268,96 +324,95 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
         maybe_lost,
         ..
     } = replicas;
-    let mut problems = Vec::new();
-    let mut of_pins = |kind, severity, affected: &Affected, what: String, command: &str| {
-        if affected.n_pins > 0 {
-            let message = format!(
-                "{} {what}.",
-                counted(affected.n_pins, "pin has", "pins have")
-            );
-            let pins = Some(affected.n_pins);
-            let examples = affected.examples.clone();
-            problems.push(HealthProblem {
-                pins,
-                examples,
-                ..problem(kind, severity, message, command)
-            });
-        }
-    };
-    // An offline peer may never have had the content, so its state is not presented as the cause.
-    let what = format!("no available replica ({})", cause(facts, unavailable));
-    let explain = |affected: &Affected| {
-        affected
-            .examples
-            .first()
-            .map_or_else(|| "audit".to_owned(), |cid| format!("why {cid}"))
-    };
-    of_pins(
-        ProblemKind::PinsUnavailable,
-        Severity::Critical,
-        unavailable,
-        what,
-        &explain(unavailable),
-    );
     let mut broken = Affected::default();
     broken.add(facts.broken_roots.len() as u64, &facts.broken_roots, &[]);
-    let what = "shards that are missing or incomplete; add the content again, or remove the pin"
-        .to_owned();
-    of_pins(
-        ProblemKind::PinsUnavailable,
-        Severity::Critical,
-        &broken,
-        what,
-        "audit",
-    );
-    let what = "never been stored, because no peer could fetch the content".to_owned();
-    of_pins(
-        ProblemKind::PinsFetching,
-        Severity::Warning,
-        never_stored,
-        what,
-        &explain(never_stored),
-    );
-    let what = "no replica, because the content was lost or has never arrived".to_owned();
-    of_pins(
-        ProblemKind::PinsFetching,
-        Severity::Warning,
-        maybe_lost,
-        what,
-        &explain(maybe_lost),
-    );
-    let what = format!(
-        "too few replicas because {}",
-        cause(facts, under_replicated)
-    );
-    of_pins(
-        ProblemKind::PinsUnderReplicated,
-        Severity::Warning,
-        under_replicated,
-        what,
-        "audit",
-    );
-    let what =
-        "replicas in the same failure domain, although another domain could hold one".to_owned();
-    of_pins(
-        ProblemKind::PinsInOneZone,
-        Severity::Warning,
-        in_one_zone,
-        what,
-        "rebalance --dry-run",
-    );
-    let what = "no replica yet, because the content is still being fetched".to_owned();
-    of_pins(
-        ProblemKind::PinsFetching,
-        Severity::Info,
-        fetching,
-        what,
-        "activity",
-    );
 
+    let problems = [
+        // An offline peer may never have had the content, so its state is not presented as the
+        // cause.
+        pin_problem(
+            ProblemKind::PinsUnavailable,
+            Severity::Critical,
+            unavailable,
+            &format!("no available replica ({})", cause(facts, unavailable)),
+            &why_command(&unavailable.examples, "audit"),
+        ),
+        pin_problem(
+            ProblemKind::PinsUnavailable,
+            Severity::Critical,
+            &broken,
+            "shards that are missing or incomplete; add the content again, or remove the pin",
+            "audit",
+        ),
+        pin_problem(
+            ProblemKind::PinsFetching,
+            Severity::Warning,
+            never_stored,
+            "never been stored, because no peer could fetch the content",
+            &why_command(&never_stored.examples, "audit"),
+        ),
+        pin_problem(
+            ProblemKind::PinsFetching,
+            Severity::Warning,
+            maybe_lost,
+            "no replica, because the content was lost or has never arrived",
+            &why_command(&maybe_lost.examples, "audit"),
+        ),
+        pin_problem(
+            ProblemKind::PinsUnderReplicated,
+            Severity::Warning,
+            under_replicated,
+            &format!(
+                "too few replicas because {}",
+                cause(facts, under_replicated)
+            ),
+            "audit",
+        ),
+        pin_problem(
+            ProblemKind::PinsInOneZone,
+            Severity::Warning,
+            in_one_zone,
+            "replicas in the same failure domain, although another domain could hold one",
+            "rebalance --dry-run",
+        ),
+        pin_problem(
+            ProblemKind::PinsFetching,
+            Severity::Info,
+            fetching,
+            "no replica yet, because the content is still being fetched",
+            "activity",
+        ),
+    ];
+    problems.into_iter().flatten().collect()
+}
+
+/// Returns the problem of the affected pins, if there are any. `what` completes the sentence "2
+/// pins have".
+fn pin_problem(
+    kind: ProblemKind,
+    severity: Severity,
+    affected: &Affected,
+    what: &str,
+    command: &str,
+) -> Option<HealthProblem> {
+    if affected.n_pins == 0 {
+        return None;
+    }
+
+    let subject = counted(affected.n_pins, "pin has", "pins have");
+    Some(HealthProblem {
+        pins: Some(affected.n_pins),
+        examples: affected.examples.clone(),
+        ..problem(kind, severity, format!("{subject} {what}."), command)
+    })
+}
+
+/// Returns the problems of consensus, repair and rebalancing.
+fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
+    let mut problems = Vec::new();
     if facts.lacks_leader {
         let message = "This peer knows no Raft leader, so pins cannot be changed. A majority of \
-            the members must be online and connected.";
+                       the members must be online and connected.";
         problems.push(problem(
             ProblemKind::QuorumLost,
             Severity::Critical,
@@ -365,7 +420,30 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
             "health raft",
         ));
     }
-    match facts.repair {
+
+    problems.extend(repair_problem(facts, replicas));
+
+    if facts.n_moves > 0 {
+        let subject = counted(facts.n_moves, "replica is", "replicas are");
+        let message = format!("{subject} moving to other peers.");
+        problems.push(HealthProblem {
+            pins: Some(facts.n_moves),
+            ..problem(
+                ProblemKind::RebalanceRunning,
+                Severity::Info,
+                message,
+                "moves ls",
+            )
+        });
+    }
+    problems
+}
+
+/// Returns a problem if repair is suspended, or is disabled although pins need it.
+fn repair_problem(facts: &Facts, replicas: &Replicas) -> Option<HealthProblem> {
+    let needs_repair = replicas.unavailable.n_pins + replicas.under_replicated.n_pins > 0;
+
+    let (severity, message, command) = match facts.repair {
         RepairState::Suspended {
             n_failed,
             n_members,
@@ -375,43 +453,22 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
                  which suggests a network partition. Start them again, or remove those that are \
                  lost."
             );
-            problems.push(problem(
-                ProblemKind::RepairPaused,
-                Severity::Warning,
-                message,
-                "peers ls",
-            ));
+            (Severity::Warning, message, "peers ls")
         }
-        RepairState::Disabled if unavailable.n_pins + under_replicated.n_pins > 0 => {
+        RepairState::Disabled if needs_repair => {
             let message = "This peer does not replace lost replicas. To enable repair, set \
-                disable_repinning (true by default) and repair.dry_run to false in its \
-                configuration.";
-            problems.push(problem(
-                ProblemKind::RepairPaused,
-                Severity::Info,
-                message.into(),
-                "audit",
-            ));
+                           disable_repinning (true by default) and repair.dry_run to false in its \
+                           configuration.";
+            (Severity::Info, message.to_owned(), "audit")
         }
-        RepairState::Disabled | RepairState::Active => {}
-    }
-    if facts.n_moves > 0 {
-        let message = format!(
-            "{} moving to other peers.",
-            counted(facts.n_moves, "replica is", "replicas are")
-        );
-        let moving = problem(
-            ProblemKind::RebalanceRunning,
-            Severity::Info,
-            message,
-            "moves ls",
-        );
-        problems.push(HealthProblem {
-            pins: Some(facts.n_moves),
-            ..moving
-        });
-    }
-    problems
+        RepairState::Disabled | RepairState::Active => return None,
+    };
+    Some(problem(
+        ProblemKind::RepairPaused,
+        severity,
+        message,
+        command,
+    ))
 }
 
 /// Returns the problems of one member, to which `pins` pins are allocated. It has a `remedy` if it
@@ -421,120 +478,146 @@ fn member_problems(
     pins: Option<u64>,
     remedy: Option<SpaceRemedy>,
 ) -> Vec<HealthProblem> {
-    let mut problems = Vec::new();
     let name = member.label();
-    let id = member.id;
-    let is_stop_expected = member.is_in_maintenance || (member.drain.is_some() && pins == Some(0));
-    let outage = if is_stop_expected {
+    let mut problems = Vec::from_iter(outage_problem(&name, member, pins));
+
+    if let Some(report) = member.report() {
+        problems.extend(failing_problem(&name, report));
+        problems.extend(mfs_problem(&name, report));
+        problems.extend(store_problems(&name, &report.store));
+        problems.extend(node_problems(&name, report));
+        if let (Some(used), Some(total)) = member.disk()
+            && let Some(remedy) = remedy
+        {
+            problems.push(space_problem(&name, used, total, remedy));
+        }
+        problems.extend(database_problem(&name, report));
+    }
+
+    if member.is_online
+        && let Some(skew) = member.clock_skew
+    {
+        problems.push(clock_problem(&name, skew));
+    }
+    if let Some(drain) = &member.drain
+        && drain.left != Some(0)
+    {
+        problems.push(drain_problem(&name, drain));
+    }
+
+    for problem in &mut problems {
+        problem.peer = Some(member.id);
+        problem.peer_name = Some(member.name.clone()).filter(|name| !name.is_empty());
+    }
+    problems
+}
+
+/// Returns a problem if a member or its IPFS daemon is offline.
+fn outage_problem(name: &str, member: &Member, pins: Option<u64>) -> Option<HealthProblem> {
+    if member.works() {
+        return None;
+    }
+
+    let is_drained = member.drain.is_some() && pins == Some(0);
+    let is_expected = member.is_in_maintenance || is_drained;
+    let severity = if is_expected {
         Severity::Info
     } else {
         Severity::Warning
     };
-    if !member.is_online {
-        let message = if member.is_in_maintenance {
-            format!("Peer {name} is offline for maintenance.")
-        } else if is_stop_expected {
-            format!(
-                "Peer {name} is drained and offline. Remove it with \"peers rm\" if it will not \
-                 return."
-            )
-        } else {
-            format!(
-                "Peer {name} is offline. Start it again, or use \"peers replace\" if it is lost."
-            )
-        };
-        problems.push(HealthProblem {
-            pins,
-            ..problem(ProblemKind::PeerOffline, outage, message, "audit")
-        });
-    } else if !member.works() {
+
+    if member.is_online {
         let error = member
             .report()
             .map(|report| format!(" ({})", report.daemon_error))
             .unwrap_or_default();
         let message = format!("The IPFS daemon of {name} does not respond{error}.");
-        problems.push(HealthProblem {
+        return Some(HealthProblem {
             pins,
-            ..problem(ProblemKind::DaemonDown, outage, message, "peers ls")
+            ..problem(ProblemKind::DaemonDown, severity, message, "peers ls")
         });
     }
-    if let Some(report) = member.report().filter(|report| report.n_failing > 0) {
-        let mut message = format!(
-            "{} failing on {name}.",
-            counted(report.n_failing, "pin is", "pins are")
-        );
-        if !report.last_error.is_empty() {
-            message.push_str(&format!(
-                " The last error was: {}.",
-                report.last_error.trim_end_matches(['.', '\n'])
-            ));
-        }
-        let examples: Vec<_> = report
-            .failing
-            .iter()
-            .copied()
-            .take(MAX_HEALTH_EXAMPLES)
-            .collect();
-        let command = examples
-            .first()
-            .map_or_else(|| "activity".to_owned(), |cid| format!("why {cid}"));
-        let failing = problem(
+
+    let message = if member.is_in_maintenance {
+        format!("Peer {name} is offline for maintenance.")
+    } else if is_drained {
+        format!(
+            "Peer {name} is drained and offline. Remove it with \"peers rm\" if it will not return."
+        )
+    } else {
+        format!("Peer {name} is offline. Start it again, or use \"peers replace\" if it is lost.")
+    };
+    Some(HealthProblem {
+        pins,
+        ..problem(ProblemKind::PeerOffline, severity, message, "audit")
+    })
+}
+
+/// Returns a problem if pins or unpins are failing on the member `name`.
+fn failing_problem(name: &str, report: &Report) -> Option<HealthProblem> {
+    if report.n_failing == 0 {
+        return None;
+    }
+
+    let subject = counted(report.n_failing, "pin is", "pins are");
+    let mut message = format!("{subject} failing on {name}.");
+    if !report.last_error.is_empty() {
+        let error = report.last_error.trim_end_matches(['.', '\n']);
+        message.push_str(&format!(" The last error was: {error}."));
+    }
+
+    let examples: Vec<Cid> = report
+        .failing
+        .iter()
+        .copied()
+        .take(MAX_HEALTH_EXAMPLES)
+        .collect();
+    let command = why_command(&examples, "activity");
+    Some(HealthProblem {
+        pins: Some(report.n_failing),
+        examples,
+        ..problem(
             ProblemKind::PinsFailing,
             Severity::Warning,
             message,
             &command,
-        );
-        problems.push(HealthProblem {
-            pins: Some(report.n_failing),
-            examples,
-            ..failing
-        });
+        )
+    })
+}
+
+/// Returns a problem if parts of the MFS of the member `name` are not replicated.
+fn mfs_problem(name: &str, report: &Report) -> Option<HealthProblem> {
+    let gaps = &report.mfs_gaps;
+    if gaps.is_empty() {
+        return None;
     }
-    if let Some(gaps) = member
-        .report()
-        .map(|report| &report.mfs_gaps)
-        .filter(|gaps| !gaps.is_empty())
-    {
-        let message = format!(
-            "The MFS of {name} is replicated without {gaps}, because no online daemon has all of \
-             their blocks. Provide the content, or remove it with \"ipfs files rm\"."
-        );
-        problems.push(problem(
-            ProblemKind::PinsFetching,
-            Severity::Warning,
-            message,
-            "activity",
-        ));
-    }
-    problems.extend(
-        member
-            .report()
-            .into_iter()
-            .flat_map(|report| store_problems(&name, &report.store)),
+
+    let message = format!(
+        "The MFS of {name} is replicated without {gaps}, because no online daemon has all of \
+         their blocks. Provide the content, or remove it with \"ipfs files rm\"."
     );
-    if let Some(fault) = member
-        .report()
-        .map(|report| &report.network_fault)
-        .filter(|text| !text.is_empty())
-    {
+    Some(problem(
+        ProblemKind::PinsFetching,
+        Severity::Warning,
+        message,
+        "activity",
+    ))
+}
+
+/// Returns the problems of the member `name` with the IPFS network, IPNS and the denylists.
+fn node_problems(name: &str, report: &Report) -> Vec<HealthProblem> {
+    let mut problems = Vec::new();
+    if !report.network_fault.is_empty() {
         // The cluster still stores and replicates its pins, so this changes neither its state nor
         // an exit code.
+        let fault = &report.network_fault;
         let message = format!("The IPFS node of {name} is cut off from the IPFS network. {fault}");
-        let cut_off = problem(ProblemKind::Other, Severity::Info, message, "");
-        problems.push(HealthProblem {
-            command: "ipfs-cluster-service doctor".to_owned(),
-            ..cut_off
-        });
+        problems.push(doctor_problem(Severity::Info, message));
     }
-    if let Some(fault) = member
-        .report()
-        .map(|report| &report.ipns_fault)
-        .filter(|text| !text.is_empty())
-    {
-        let message = format!(
-            "{name} cannot publish the IPNS record of {}.",
-            fault.trim_end_matches('.')
-        );
+
+    if !report.ipns_fault.is_empty() {
+        let fault = report.ipns_fault.trim_end_matches('.');
+        let message = format!("{name} cannot publish the IPNS record of {fault}.");
         problems.push(problem(
             ProblemKind::Other,
             Severity::Warning,
@@ -542,77 +625,57 @@ fn member_problems(
             "names ls",
         ));
     }
-    if let Some(fault) = member
-        .report()
-        .map(|report| &report.denylist_fault)
-        .filter(|text| !text.is_empty())
-    {
+
+    if !report.denylist_fault.is_empty() {
+        let fault = &report.denylist_fault;
         let message = format!("The denylists of {name} need attention: {fault}.");
-        let denylist = problem(ProblemKind::Other, Severity::Warning, message, "");
-        problems.push(HealthProblem {
-            command: "ipfs-cluster-service doctor".to_owned(),
-            ..denylist
-        });
-    }
-    if let (Some(used), Some(total)) = member.disk()
-        && let Some(remedy) = remedy
-    {
-        problems.push(space_problem(&name, used, total, remedy));
-    }
-    if member
-        .report()
-        .is_some_and(|report| report.is_database_full)
-    {
-        let message = format!(
-            "The database of {name} is full, so the peer cannot record new pins. Free space on \
-             its disk, or raise datastore.lmdb.map_size_bytes."
-        );
-        problems.push(problem(
-            ProblemKind::DiskFull,
-            Severity::Warning,
-            message,
-            "peers ls",
-        ));
-    }
-    if let Some(skew) = member.clock_skew.filter(|_| member.is_online) {
-        let direction = if skew.0 < 0 { "behind" } else { "ahead of" };
-        let seconds = skew.0.unsigned_abs() / 1_000_000_000;
-        let message = format!(
-            "The clock of {name} is about {seconds} s {direction} this peer's clock. Synchronize \
-             both with NTP."
-        );
-        problems.push(problem(
-            ProblemKind::ClockSkew,
-            Severity::Warning,
-            message,
-            "health metrics ping",
-        ));
-    }
-    if let Some(drain) = member.drain.as_ref().filter(|drain| drain.left != Some(0)) {
-        let mut message = format!("Peer {name} is being drained.");
-        if drain.stuck > 0 {
-            let stuck = counted(drain.stuck, "pin", "pins");
-            message.push_str(&format!(
-                " {stuck} cannot move at present: {}.",
-                drain.reason
-            ));
-        }
-        let severity = if drain.stuck > 0 {
-            Severity::Warning
-        } else {
-            Severity::Info
-        };
-        let draining = problem(ProblemKind::DrainRunning, severity, message, "peers ls");
-        problems.push(HealthProblem {
-            pins: drain.left,
-            ..draining
-        });
-    }
-    for problem in &mut problems {
-        problem.peer = Some(id);
-        problem.peer_name = Some(member.name.clone()).filter(|name| !name.is_empty());
+        problems.push(doctor_problem(Severity::Warning, message));
     }
     problems
+}
+
+/// Returns a problem if the database of the member `name` is full.
+fn database_problem(name: &str, report: &Report) -> Option<HealthProblem> {
+    if !report.is_database_full {
+        return None;
+    }
+
+    let message = format!(
+        "The database of {name} is full, so the peer cannot record new pins. Free space on its \
+         disk, or raise datastore.lmdb.map_size_bytes."
+    );
+    Some(disk_problem(Severity::Warning, message))
+}
+
+fn clock_problem(name: &str, skew: time::Duration) -> HealthProblem {
+    let direction = if skew.0 < 0 { "behind" } else { "ahead of" };
+    let seconds = skew.0.unsigned_abs() / 1_000_000_000;
+    let message = format!(
+        "The clock of {name} is about {seconds} s {direction} this peer's clock. Synchronize both \
+         with NTP."
+    );
+    problem(
+        ProblemKind::ClockSkew,
+        Severity::Warning,
+        message,
+        "health metrics ping",
+    )
+}
+
+fn drain_problem(name: &str, drain: &Drain) -> HealthProblem {
+    let mut message = format!("Peer {name} is being drained.");
+    let mut severity = Severity::Info;
+    if drain.stuck > 0 {
+        let stuck = counted(drain.stuck, "pin", "pins");
+        let reason = &drain.reason;
+        message.push_str(&format!(" {stuck} cannot move at present: {reason}."));
+        severity = Severity::Warning;
+    }
+
+    HealthProblem {
+        pins: drain.left,
+        ..problem(ProblemKind::DrainRunning, severity, message, "peers ls")
+    }
 }
 
 /// Describes the lack of space on the member `name`.
@@ -622,13 +685,9 @@ fn space_problem(name: &str, used: u64, total: u64, remedy: SpaceRemedy) -> Heal
             "The IPFS repository of {name} is empty but has no space, so it gets no pins. Free \
              space on its disk, or enlarge the disk."
         );
-        return problem(
-            ProblemKind::DiskFull,
-            Severity::Warning,
-            message,
-            "peers ls",
-        );
+        return disk_problem(Severity::Warning, message);
     }
+
     let state = if used < total {
         "nearly full"
     } else {
@@ -639,6 +698,7 @@ fn space_problem(name: &str, used: u64, total: u64, remedy: SpaceRemedy) -> Heal
     let advice = remedy.advice();
     let message =
         format!("The IPFS repository of {name} is {state}: {used} of {total} are used. {advice}");
+
     problem(
         ProblemKind::DiskFull,
         Severity::Warning,
@@ -659,6 +719,7 @@ fn store_problems(name: &str, store: &StoreReport) -> Vec<HealthProblem> {
         "corrupt block was",
         "corrupt blocks were",
     );
+
     if store.n_damaged_pins > 0 {
         let mut message = format!(
             "{} blocks on {name}, which is fetching them again. If no other IPFS node has them, \
@@ -683,21 +744,12 @@ fn store_problems(name: &str, store: &StoreReport) -> Vec<HealthProblem> {
         };
         let message =
             format!("{corrupt} found on {name} since it started, and {outcome}. Check its disk.");
-        problems.push(problem(
-            ProblemKind::DiskFull,
-            Severity::Info,
-            message,
-            "peers ls",
-        ));
+        problems.push(disk_problem(Severity::Info, message));
     }
+
     for fault in &store.faults {
         let message = format!("The block store of {name} has a fault. {}", fault.text);
-        problems.push(problem(
-            ProblemKind::DiskFull,
-            Severity::Warning,
-            message,
-            "peers ls",
-        ));
+        problems.push(disk_problem(Severity::Warning, message));
     }
     problems
 }
@@ -710,6 +762,7 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
     } else if let Some(reason) = facts.not_ready {
         notes.push(format!("This peer is not ready: {reason}."));
     }
+
     if !facts.counts.covers_pinset {
         let n_counted: u64 = facts.counts.groups.iter().map(|group| group.n_pins).sum();
         notes.push(format!(
@@ -722,18 +775,21 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
             facts.counts_age.as_secs()
         ));
     }
+
     if facts.counts.n_unchecked > 0 {
         let unchecked = counted(facts.counts.n_unchecked, "pin was", "pins were");
         notes.push(format!(
             "{unchecked} not checked, because the pinset has too many different allocations."
         ));
     }
+
     let is_unknown = |peer: &PeerId| !facts.members.iter().any(|member| member.id == *peer);
     if !facts.has_waited_for_pings && replicas.n_allocated.keys().any(is_unknown) {
         notes.push(
             "This peer has just started and has not heard from all allocated peers yet.".to_owned(),
         );
     }
+
     if replicas.n_unconfirmed > 0 {
         let unconfirmed = counted(replicas.n_unconfirmed, "older pin has", "older pins have");
         notes.push(format!(
@@ -741,6 +797,7 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
              the content."
         ));
     }
+
     if replicas.n_untrusted > 0 {
         notes.push(format!(
             "{} replicas only on untrusted peers. Those count only with \
@@ -748,6 +805,13 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
             counted(replicas.n_untrusted, "pin has", "pins have")
         ));
     }
+
+    notes.extend(report_notes(members));
+    notes
+}
+
+/// Names the working members whose reports are missing or incomplete.
+fn report_notes(members: &[&Member]) -> Vec<String> {
     let mut silent = Vec::new();
     let mut partial = Vec::new();
     for member in members.iter().filter(|member| member.works()) {
@@ -760,6 +824,8 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
             Ok(_) => {}
         }
     }
+
+    let mut notes = Vec::new();
     if !silent.is_empty() {
         notes.push(format!(
             "The daemon, disk and failing pins of {} are unknown.",
@@ -768,10 +834,10 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
     }
     if !partial.is_empty() {
         notes.push(format!(
-"The replicas of {} are not confirmed, so more pins may lack replicas. Run ipfs-cluster-ctl \
- audit to check them.",
-enumerate(&partial)
-));
+            "The replicas of {} are not confirmed, so more pins may lack replicas. Run \
+             ipfs-cluster-ctl audit to check them.",
+            enumerate(&partial)
+        ));
     }
     notes
 }

@@ -50,9 +50,11 @@ impl Allocation {
         if pin.is_pin_everywhere() {
             return Some(Self::Everywhere);
         }
+
         let mut peers = pin.allocations.clone().unwrap_or_default();
         peers.sort_unstable();
         peers.dedup();
+
         let min = usize::try_from(pin.options.replication_factor_min).unwrap_or(0);
         let max = usize::try_from(pin.options.replication_factor_max)
             .unwrap_or(0)
@@ -96,28 +98,47 @@ pub(super) struct Census {
 impl Census {
     /// Records the current allocation of a CID. `None` means that it needs no replicas.
     pub(super) fn set(&mut self, cid: Cid, allocation: Option<Allocation>) {
-        let hash = self.hasher.hash_one(cid);
-        let bucket = hash % N_BUCKETS;
-        let name = hash & !GROUP_MASK;
         let joined = allocation.map(|allocation| self.join(allocation));
-        let entries = self.buckets.entry(bucket).or_default();
-        let found = entries.binary_search_by_key(&name, |entry| entry & !GROUP_MASK);
-        let left = found.ok().map(|at| entries.remove(at) as u16);
-        if let Some(number) = joined {
-            if entries.len() == entries.capacity() {
-                entries.reserve_exact(entries.len() / 8 + 1);
-            }
-            entries.insert(found.unwrap_or_else(|at| at), name | u64::from(number));
-        }
+        let left = self.replace_entry(&cid, joined);
+
         if let Some(number) = left {
             self.leave(number, &cid);
         }
+        if let Some(number) = joined {
+            self.add_example(number, cid);
+        }
+    }
+
+    /// Sets or removes the group number of a CID, and returns the previous one.
+    fn replace_entry(&mut self, cid: &Cid, group: Option<u16>) -> Option<u16> {
+        let hash = self.hasher.hash_one(cid);
+        let name = hash & !GROUP_MASK;
+        let entries = self.buckets.entry(hash % N_BUCKETS).or_default();
+
+        let (at, previous) = match entries.binary_search_by_key(&name, |entry| entry & !GROUP_MASK)
+        {
+            Ok(at) => (at, Some(entries.remove(at) as u16)),
+            Err(at) => (at, None),
+        };
+
+        if let Some(number) = group {
+            if entries.len() == entries.capacity() {
+                entries.reserve_exact(entries.len() / 8 + 1);
+            }
+            entries.insert(at, name | u64::from(number));
+        }
+        previous
+    }
+
+    /// Keeps a CID as an example of its group, unless the group has enough.
+    fn add_example(&mut self, number: u16, cid: Cid) {
         let max_examples = if self.numbers.len() < MAX_GROUPS_WITH_ALL_EXAMPLES {
             MAX_HEALTH_EXAMPLES
         } else {
             1
         };
-        if let Some(group) = joined.and_then(|number| self.groups.get_mut(usize::from(number)))
+
+        if let Some(group) = self.groups.get_mut(usize::from(number))
             && group.examples.len() < max_examples
         {
             group.examples.reserve_exact(1);
@@ -135,12 +156,14 @@ impl Census {
             self.n_unchecked += 1;
             return UNCHECKED;
         }
+
         let allocation = Arc::new(allocation);
         let group = Group {
             allocation: Arc::clone(&allocation),
             n_pins: 1,
             examples: Vec::new(),
         };
+
         let number = self.free.pop().unwrap_or(self.groups.len() as u16);
         match self.groups.get_mut(usize::from(number)) {
             Some(unused) => *unused = group,
@@ -155,6 +178,7 @@ impl Census {
             self.n_unchecked -= 1;
             return;
         };
+
         group.n_pins -= 1;
         group.examples.retain(|example| example != cid);
         if group.n_pins == 0 {
@@ -166,10 +190,12 @@ impl Census {
     /// Returns whether another scan would improve the counts, because a group has lost all its
     /// examples or unchecked pins would now fit.
     pub(super) fn wants_scan(&self) -> bool {
-        self.groups
+        let lacks_examples = self
+            .groups
             .iter()
-            .any(|group| group.n_pins > 0 && group.examples.is_empty())
-            || self.n_unchecked > 0 && self.numbers.len() < MAX_GROUPS
+            .any(|group| group.n_pins > 0 && group.examples.is_empty());
+        let could_check_more = self.n_unchecked > 0 && self.numbers.len() < MAX_GROUPS;
+        lacks_examples || could_check_more
     }
 
     pub(super) fn counts(&self) -> Counts {

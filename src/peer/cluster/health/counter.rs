@@ -52,6 +52,26 @@ struct Active {
     requested_at: Instant,
 }
 
+impl Active {
+    /// Creates an empty census for a request at `now`.
+    fn new(now: Instant) -> Self {
+        Self {
+            census: Census::default(),
+            written: HashSet::new(),
+            needs_scan: true,
+            stale_since: Some(now),
+            started_at: now,
+            requested_at: now,
+        }
+    }
+
+    /// Discards the counts, so that the pinset is counted from the start.
+    fn restart(&mut self) {
+        self.census = Census::default();
+        self.needs_scan = true;
+    }
+}
+
 /// Owns the census and the task that updates it.
 pub(super) struct PinCounter {
     pinset: Pinset,
@@ -64,13 +84,11 @@ pub(super) struct PinCounter {
 
 impl PinCounter {
     pub(super) fn new(pinset: Pinset, tasks: Tasks) -> Arc<Self> {
-        let active = Mutex::new(None);
-        let requested = Notify::new();
         Arc::new(Self {
             pinset,
             tasks,
-            active,
-            requested,
+            active: Mutex::new(None),
+            requested: Notify::new(),
             pass_ended: watch::channel(()).0,
         })
     }
@@ -79,10 +97,14 @@ impl PinCounter {
     pub(super) fn on_change(&self, cid: Option<&Cid>) {
         self.with_active(|active| {
             active.stale_since.get_or_insert_with(Instant::now);
-            active.needs_scan |= cid.is_none();
-            active
-                .written
-                .extend(cid.filter(|_| active.written.len() < MAX_WRITES));
+            match cid {
+                None => active.needs_scan = true,
+                Some(cid) if active.written.len() < MAX_WRITES => {
+                    active.written.insert(*cid);
+                }
+                Some(_) => {}
+            }
+
             if active.written.len() == EAGER_WRITES {
                 self.requested.notify_one();
             }
@@ -101,48 +123,39 @@ impl PinCounter {
             .is_ok_and(|n_pins| n_pins <= MAX_AWAITED_PINS);
         let now = Instant::now();
         let mut pass_ended = self.pass_ended.subscribe();
+
         let deadline = {
             let mut active = self.active.lock();
             let active = active.get_or_insert_with(|| {
                 self.tasks
                     .spawn_until_stopped("health census", Arc::clone(self).run());
-                let census = Census::default();
-                let written = HashSet::new();
-                let stale_since = Some(now);
-                Active {
-                    census,
-                    written,
-                    needs_scan: true,
-                    stale_since,
-                    started_at: now,
-                    requested_at: now,
-                }
+                Active::new(now)
             });
             active.requested_at = now;
             if active.stale_since.is_none() {
                 return;
             }
+
             let is_cold = is_small && !active.census.covers_pinset;
-            (now + WARM_WAIT).max(if is_cold {
-                active.started_at + COLD_WAIT
+            if is_cold {
+                (now + WARM_WAIT).max(active.started_at + COLD_WAIT)
             } else {
-                now
-            })
+                now + WARM_WAIT
+            }
         };
+
         self.requested.notify_one();
         let _ = timeout_at(deadline, pass_ended.changed()).await;
     }
 
     /// Returns the counts, and how far they lag behind the pinset.
     pub(super) fn counts(&self) -> (Counts, Duration) {
-        let age = |active: &Active| {
-            active
-                .stale_since
-                .map(|since| since.elapsed())
-                .unwrap_or_default()
-        };
-        self.with_active(|active| (active.census.counts(), age(active)))
-            .unwrap_or_default()
+        let counts = self.with_active(|active| {
+            let counts = active.census.counts();
+            let age = active.stale_since.map(|since| since.elapsed());
+            (counts, age.unwrap_or_default())
+        });
+        counts.unwrap_or_default()
     }
 
     async fn run(self: Arc<Self>) {
@@ -150,13 +163,13 @@ impl PinCounter {
         loop {
             if let Err(cause) = self.run_pass(&mut rescan_at).await {
                 warn!(target: "cluster", "counting pins for the health summary: {cause}");
-                self.with_active(|active| {
-                    (active.census, active.needs_scan) = (Census::default(), true)
-                });
+                self.with_active(Active::restart);
                 sleep(PASS_INTERVAL).await;
             }
+
             self.pass_ended.send_replace(());
             let _ = timeout(PASS_INTERVAL, self.requested.notified()).await;
+
             let unused = self
                 .active
                 .lock()
@@ -170,17 +183,22 @@ impl PinCounter {
     async fn run_pass(self: &Arc<Self>, rescan_at: &mut Instant) -> Result<(), state::Error> {
         let began = Instant::now();
         self.count_writes().await?;
-        let is_due = self.with_active(|active| {
-            std::mem::take(&mut active.needs_scan)
-                || began >= *rescan_at && active.census.wants_scan()
-        });
-        if is_due == Some(true) {
+
+        let is_scan_due = self
+            .with_active(|active| {
+                let needs_scan = std::mem::take(&mut active.needs_scan);
+                needs_scan || (began >= *rescan_at && active.census.wants_scan())
+            })
+            .unwrap_or(false);
+        if is_scan_due {
             self.scan().await?;
             *rescan_at = Instant::now() + PASS_INTERVAL.max(began.elapsed() * RESCAN_FACTOR);
         }
+
         self.with_active(|active| {
-            active.census.covers_pinset |= is_due == Some(true) && !active.needs_scan;
-            active.stale_since = (active.needs_scan || !active.written.is_empty()).then_some(began);
+            active.census.covers_pinset |= is_scan_due && !active.needs_scan;
+            let is_stale = active.needs_scan || !active.written.is_empty();
+            active.stale_since = is_stale.then_some(began);
         });
         Ok(())
     }
@@ -195,17 +213,21 @@ impl PinCounter {
                     let (page, next) = counter.pinset.page(after, PAGE_PINS)?;
                     let now = Time::now();
                     counter.with_active(|active| {
-                        page.iter()
-                            .for_each(|pin| active.census.set(pin.cid, Allocation::of(pin, now)));
+                        for pin in &page {
+                            active.census.set(pin.cid, Allocation::of(pin, now));
+                        }
                     });
                     Ok(next)
                 })
                 .await?;
+
             self.count_writes().await?;
-            n_pages += 1;
             if after.is_none() {
                 return Ok(());
-            } else if n_pages > PAGES_AT_ONCE {
+            }
+
+            n_pages += 1;
+            if n_pages > PAGES_AT_ONCE {
                 sleep((began.elapsed() * IDLE_FACTOR).min(PASS_INTERVAL)).await;
             }
         }
@@ -216,25 +238,24 @@ impl PinCounter {
         let written = self
             .with_active(|active| std::mem::take(&mut active.written))
             .unwrap_or_default();
-        if written.len() >= MAX_WRITES {
-            self.with_active(|active| {
-                (active.census, active.needs_scan) = (Census::default(), true)
-            });
-        } else if !written.is_empty() {
-            self.read(move |counter| {
-                let now = Time::now();
-                written.into_iter().try_for_each(|cid| {
-                    let allocation = counter
-                        .pinset
-                        .get(&cid)?
-                        .and_then(|pin| Allocation::of(&pin, now));
-                    counter.with_active(|active| active.census.set(cid, allocation));
-                    Ok(())
-                })
-            })
-            .await?;
+        if written.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        if written.len() >= MAX_WRITES {
+            self.with_active(Active::restart);
+            return Ok(());
+        }
+
+        self.read(move |counter| {
+            let now = Time::now();
+            for cid in written {
+                let pin = counter.pinset.get(&cid)?;
+                let allocation = pin.and_then(|pin| Allocation::of(&pin, now));
+                counter.with_active(|active| active.census.set(cid, allocation));
+            }
+            Ok(())
+        })
+        .await
     }
 
     async fn read<R: Send + 'static>(

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   pinset events ─► counter ─► census (pins per allocation) ─┐
-//!   members ───────► reports (daemons, disks, confirmations) ─┼─► replicas ─► assess ─► HealthSummary
+//!   members ───────► reports (daemons, disks, confirmations) ─┼─► replicas ─► assess ─► summary
 //!   placement, consensus, monitor (who is online, quorum) ────┘
 //! ```
 //!
@@ -33,7 +33,7 @@ use wire::health::Report;
 use self::assess::{Facts, Member, assess};
 use self::counter::PinCounter;
 use self::replicas::{CouldSpread, Replicas};
-use self::reports::{FaultReporter, Reports, StoreReporter};
+use self::reports::{FaultReporter, Outcome, Reports, StoreReporter};
 use super::handles::Handles;
 use super::internal_error;
 use super::readiness::Readiness;
@@ -125,6 +125,7 @@ impl Health {
             self.consensus.health(false)
         );
         let lacks_leader = raft.is_some_and(|raft| raft.leader.is_none());
+
         let this = Arc::clone(self);
         let summary =
             base::task::spawn_blocking(move || this.evaluate(&asked, lacks_leader, assess));
@@ -137,6 +138,7 @@ impl Health {
         let asked = self.peers_to_ask();
         let this = Arc::clone(self);
         self.reports.wait_for(&asked).await;
+
         let list =
             |facts: &Facts, spread: CouldSpread<'_>| Replicas::of(facts, spread).first_downloads;
         base::task::spawn_blocking(move || this.evaluate(&asked, false, list))
@@ -148,22 +150,22 @@ impl Health {
     /// others refuse it.
     fn peers_to_ask(&self) -> BTreeSet<PeerId> {
         let mut peers = BTreeSet::from([self.peer]);
-        if !self.is_follower {
-            let membership = self.placement.membership();
-            let online = self
-                .placement
-                .conditions()
-                .peers
-                .into_iter()
-                .filter(|peer| !membership.is_missing(peer));
-            let (trusted, untrusted): (Vec<PeerId>, Vec<PeerId>) =
-                online.partition(|peer| self.consensus.is_trusted(peer));
-            peers.extend(
-                trusted
-                    .into_iter()
-                    .chain(untrusted.into_iter().take(MAX_UNTRUSTED_REPORTS)),
-            );
+        if self.is_follower {
+            return peers;
         }
+
+        let membership = self.placement.membership();
+        let online = self
+            .placement
+            .conditions()
+            .peers
+            .into_iter()
+            .filter(|peer| !membership.is_missing(peer));
+        let (trusted, untrusted): (Vec<PeerId>, Vec<PeerId>) =
+            online.partition(|peer| self.consensus.is_trusted(peer));
+
+        peers.extend(trusted);
+        peers.extend(untrusted.into_iter().take(MAX_UNTRUSTED_REPORTS));
         peers
     }
 
@@ -178,16 +180,16 @@ impl Health {
         let conditions = self.placement.conditions();
         let drains = self.placement.peers().drains();
         let (counts, counts_age) = self.counter.counts();
+
         let member = |id: PeerId| {
-            let report = match asked.contains(&id) {
-                true => self.reports.latest(&id),
-                false if self.is_follower => Err("a follower does not ask other peers".to_owned()),
-                false => Err("it was not asked".to_owned()),
-            };
+            let report = self.report_of(&id, asked);
             let mut name = membership.name_of(&id);
-            if let Some(reported) = report.as_ref().ok().filter(|_| name.is_empty()) {
+            if name.is_empty()
+                && let Ok(reported) = &report
+            {
                 name.clone_from(&reported.report.name);
             }
+
             Member {
                 id,
                 name,
@@ -200,10 +202,12 @@ impl Health {
                 report,
             }
         };
+
         let mut ids = conditions.peers.clone();
         if !ids.contains(&self.peer) {
             ids.push(self.peer);
         }
+
         let facts = Facts {
             now: Time::now(),
             n_pins: self.consensus.pinset().len().map_err(internal_error)?,
@@ -219,6 +223,18 @@ impl Health {
             repair: conditions.repair,
             n_moves: conditions.n_moves,
         };
+
         Ok(assess(&facts, &|peers| conditions.could_spread(peers)))
+    }
+
+    /// Returns the recent report of a member, or the reason why there is none.
+    fn report_of(&self, peer: &PeerId, asked: &BTreeSet<PeerId>) -> Outcome {
+        if asked.contains(peer) {
+            self.reports.latest(peer)
+        } else if self.is_follower {
+            Err("a follower does not ask other peers".to_owned())
+        } else {
+            Err("it was not asked".to_owned())
+        }
     }
 }

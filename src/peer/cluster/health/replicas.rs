@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use cluster_compat::types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Purpose, Replica};
 
 use super::assess::Facts;
-use super::census::Allocation;
+use super::census::{Allocation, Group};
 
 /// Tells whether replicas on the given peers could be spread over more failure domains.
 pub(super) type CouldSpread<'a> = &'a dyn Fn(&[PeerId]) -> bool;
@@ -45,22 +45,19 @@ pub(super) struct Affected {
 impl Affected {
     pub(super) fn add(&mut self, n_pins: u64, examples: &[Cid], holders: &[(PeerId, Holder)]) {
         self.n_pins += n_pins;
-        self.examples.extend(
-            examples
-                .iter()
-                .take(MAX_HEALTH_EXAMPLES - self.examples.len()),
-        );
-        let is_alone = !holders
+        let n_wanted = MAX_HEALTH_EXAMPLES - self.examples.len();
+        self.examples.extend(examples.iter().take(n_wanted));
+
+        let has_lasting_replica = holders
             .iter()
             .any(|(_, holder)| holder.replica.counts() && !holder.is_drained);
-        let is_cause =
-            |holder: &Holder| holder.is_overdue() || is_alone && holder.replica.is_lacking();
-        self.peers.extend(
-            holders
-                .iter()
-                .copied()
-                .filter(|(_, holder)| is_cause(holder)),
-        );
+        for (peer, holder) in holders {
+            let is_cause =
+                holder.is_overdue() || (!has_lasting_replica && holder.replica.is_lacking());
+            if is_cause {
+                self.peers.insert(*peer, *holder);
+            }
+        }
     }
 }
 
@@ -105,59 +102,150 @@ enum Verdict {
 
 /// Returns whether a peer cannot tell if it once had the content.
 fn may_have_had(holders: &[(PeerId, Holder)]) -> bool {
-    holders
-        .iter()
-        .any(|(_, holder)| holder.replica == Replica::Missing)
+    any(holders, |holder| holder.replica == Replica::Missing)
 }
 
+fn any(holders: &[(PeerId, Holder)], matches: fn(Holder) -> bool) -> bool {
+    holders.iter().any(|(_, holder)| matches(*holder))
+}
+
+fn count(holders: &[(PeerId, Holder)], matches: fn(Holder) -> bool) -> usize {
+    holders
+        .iter()
+        .filter(|(_, holder)| matches(*holder))
+        .count()
+}
+
+/// Judges a pin by the replicas on its allocated peers.
 fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
-    let count = |matches: fn(Holder) -> bool| {
-        holders
-            .iter()
-            .filter(|(_, holder)| matches(*holder))
-            .count()
-    };
     let n_needed = match allocation {
         Allocation::Everywhere => holders.len(),
         Allocation::Peers { min, max, .. } => Replica::n_needed(holders.len(), *min, *max),
     };
-    let n_held = count(|holder| holder.replica.counts());
-    let n_unknown = count(|holder| holder.replica == Replica::Unknown);
-    let has_failed = count(|holder| holder.has_failed) > 0;
     let has_enough_peers = holders.len() >= n_needed;
-    if n_held + n_unknown == 0 {
-        // A peer that has never had the content may be the replacement of one that has lost all its
-        // disks. But a pin for every peer is not reallocated, and each member that joins later
-        // cannot tell whether anybody had it.
-        let is_new = count(|holder| holder.replica == Replica::Pending) > 0
-            && (*allocation == Allocation::Everywhere || !may_have_had(holders));
-        return match (is_new, has_failed) {
-            _ if holders.is_empty() || count(|holder| holder.replica == Replica::Lost) > 0 => {
-                Verdict::Unavailable
-            }
-            (true, true) if may_have_had(holders) => Verdict::MaybeLost,
-            (true, true) => Verdict::NeverStored,
-            (true, false) if has_enough_peers => Verdict::Fetching,
-            (true, false) => Verdict::UnderReplicated,
-            (false, true) => Verdict::Unavailable,
-            (false, false) => Verdict::Unconfirmed,
-        };
+    let n_held = count(holders, |holder| holder.replica.counts());
+    let n_possible = n_held + count(holders, |holder| holder.replica == Replica::Unknown);
+    if n_possible == 0 {
+        return judge_without_replica(allocation, holders, has_enough_peers);
     }
+
     // No drain replaces the replicas of a pin for every peer, so the members that stay must have
     // their own.
     let is_stranded = *allocation == Allocation::Everywhere
-        && count(|holder| !holder.is_drained && !holder.replica.is_lacking()) == 0;
-    let is_short =
-        n_held + n_unknown < n_needed && (count(Holder::is_overdue) > 0 || !has_enough_peers);
+        && !any(holders, |holder| {
+            !holder.is_drained && !holder.replica.is_lacking()
+        });
+    let is_short = n_possible < n_needed && (any(holders, Holder::is_overdue) || !has_enough_peers);
     if is_short || is_stranded {
-        Verdict::UnderReplicated
-    } else if n_held > 0
-        && !Purpose::Report
-            .counts_untrusted(count(|holder| holder.replica.counts() && holder.is_trusted))
-    {
+        return Verdict::UnderReplicated;
+    }
+
+    let n_trusted = count(holders, |holder| {
+        holder.replica.counts() && holder.is_trusted
+    });
+    if n_held > 0 && !Purpose::Report.counts_untrusted(n_trusted) {
         Verdict::Untrusted
     } else {
         Verdict::Sufficient
+    }
+}
+
+/// Judges a pin that all of its allocated peers are known to lack.
+fn judge_without_replica(
+    allocation: &Allocation,
+    holders: &[(PeerId, Holder)],
+    has_enough_peers: bool,
+) -> Verdict {
+    if holders.is_empty() || any(holders, |holder| holder.replica == Replica::Lost) {
+        return Verdict::Unavailable;
+    }
+
+    // A peer that has never had the content may be the replacement of one that has lost all its
+    // disks. But a pin for every peer is not reallocated, and each member that joins later cannot
+    // tell whether anybody had it.
+    let is_new = any(holders, |holder| holder.replica == Replica::Pending)
+        && (*allocation == Allocation::Everywhere || !may_have_had(holders));
+    let has_failed = any(holders, |holder| holder.has_failed);
+
+    if !is_new {
+        return if has_failed {
+            Verdict::Unavailable
+        } else {
+            Verdict::Unconfirmed
+        };
+    }
+
+    if has_failed && may_have_had(holders) {
+        Verdict::MaybeLost
+    } else if has_failed {
+        Verdict::NeverStored
+    } else if has_enough_peers {
+        Verdict::Fetching
+    } else {
+        Verdict::UnderReplicated
+    }
+}
+
+/// The state that each peer's replica has unless the peer lists the pin in its report.
+struct DefaultHolders {
+    members: HashMap<PeerId, Holder>,
+    /// The state on a peer that is not a member.
+    stranger: Holder,
+    /// Anybody can become an untrusted peer, so a pin for every peer needs replicas on the trusted
+    /// ones only.
+    trusted: Vec<PeerId>,
+}
+
+impl DefaultHolders {
+    fn new(facts: &Facts) -> Self {
+        let mut members = HashMap::with_capacity(facts.members.len());
+        let mut trusted = Vec::new();
+        for member in &facts.members {
+            let holder = Holder {
+                replica: member.unlisted_replicas(),
+                has_failed: false,
+                is_drained: member.drain.is_some(),
+                is_trusted: member.is_trusted || facts.counts_untrusted,
+            };
+            members.insert(member.id, holder);
+            if member.is_trusted {
+                trusted.push(member.id);
+            }
+        }
+
+        let stranger = Holder {
+            replica: if facts.has_waited_for_pings {
+                Replica::Lost
+            } else {
+                Replica::Unknown
+            },
+            has_failed: false,
+            is_drained: false,
+            is_trusted: false,
+        };
+
+        Self {
+            members,
+            stranger,
+            trusted,
+        }
+    }
+
+    /// Returns the peers of an allocation, each with the state of its replica.
+    fn of(&self, allocation: &Allocation) -> Vec<(PeerId, Holder)> {
+        let peers = match allocation {
+            Allocation::Everywhere => &self.trusted,
+            Allocation::Peers { peers, .. } => peers,
+        };
+        peers
+            .iter()
+            .map(|peer| {
+                (
+                    *peer,
+                    self.members.get(peer).copied().unwrap_or(self.stranger),
+                )
+            })
+            .collect()
     }
 }
 
@@ -169,100 +257,69 @@ struct Exception<'a> {
 
 impl Replicas {
     pub(super) fn of(facts: &Facts, could_spread: CouldSpread<'_>) -> Self {
-        let members = facts.members.iter().map(|member| {
-            let is_drained = member.drain.is_some();
-            let is_trusted = member.is_trusted || facts.counts_untrusted;
-            (
-                member.id,
-                Holder {
-                    replica: member.unlisted_replicas(),
-                    has_failed: false,
-                    is_drained,
-                    is_trusted,
-                },
-            )
-        });
-        let members: HashMap<PeerId, Holder> = members.collect();
-        let replica = if facts.has_waited_for_pings {
-            Replica::Lost
-        } else {
-            Replica::Unknown
-        };
-        let stranger = Holder {
-            replica,
-            has_failed: false,
-            is_drained: false,
-            is_trusted: false,
-        };
-        // Anybody can become an untrusted peer, so a pin for every peer needs replicas on the
-        // trusted ones only.
-        let trusted: Vec<PeerId> = facts
-            .members
-            .iter()
-            .filter(|member| member.is_trusted)
-            .map(|member| member.id)
-            .collect();
-        let holders_of = |allocation: &Allocation| -> Vec<(PeerId, Holder)> {
-            let peers = match allocation {
-                Allocation::Everywhere => &trusted,
-                Allocation::Peers { peers, .. } => peers,
-            };
-            peers
-                .iter()
-                .map(|peer| (*peer, members.get(peer).copied().unwrap_or(stranger)))
-                .collect()
-        };
-
-        let mut replicas = Self::default();
+        let defaults = DefaultHolders::new(facts);
         let exceptions = exceptions(facts);
+        let mut replicas = Self::default();
+
         // The listed pins are judged one by one, and then left out of their groups.
         let mut n_listed = HashMap::<&Allocation, u64>::new();
-        for (cid, Exception { allocation, listed }) in &exceptions {
-            let mut holders = holders_of(allocation);
-            for (peer, holder) in &mut holders {
-                if let Some((_, replica, has_failed)) =
-                    listed.iter().find(|(lister, ..)| lister == peer)
-                {
-                    holder.replica = *replica;
-                    holder.has_failed = *has_failed;
-                }
-            }
-            if matches!(
-                judge(allocation, &holders),
-                Verdict::Fetching | Verdict::NeverStored
-            ) && !may_have_had(&holders)
-            {
-                replicas.first_downloads.push(*cid);
-            }
-            replicas.record(allocation, &holders, 1, &[*cid]);
-            *n_listed.entry(allocation).or_default() += 1;
+        for (cid, exception) in &exceptions {
+            replicas.record_exception(*cid, exception, &defaults);
+            *n_listed.entry(exception.allocation).or_default() += 1;
         }
+
         for group in &facts.counts.groups {
             let allocation: &Allocation = &group.allocation;
             let n_others = group
                 .n_pins
                 .saturating_sub(n_listed.get(allocation).copied().unwrap_or(0));
             if n_others > 0 {
-                let examples: Vec<Cid> = group
-                    .examples
-                    .iter()
-                    .copied()
-                    .filter(|cid| !exceptions.contains_key(cid))
-                    .collect();
-                replicas.record(allocation, &holders_of(allocation), n_others, &examples);
+                let mut examples = group.examples.clone();
+                examples.retain(|cid| !exceptions.contains_key(cid));
+                replicas.record(allocation, &defaults.of(allocation), n_others, &examples);
             }
-            let Allocation::Peers { peers, max, .. } = allocation else {
-                replicas.n_everywhere += group.n_pins;
-                continue;
-            };
-            for peer in peers {
-                *replicas.n_allocated.entry(*peer).or_default() += group.n_pins;
-            }
-            if (2..=*max).contains(&peers.len()) && could_spread(peers) {
-                replicas.in_one_zone.add(group.n_pins, &group.examples, &[]);
-            }
+
+            replicas.record_allocation(group, could_spread);
         }
         replicas
+    }
+
+    /// Judges one pin that members have listed as unconfirmed.
+    fn record_exception(&mut self, cid: Cid, exception: &Exception<'_>, defaults: &DefaultHolders) {
+        let Exception { allocation, listed } = exception;
+        let mut holders = defaults.of(allocation);
+        for (peer, holder) in &mut holders {
+            if let Some((_, replica, has_failed)) =
+                listed.iter().find(|(lister, ..)| lister == peer)
+            {
+                holder.replica = *replica;
+                holder.has_failed = *has_failed;
+            }
+        }
+
+        let has_never_arrived = matches!(
+            judge(allocation, &holders),
+            Verdict::Fetching | Verdict::NeverStored
+        );
+        if has_never_arrived && !may_have_had(&holders) {
+            self.first_downloads.push(cid);
+        }
+        self.record(allocation, &holders, 1, &[cid]);
+    }
+
+    /// Counts the pins of a group for their peers, and notes if they share a failure domain.
+    fn record_allocation(&mut self, group: &Group, could_spread: CouldSpread<'_>) {
+        let Allocation::Peers { peers, max, .. } = &*group.allocation else {
+            self.n_everywhere += group.n_pins;
+            return;
+        };
+
+        for peer in peers {
+            *self.n_allocated.entry(*peer).or_default() += group.n_pins;
+        }
+        if (2..=*max).contains(&peers.len()) && could_spread(peers) {
+            self.in_one_zone.add(group.n_pins, &group.examples, &[]);
+        }
     }
 
     fn record(
@@ -274,8 +331,14 @@ impl Replicas {
     ) {
         let affected = match judge(allocation, holders) {
             Verdict::Sufficient => return,
-            Verdict::Unconfirmed => return self.n_unconfirmed += n_pins,
-            Verdict::Untrusted => return self.n_untrusted += n_pins,
+            Verdict::Unconfirmed => {
+                self.n_unconfirmed += n_pins;
+                return;
+            }
+            Verdict::Untrusted => {
+                self.n_untrusted += n_pins;
+                return;
+            }
             Verdict::Fetching => &mut self.fetching,
             Verdict::NeverStored => &mut self.never_stored,
             Verdict::MaybeLost => &mut self.maybe_lost,
@@ -291,6 +354,7 @@ fn exceptions(facts: &Facts) -> BTreeMap<Cid, Exception<'_>> {
     let mut exceptions = BTreeMap::new();
     for member in facts.members.iter().filter(|member| member.works()) {
         let Ok(report) = &member.report else { continue };
+
         for (pin, allocation) in &report.unconfirmed {
             let exception = exceptions.entry(pin.cid).or_insert_with(|| Exception {
                 allocation,

@@ -160,35 +160,21 @@ impl Reports {
         };
         let db = Arc::clone(&self.db);
         let is_full = base::task::spawn_blocking(move || db.is_full());
+
         // A peer that has not heard of a pin cannot list it as unconfirmed.
         let caught_up = timeout(MERGE_TIMEOUT, async {
             self.consensus.merge_heads(None, heads).await;
             self.consensus.refresh().await;
         });
         let is_behind = caught_up.await.is_err();
-        let of_daemon = async {
-            Ok::<_, kubo::Error>((
-                self.ipfs.repo_stat().await?,
-                self.tracker.unconfirmed().await,
-            ))
-        };
-        report.unconfirmed = Some(Vec::new());
-        match timeout(DAEMON_TIMEOUT, of_daemon).await {
-            Ok(Ok((repo, Ok(listed)))) => {
-                (report.repo, report.unconfirmed, report.gap) =
-                    (repo, Some(listed.pins), listed.gap)
-            }
-            Ok(Ok((repo, Err(cause)))) => {
-                (report.repo, report.gap) = (repo, shortened(&cause.to_string()))
-            }
-            Ok(Err(cause)) => report.daemon_error = cause.to_string(),
-            Err(_) => report.daemon_error = format!("no response within {DAEMON_TIMEOUT:?}"),
-        }
+        self.add_daemon_state(&mut report).await;
+
         if !self.sync.is_synced() {
             report.gap = "it has not received the pinset".to_owned();
         } else if is_behind {
             report.gap = "its pinset lags behind".to_owned();
         }
+
         report.store = self.store.get().map(|report| report()).unwrap_or_default();
         report.network_fault = self
             .network_fault
@@ -203,6 +189,37 @@ impl Reports {
         report.mfs_gaps = self.mfs.gaps();
         report.ipns_fault = self.ipns.fault();
         report.is_database_full = matches!(is_full.await, Ok(Ok(true)));
+
+        self.add_failures(&mut report);
+        report
+    }
+
+    /// Fills in the size of the IPFS repository and the unconfirmed replicas, or why they are
+    /// unknown.
+    async fn add_daemon_state(&self, report: &mut Report) {
+        let queried = timeout(DAEMON_TIMEOUT, async {
+            let repo = self.ipfs.repo_stat().await?;
+            Ok::<_, kubo::Error>((repo, self.tracker.unconfirmed().await))
+        });
+
+        report.unconfirmed = Some(Vec::new());
+        match queried.await {
+            Ok(Ok((repo, Ok(listed)))) => {
+                report.repo = repo;
+                report.unconfirmed = Some(listed.pins);
+                report.gap = listed.gap;
+            }
+            Ok(Ok((repo, Err(cause)))) => {
+                report.repo = repo;
+                report.gap = shortened(&cause.to_string());
+            }
+            Ok(Err(cause)) => report.daemon_error = cause.to_string(),
+            Err(_) => report.daemon_error = format!("no response within {DAEMON_TIMEOUT:?}"),
+        }
+    }
+
+    /// Fills in the pins and unpins that are failing on this peer.
+    fn add_failures(&self, report: &mut Report) {
         let mut failing = self
             .tracker
             .failing_after(FailureCursor::default(), MAX_LISTED);
@@ -211,13 +228,13 @@ impl Reports {
             _ => 0,
         };
         failing.retain(|failure| failure.status != TrackerStatus::REMOTE);
+
         report.n_failing = (failing.len() + n_unlisted) as u64;
         report.failing = failing.iter().map(|failure| failure.cid).collect();
         report.last_error = failing
             .pop()
             .map(|failure| failure.reason)
             .unwrap_or_default();
-        report
     }
 
     /// Asks those of `peers` whose reports are due, waits briefly for them, and forgets all other
@@ -234,12 +251,14 @@ impl Reports {
     pub(super) async fn wait_for(self: &Arc<Self>, peers: &BTreeSet<PeerId>) {
         let mut arrived = self.arrived.subscribe();
         self.start_requests(peers);
+
         let is_done = |_: &()| {
             self.slots
                 .lock()
                 .values()
                 .all(|slot| slot.awaited_until.is_none())
         };
+
         let _ = timeout(REPORT_TIMEOUT, async {
             arrived.wait_for(is_done).await.is_ok()
         })
@@ -251,30 +270,40 @@ impl Reports {
         let mut slots = self.slots.lock();
         let now = Instant::now();
         slots.retain(|peer, slot| peers.contains(peer) || slot.awaited_until.is_some());
+
         for peer in peers.iter().copied() {
             let slot = slots.entry(peer).or_default();
+            if slot.awaited_until.is_some() {
+                continue;
+            }
+
             let wait = match &slot.latest {
-                _ if slot.awaited_until.is_some() => continue,
+                // The report may lack the latest write.
                 Some((at, Ok(_))) if Some(*at) < replicated_at => COLD_WAIT,
                 Some((at, _)) if now < *at + self.reuse_for => continue,
                 Some((_, Err(_))) => WARM_WAIT,
+                // The report can still be used if the new one is late.
                 Some((at, Ok(_))) if now + COLD_WAIT < *at + MAX_AGE => WARM_WAIT,
                 _ => COLD_WAIT,
             };
             slot.awaited_until = Some(now + wait);
-            let this = Arc::clone(self);
-            self.tasks.spawn_until_stopped("health report", async move {
-                let outcome = timeout(REPORT_TIMEOUT, this.request(peer)).await;
-                let outcome = outcome
-                    .unwrap_or_else(|_| Err(format!("no response within {REPORT_TIMEOUT:?}")));
-                let slot = Slot {
-                    latest: Some((Instant::now(), outcome)),
-                    awaited_until: None,
-                };
-                this.slots.lock().insert(peer, slot);
-                this.arrived.send_replace(());
-            });
+            self.tasks
+                .spawn_until_stopped("health report", Arc::clone(self).update_slot(peer));
         }
+    }
+
+    /// Asks a member for its report, stores the outcome, and wakes those who wait for it.
+    async fn update_slot(self: Arc<Self>, peer: PeerId) {
+        let outcome = timeout(REPORT_TIMEOUT, self.request(peer)).await;
+        let outcome =
+            outcome.unwrap_or_else(|_| Err(format!("no response within {REPORT_TIMEOUT:?}")));
+
+        let slot = Slot {
+            latest: Some((Instant::now(), outcome)),
+            awaited_until: None,
+        };
+        self.slots.lock().insert(peer, slot);
+        self.arrived.send_replace(());
     }
 
     /// Returns the time until which to wait for running requests, or `None` if there is nothing to
@@ -306,6 +335,7 @@ impl Reports {
                 .await
                 .map_err(|cause| cause.to_string())?
         };
+
         let pinset = self.pinset.clone();
         let listed = report.unconfirmed.take().unwrap_or_default();
         let resolved =
@@ -313,6 +343,7 @@ impl Reports {
         let unconfirmed = resolved
             .map_err(|cause| cause.to_string())?
             .map_err(|cause| cause.to_string())?;
+
         Ok(Arc::new(MemberReport {
             report,
             unconfirmed,
@@ -326,42 +357,44 @@ impl Reports {
             heads: self.consensus.dag_heads().unwrap_or_default(),
             ..Position::default()
         });
-        let mut report = match self
+        let reply = self
             .members
             .request(peer, Call::Health, &heads, Some(REPORT_TIMEOUT))
-            .await
-        {
+            .await;
+        let mut report = match reply {
             Ok(reply) => wire::health::decode(&reply)?,
-            Err(rpc::Error::Server(_)) => {
-                match self
-                    .members
-                    .request(peer, Call::RepoStat, NOTHING, Some(REPORT_TIMEOUT))
-                    .await
-                {
-                    Ok(reply) => Report {
-                        repo: wire::gc::decode_stat(&reply)?,
-                        ..Report::default()
-                    },
-                    Err(rpc::Error::Method(cause)) => Report {
-                        daemon_error: shortened(&cause),
-                        ..Report::default()
-                    },
-                    Err(cause) => return Err(cause),
-                }
-            }
+            Err(rpc::Error::Server(_)) => self.request_repo_stat(peer).await?,
             Err(cause) => return Err(cause),
         };
+
         if report.unconfirmed.is_some() || !report.daemon_error.is_empty() {
             return Ok(report);
         }
-        if self
+
+        let is_small = self
             .pinset
             .len()
-            .is_ok_and(|n_pins| n_pins <= MAX_PINS_FOR_GO_PEERS)
-        {
+            .is_ok_and(|n_pins| n_pins <= MAX_PINS_FOR_GO_PEERS);
+        if is_small {
             self.add_statuses(peer, &mut report).await?;
         } else {
             report.gap = "Go peers and older peers are not asked about a large pinset".to_owned();
+        }
+        Ok(report)
+    }
+
+    /// Starts the report of a member that lacks `Cluster.Health` with the size of its repository.
+    async fn request_repo_stat(&self, peer: PeerId) -> Result<Report, rpc::Error> {
+        let reply = self
+            .members
+            .request(peer, Call::RepoStat, NOTHING, Some(REPORT_TIMEOUT))
+            .await;
+
+        let mut report = Report::default();
+        match reply {
+            Ok(reply) => report.repo = wire::gc::decode_stat(&reply)?,
+            Err(rpc::Error::Method(cause)) => report.daemon_error = shortened(&cause),
+            Err(cause) => return Err(cause),
         }
         Ok(report)
     }
@@ -370,11 +403,14 @@ impl Reports {
     async fn add_statuses(&self, peer: PeerId, report: &mut Report) -> Result<(), rpc::Error> {
         let mut unconfirmed = Vec::new();
         let mut failing = Vec::new();
+        let is_go_peer = report.build.is_empty();
         let now = Time::now();
+
         let filter = wire::status::encode_filter(FAILED.union(UNCONFIRMED));
         let mut rows = self
             .members
             .request_list(peer, Call::StatusAll, vec![filter]);
+
         while let Some(reply) = rows.next().await {
             let row = wire::status::decode(&reply?, peer)?;
             let has_failed = row.short.status.0 & FAILED.0 != 0 || row.short.attempt_count > 1;
@@ -382,12 +418,13 @@ impl Reports {
                 || matches!(self.pinset.get(&row.cid), Ok(Some(pin)) if pin.max_depth == 0);
             let replica = match Replica::of(&row.short) {
                 // A Go peer lists every direct pin as lost.
-                Replica::Lost if report.build.is_empty() && is_direct() => continue,
+                Replica::Lost if is_go_peer && is_direct() => continue,
                 Replica::Missing if now < row.created.add(MAX_FIRST_DOWNLOAD_AGE) => {
                     Replica::Pending
                 }
                 replica => replica,
             };
+
             if unconfirmed.len() == MAX_UNCONFIRMED {
                 report.gap = format!("it has more than {MAX_UNCONFIRMED} unfinished pins");
                 break;
@@ -404,7 +441,8 @@ impl Reports {
                 }
             }
         }
-        if report.build.is_empty() {
+
+        if is_go_peer {
             report.n_failing = failing.len() as u64;
             report.failing = failing;
         }
@@ -427,15 +465,18 @@ fn with_allocations(
     let mut unconfirmed = Vec::new();
     let mut seen = HashSet::new();
     let now = Time::now();
-    for listed in listed
-        .into_iter()
-        .filter(|listed| listed.replica.is_lacking() && seen.insert(listed.cid))
-    {
-        let pin = pinset.get(&listed.cid)?.filter(|pin| !pin.is_remote(peer));
-        unconfirmed.extend(
-            pin.and_then(|pin| Allocation::of(&pin, now))
-                .map(|allocation| (listed, allocation)),
-        );
+
+    for listed in listed {
+        if !listed.replica.is_lacking() || !seen.insert(listed.cid) {
+            continue;
+        }
+
+        if let Some(pin) = pinset.get(&listed.cid)?
+            && !pin.is_remote(peer)
+            && let Some(allocation) = Allocation::of(&pin, now)
+        {
+            unconfirmed.push((listed, allocation));
+        }
     }
     Ok(unconfirmed)
 }
