@@ -527,7 +527,7 @@ impl Blocks {
         let fault = disk::unreadable_pack(&self.pack_path(id), cause);
         let mut is_new = false;
         self.index.edit_pack(id, |pack| {
-            is_new = pack.open_fault.replace(fault.clone()).is_none()
+            is_new = pack.open_fault.replace(fault.clone()).is_none();
         });
 
         if is_new {

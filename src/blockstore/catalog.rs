@@ -97,9 +97,9 @@ impl Catalog {
         let is_new = journal.next_number == 0;
         if has_loss || (is_new && has_blocks) {
             error!(
-            target: "node",
-            "both copies of the catalog in {} are damaged, so pins may be lost",
-            dir.display()
+                target: "node",
+                "both copies of the catalog in {} are damaged, so pins may be lost",
+                dir.display()
             );
             rows.set_and_spill(LOSS_KEY.to_vec(), Some(Vec::new()));
         }

@@ -50,7 +50,7 @@ pub(crate) fn lock(dir: &Path) -> io::Result<File> {
     loop {
         match handle.try_lock() {
             Err(TryLockError::WouldBlock) if Instant::now() < until => {
-                std::thread::sleep(LOCK_TIMEOUT / 200)
+                std::thread::sleep(LOCK_TIMEOUT / 200);
             }
             Err(TryLockError::WouldBlock) => {
                 return Err(io::Error::other("another IPFS node is using it"));

@@ -115,7 +115,7 @@ pub fn protect(repo: &Repo, root: Cid) -> Result<(), Error> {
     }
 
     let mut walk = LocalWalk::new(repo, false, |cid: &Cid, (): &(), _| {
-        repo.leases().mark([cid])
+        repo.leases().mark([cid]);
     });
     walk.add(root, ())?;
     walk.finish()
@@ -161,9 +161,9 @@ fn compact_packs(repo: &Repo, waste_divisor: u64) {
         Ok(()) | Err(Error::Stopped) => {}
         Err(cause) => {
             warn!(
-            target: "node",
-            "the space of some removed blocks is not returned yet: {cause}"
-            )
+                target: "node",
+                "the space of some removed blocks is not returned yet: {cause}"
+            );
         }
     }
 }
@@ -275,7 +275,7 @@ impl<'a> Collection<'a> {
             match pin.pin.kind {
                 PinKind::Direct => set_mark(&marks, &pin.cid, FOREVER),
                 PinKind::Recursive => {
-                    walk.add(pin.cid, Rc::new(Root::Pin(pin.cid, pin.complete_at)))?
+                    walk.add(pin.cid, Rc::new(Root::Pin(pin.cid, pin.complete_at)))?;
                 }
             }
         }

@@ -65,9 +65,9 @@ fn move_aside(dir: &Path) -> Result<(), Error> {
     open_reader(dir)?;
 
     info!(
-    target: "node",
-    "converting the blocks in {} to pack files in the background",
-    path.display()
+        target: "node",
+        "converting the blocks in {} to pack files in the background",
+        path.display()
     );
     files::create_dir(&aside).map_err(failed)?;
     fs::rename(&path, &moved).map_err(failed)?;

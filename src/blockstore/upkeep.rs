@@ -50,8 +50,8 @@ async fn run<R: Send + 'static>(
         Err(Error::Stopped) => None,
         Err(cause) => {
             warn!(
-            target: "node",
-            "a background job of the block store has failed and will be repeated: {cause}"
+                target: "node",
+                "a background job of the block store has failed and will be repeated: {cause}"
             );
             None
         }

@@ -155,7 +155,7 @@ fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, String> {
     while has_next(bytes, 0, len)? {
         match head(bytes)? {
             (found, short, len) if found == major && short != 31 => {
-                full.extend_from_slice(take(bytes, len)?)
+                full.extend_from_slice(take(bytes, len)?);
             }
             _ => return Err("a string in pieces has pieces of another kind".into()),
         }
@@ -342,7 +342,7 @@ fn put(out: &mut Vec<u8>, value: &Value, sorts: bool) {
         Value::Null => out.push(0xf6),
         Value::Bool(is) => out.push(if *is { 0xf5 } else { 0xf4 }),
         Value::Int(number) if *number >= 0 => {
-            put_head(out, UNSIGNED, u64::try_from(*number).unwrap_or(u64::MAX))
+            put_head(out, UNSIGNED, u64::try_from(*number).unwrap_or(u64::MAX));
         }
         Value::Int(number) => put_head(
             out,

@@ -84,9 +84,9 @@ impl DataDirectory {
         let sibling = self.path.parent().unwrap_or(&self.path).join(name);
         let backup = self.back_up_as(&sibling, keep).or_else(|cause| {
             warn!(
-            target: "service",
-            "cannot keep the old state beside {}: {cause}",
-            self.path.display()
+                target: "service",
+                "cannot keep the old state beside {}: {cause}",
+                self.path.display()
             );
             self.back_up_as(&self.path.join(name), keep)
         })?;

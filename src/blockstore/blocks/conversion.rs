@@ -60,9 +60,9 @@ pub(super) fn index_legacy(store: &Blocks) -> Result<(), Error> {
                 store.health.record_unknown_loss();
                 let path = store.pack_path(LEGACY_PACK);
                 warn!(
-                target: "node",
-                "a page of {} is damaged, so its blocks are lost",
-                path.display()
+                    target: "node",
+                    "a page of {} is damaged, so its blocks are lost",
+                    path.display()
                 );
                 return Ok(());
             }

@@ -217,9 +217,9 @@ impl Disk {
         if written.is_ok() && removed.is_ok() {
             self.faults.lock().write = None;
             tracing::info!(
-            target: "node",
-            "the block directory {} accepts writes again",
-            self.dir.display()
+                target: "node",
+                "the block directory {} accepts writes again",
+                self.dir.display()
             );
         }
     }

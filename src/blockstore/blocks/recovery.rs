@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use cluster_compat::go::size;
 use tracing::{error, info, warn};
 
-use super::disk::Disk;
 use super::index::{Entry, LEGACY_PACK, Location, NO_PACK, Pack, Summary};
 use super::writer::Writer;
 use super::{Blocks, Coverage, conversion, is_intact};
@@ -163,7 +162,9 @@ pub(crate) fn maintain(store: &Blocks, probes: bool) -> Result<(), Error> {
 
 /// Puts the directories and packs back into use whose faults have ended.
 fn probe_faults(store: &Blocks) {
-    store.disks.iter().for_each(Disk::probe);
+    for disk in &store.disks {
+        disk.probe();
+    }
 
     let faulty: Vec<(u64, Pack)> = store
         .index
@@ -324,9 +325,9 @@ fn sync_tail(store: &Blocks, id: u64, pack: &Pack, file: &File) {
     }
 
     error!(
-    target: "node",
-    "{} cannot be synced, so its blocks are moved: {cause}",
-    store.pack_path(id).display()
+        target: "node",
+        "{} cannot be synced, so its blocks are moved: {cause}",
+        store.pack_path(id).display()
     );
     store.index.edit_pack(id, |pack| pack.is_damaged = true);
 }

@@ -222,7 +222,9 @@ fn forgotten_leaves_leave_the_reserve_to_dag_nodes() {
 fn error_names_every_pin_that_lacks_a_dag_node() {
     let (_dir, repo) = repo();
     let files = [1, 2, 3].map(|seed| file(&repo, seed, 1));
-    files.iter().for_each(|file| pin(&repo, file));
+    for file in &files {
+        pin(&repo, file);
+    }
     repo.remove(&[files[0][1].cid, files[1][1].cid, files[2][0].cid])
         .unwrap();
     let refused = collect(&repo, |_| {}).unwrap_err().to_string();

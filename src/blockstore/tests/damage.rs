@@ -74,7 +74,7 @@ fn damage_to_any_file_yields_no_wrong_bytes_and_is_repaired_by_writing_again() {
             let repo = repo.get_or_insert_with(|| open(&args));
             // A collection may fail, but must not remove a pinned block that is intact.
             let _ = gc::collect(repo, |cid| {
-                assert!(all.iter().all(|block| block.cid.hash() != cid.hash()))
+                assert!(all.iter().all(|block| block.cid.hash() != cid.hash()));
             });
             // Damage to the index interrupts the scrub.
             assert!((0..3).any(|_| scrub(repo).is_ok()));
@@ -111,7 +111,9 @@ fn corrupt_block_is_missing_and_counted_until_it_is_put_again() {
     let (dir, repo) = repo();
     let blocks = [noise(1, 5000), noise(2, 5000)];
     repo.put(&blocks).unwrap();
-    blocks.iter().for_each(|block| corrupt(dir.path(), block));
+    for block in &blocks {
+        corrupt(dir.path(), block);
+    }
     assert_eq!(
         (
             repo.get(&blocks[0].cid).unwrap(),
@@ -237,11 +239,11 @@ fn catalog_takes_each_record_from_the_intact_copy_and_reports_a_loss_from_both()
     let repo = open_paused(&args);
     let blocks = Vec::from_iter((0..4).map(|seed| noise(seed, 1000)));
     repo.put(&blocks).unwrap();
-    blocks.iter().for_each(|block| {
+    for block in &blocks {
         repo.pins()
             .set(block.cid, pin(PinKind::Recursive, ""))
-            .unwrap()
-    });
+            .unwrap();
+    }
     drop(repo);
     let hit = |copy: &str, block: &Block| {
         let path = dir.path().join("blocks").join(copy);
@@ -263,9 +265,9 @@ fn catalog_takes_each_record_from_the_intact_copy_and_reports_a_loss_from_both()
     let first = repo.pins().after(None).unwrap()[0].0;
     drop(repo);
     let lost = blocks.iter().find(|block| block.cid == first).unwrap();
-    ["catalog.a", "catalog.b"]
-        .into_iter()
-        .for_each(|copy| hit(copy, lost));
+    for copy in ["catalog.a", "catalog.b"] {
+        hit(copy, lost);
+    }
     drop(open(&args));
     let repo = open(&args);
     assert_eq!((repo.pins().all().count(), repo.has_lost_pins()), (3, true));

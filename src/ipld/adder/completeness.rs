@@ -104,9 +104,9 @@ mod tests {
         let root = &index.into_nodes().1[0];
         let is_whole = |blocks: &[(Cid, &[u8])]| {
             let mut seen = Completeness::default();
-            blocks
-                .iter()
-                .for_each(|(cid, data)| seen.add(cid, data).unwrap());
+            for (cid, data) in blocks {
+                seen.add(cid, data).unwrap();
+            }
             seen.check(root.cid).is_ok()
         };
         let leaf_block = (leaf.cid, &leaf.data[..]);

@@ -305,7 +305,7 @@ impl<'a> DirectoryNodes<'a> {
             Some(Remaining::Sharded { rest, trie }) => {
                 let next = rest.last().map(|(hash, _)| *hash);
                 trie.push(hash, next, link, |node| {
-                    self.complete.push_back(Step::Node(node))
+                    self.complete.push_back(Step::Node(node));
                 })?;
             }
             None => {}

@@ -675,9 +675,9 @@ impl Importer {
     async fn report(&mut self, path: &[u8], root: &Root, subject: Imported, is_root: bool) {
         if is_root {
             self.describer
-                .on_root(path, root.cid, root.kind, root.size, root.tsize)
+                .on_root(path, root.cid, root.kind, root.size, root.tsize);
         } else {
-            self.describer.on_entry(path)
+            self.describer.on_entry(path);
         }
 
         let output = AddedOutput {

@@ -116,7 +116,9 @@ mod tests {
             [&b, &root, &a, &file, &lone],
         ] {
             let mut finder = RootFinder::default();
-            order.into_iter().for_each(|block| finder.see(block));
+            for block in order {
+                finder.see(block);
+            }
             assert_eq!(finder.into_roots(), [root.cid, lone.cid]);
         }
     }
@@ -129,7 +131,9 @@ mod tests {
             let root = block(codec, &crate::encode(codec, &value).unwrap());
             for order in [[&leaf, &root], [&root, &leaf]] {
                 let mut finder = RootFinder::default();
-                order.into_iter().for_each(|block| finder.see(block));
+                for block in order {
+                    finder.see(block);
+                }
                 assert_eq!(finder.into_roots(), [root.cid]);
             }
         }
@@ -146,7 +150,9 @@ mod tests {
                 finder.see(&block);
             }
             let (root, nodes) = index.into_nodes();
-            nodes.iter().for_each(|node| finder.see(node));
+            for node in &nodes {
+                finder.see(node);
+            }
             assert_eq!(finder.into_roots(), [root], "{n}");
         }
     }

@@ -139,7 +139,9 @@ mod tests {
 
     fn nodes(links: &[Cid]) -> Vec<Block> {
         let mut index = Index::default();
-        links.iter().for_each(|cid| index.push(cid));
+        for cid in links {
+            index.push(cid);
+        }
         assert_eq!(index.len(), links.len());
         let (root, nodes) = index.into_nodes();
         assert_eq!(root, nodes[0].cid);

@@ -162,7 +162,9 @@ async fn importer_events(case: &Case, import: &Value) -> Vec<String> {
     let host = Arc::new(FakeHost::new());
     let lines = kubo_add(&query_of(case), import, case.body.clone(), &host).await;
     let pins: Vec<_> = host.recorded().pins.iter().map(|pin| pin.cid).collect();
-    pins.into_iter().for_each(|root| host.assert_complete(root));
+    for root in pins {
+        host.assert_complete(root);
+    }
     lines
 }
 

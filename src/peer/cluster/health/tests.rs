@@ -26,8 +26,9 @@ fn pin(n: u32, replicas: i64, peers: &[PeerId]) -> Pin {
 }
 
 fn count(census: &mut Census, pins: &[Pin]) {
-    pins.iter()
-        .for_each(|pin| census.set(pin.cid, Allocation::of(pin, Time::now())));
+    for pin in pins {
+        census.set(pin.cid, Allocation::of(pin, Time::now()));
+    }
 }
 
 fn report_with_space() -> Report {
@@ -127,9 +128,9 @@ fn census_moves_each_written_pin_between_groups() {
         "all examples of the first group have moved"
     );
 
-    pins(500..30_001, a)
-        .iter()
-        .for_each(|pin| census.set(pin.cid, None));
+    for pin in pins(500..30_001, a) {
+        census.set(pin.cid, None);
+    }
     assert_eq!(sizes(&census), [500]);
     assert!(!census.wants_scan());
 }
