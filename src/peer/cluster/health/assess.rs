@@ -819,7 +819,7 @@ fn report_notes(members: &[&Member]) -> Vec<String> {
         match &member.report {
             Err(cause) => silent.push(explained(cause)),
             Ok(reported) if !reported.report.gap.is_empty() => {
-                partial.push(explained(&reported.report.gap))
+                partial.push(explained(&reported.report.gap));
             }
             Ok(_) => {}
         }
