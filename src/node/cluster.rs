@@ -140,6 +140,7 @@ impl Cluster {
             .map(|view| (view.members)())
             .unwrap_or_default();
         members.sort_by_key(|member| !member.is_trusted);
+
         let mut seen = HashSet::from([self.swarm.local_peer()]);
         members.retain(|member| seen.insert(member.node.peer));
         members
@@ -159,17 +160,18 @@ impl Cluster {
                 !self.swarm.is_connected(&member.node.peer),
             )
         });
+
         let is_local = self.view.get().is_none_or(|view| holds(&view.peer));
-        let local = is_local.then(|| Contact {
-            peer: self.swarm.local_peer(),
-            addrs: Vec::new(),
-        });
-        self.with_announced_addrs(
-            local
-                .into_iter()
-                .chain(members.into_iter().map(|member| member.node))
-                .collect(),
-        )
+        let mut nodes = Vec::new();
+        if is_local {
+            nodes.push(Contact {
+                peer: self.swarm.local_peer(),
+                addrs: Vec::new(),
+            });
+        }
+        nodes.extend(members.into_iter().map(|member| member.node));
+
+        self.with_announced_addrs(nodes)
     }
 
     /// Adds the addresses that this node announces, or that a connected node has reported about
@@ -180,16 +182,17 @@ impl Cluster {
             if node.peer == self.swarm.local_peer() {
                 node.addrs = self.swarm.addrs();
             }
-            let of_node = connections
+
+            let identity = connections
                 .iter()
-                .filter(|connection| connection.peer == node.peer);
-            if let Some(identity) = of_node
+                .filter(|connection| connection.peer == node.peer)
                 .filter_map(|connection| connection.identity.as_ref())
-                .next_back()
-            {
+                .next_back();
+            if let Some(identity) = identity {
                 node.addrs.extend(identity.addrs.iter().cloned());
             }
         }
+
         nodes
     }
 }

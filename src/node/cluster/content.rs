@@ -69,13 +69,12 @@ impl Confirmed {
     }
 
     fn get(&mut self, block: Fingerprint) -> Option<Cid> {
-        if let Some(root) = self
-            .older
-            .remove(&block)
-            .filter(|_| !self.newer.contains_key(&block))
+        if let Some(root) = self.older.remove(&block)
+            && !self.newer.contains_key(&block)
         {
             self.insert(block, root);
         }
+
         self.newer.get(&block).map(|root| **root)
     }
 }
@@ -122,10 +121,12 @@ impl Content {
         if !self.0.cluster.is_ready() {
             return Ok(Ownership::Unknown);
         }
+
         let direct = match self.read(move |inner| inner.known_pin(&cid)).await? {
             Some(pin) if covers_dag(&pin) => return Ok(Ownership::Dag(Box::new(pin))),
             direct => direct,
         };
+
         let mut found = match self.0.index.current().await {
             Some(table) => {
                 let pin = self
@@ -135,17 +136,23 @@ impl Content {
             }
             None => Ownership::Unknown,
         };
+
         if !is_offline && !matches!(found, Ownership::Dag(_)) {
             match self.ask_members(cid).await? {
                 Ownership::Foreign => {}
                 other => found = other,
             }
         }
+
         if let Ownership::Dag(pin) = &found {
             self.confirm(pin.cid, &[cid]);
             return Ok(found);
         }
-        Ok(direct.map_or(found, |pin| Ownership::Block(Box::new(pin))))
+
+        Ok(match direct {
+            Some(pin) => Ownership::Block(Box::new(pin)),
+            None => found,
+        })
     }
 
     /// Remembers that blocks are part of the DAG at `root`.
@@ -155,6 +162,7 @@ impl Content {
             .map(|cid| Fingerprint::of(&to_v1(cid)))
             .collect();
         let root = Arc::new(root);
+
         let mut confirmed = self.0.confirmed.lock();
         for block in blocks {
             confirmed.insert(block, Arc::clone(&root));
@@ -168,6 +176,7 @@ impl Content {
             .acquire()
             .await
             .map_err(|_| Error::Stopped)?;
+
         let mut responses = self.0.cluster.ask_members(Message::FindPin(cid));
         let mut found = Ownership::Foreign;
         while let Some(response) = responses.next().await {
@@ -181,6 +190,7 @@ impl Content {
                 _ => {}
             }
         }
+
         Ok(found)
     }
 
@@ -194,6 +204,7 @@ impl Content {
             .acquire()
             .await
             .map_err(|_| Error::Stopped)?;
+
         let inner = Arc::clone(&self.0);
         blocking(move || job(&inner)).await
     }
@@ -227,21 +238,25 @@ impl Inner {
                 }
                 direct = Some(pin);
             }
+
             let root = self.confirmed.lock().get(Fingerprint::of(&cid));
-            if let Some(pin) = root.map(|root| self.dag_pin(&root)).transpose()?.flatten() {
+            if let Some(root) = root
+                && let Some(pin) = self.dag_pin(&root)?
+            {
                 return Ok(Some(pin));
             }
         }
+
         Ok(direct)
     }
 
     fn pin_above(&self, table: &Table, cid: &Cid) -> Result<Option<Pin>, Error> {
-        let search = |cid: Cid| {
-            table
-                .find_ancestor(&cid, |parent| self.dag_pin(parent))
-                .transpose()
-        };
-        aliases(cid).into_iter().find_map(search).transpose()
+        for alias in aliases(cid) {
+            if let Some(pin) = table.find_ancestor(&alias, |parent| self.dag_pin(parent))? {
+                return Ok(Some(pin));
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -71,13 +71,14 @@ impl Table {
     /// Returns a parent of a block with its number. Parents are numbered from 0, and `None` selects
     /// the newest.
     fn parent(&self, cid: &Cid, number: Option<u64>) -> Result<Option<(u64, Cid)>, Error> {
-        let key = number.map_or_else(
-            || key(NEWEST, cid, &[]),
-            |number| key(OLDER, cid, &number.to_be_bytes()),
-        );
+        let key = match number {
+            Some(number) => key(OLDER, cid, &number.to_be_bytes()),
+            None => key(NEWEST, cid, &[]),
+        };
         let Some(row) = self.rows.get(&key).map_err(scratch_failed)? else {
             return Ok(None);
         };
+
         let decoded = row.split_first_chunk().and_then(|(number, parent)| {
             Some((u64::from_be_bytes(*number), Cid::try_from(parent).ok()?))
         });
@@ -90,6 +91,7 @@ impl Table {
         let row = |number: u64, parent: &Cid| {
             Some([&number.to_be_bytes()[..], &parent.to_bytes()].concat())
         };
+
         let parent = to_v1(parent);
         let number = match self.parent(child, None)? {
             Some((_, newest)) if newest == parent => return Ok(()),
@@ -102,6 +104,7 @@ impl Table {
             }
             None => 0,
         };
+
         self.rows
             .set_and_spill(key(NEWEST, child, &[]), row(number, &parent));
         Ok(())
@@ -116,10 +119,12 @@ impl Table {
                 n_links = self.add_link(parent, cid).map(|()| n + 1);
             }
         };
+
         let walk = LocalWalk::new(repo, false, add).following(|parent, _, _| Some(Some(*parent)));
         let mut walk = walk.continuing(Arc::clone(&self.expanded));
         walk.add(root, None).and_then(|()| walk.finish())?;
         drop(walk);
+
         n_links
     }
 
@@ -139,6 +144,7 @@ impl Table {
             let Some((number, parent)) = self.parent(&child, number)? else {
                 continue;
             };
+
             pending.extend(number.checked_sub(1).map(|older| (child, Some(older))));
             if seen.insert(parent) {
                 if let Some(found) = select(&parent)? {
@@ -147,6 +153,7 @@ impl Table {
                 pending.push((parent, None));
             }
         }
+
         Ok(None)
     }
 }
@@ -183,9 +190,11 @@ impl ParentIndex {
             *requested
         };
         self.wake.notify_one();
+
         let mut fulfilled = self.fulfilled.subscribe();
         let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, fulfilled.wait_for(|last| *last >= number))
             .await;
+
         self.table.lock().clone()
     }
 
@@ -195,12 +204,16 @@ impl ParentIndex {
         if !is_eager {
             self.wake.notified().await;
         }
+
         loop {
             match self.build_and_extend(&repo).await {
                 Ok(()) => {}
                 Err(Error::Stopped) => return,
                 Err(cause) => {
-                    warn!(target: "node", "cannot index the blocks of the pins, and will try again: {cause}");
+                    warn!(
+                        target: "node",
+                        "cannot index the blocks of the pins, and will try again: {cause}"
+                    );
                     tokio::time::sleep(RETRY_AFTER).await;
                 }
             }
@@ -212,28 +225,32 @@ impl ParentIndex {
         let mut new_pins = repo.pins().subscribe();
         let n_unpins_before = repo.pins().n_unpins();
         let table = Arc::new(Table::new(repo));
-        let (n_pins, n_links) = add_pins(&table, repo, None).await?;
+        let (n_pins, n_links) = add_pins(&table, repo, NewPins::Unknown).await?;
         *self.table.lock() = Some(Arc::clone(&table));
+
         let mut n_new_links = 0;
-        let mut roots = Some(Vec::new());
+        let mut batch = NewPins::Known(Vec::new());
         loop {
             let requested = *self.requested.lock();
-            let batch = drain(&mut new_pins, roots);
-            if batch.as_ref().is_none_or(|roots| !roots.is_empty()) {
-                n_new_links += add_pins(&table, repo, batch).await?.1;
+            batch.append_queued(&mut new_pins);
+            if !batch.is_empty() {
+                let (_, n_added) = add_pins(&table, repo, batch).await?;
+                n_new_links += n_added;
             }
             self.fulfilled.send_replace(requested);
+
             let n_unpins = repo.pins().n_unpins() - n_unpins_before;
-            if n_unpins > n_pins.max(MIN_STALE_UNPINS)
-                || (n_unpins > 0 && n_new_links > n_links.max(MIN_STALE_LINKS))
-            {
+            let has_many_unpins = n_unpins > n_pins.max(MIN_STALE_UNPINS);
+            let has_doubled = n_new_links > n_links.max(MIN_STALE_LINKS);
+            if has_many_unpins || (n_unpins > 0 && has_doubled) {
                 return Ok(());
             }
-            roots = tokio::select! {
-                () = self.wake.notified() => Some(Vec::new()),
+
+            batch = tokio::select! {
+                () = self.wake.notified() => NewPins::Known(Vec::new()),
                 root = new_pins.recv() => match root {
-                    Ok(root) => Some(vec![root]),
-                    Err(RecvError::Lagged(_)) => None,
+                    Ok(root) => NewPins::Known(vec![root]),
+                    Err(RecvError::Lagged(_)) => NewPins::Unknown,
                     Err(RecvError::Closed) => return Err(Error::Stopped),
                 },
             };
@@ -241,41 +258,62 @@ impl ParentIndex {
     }
 }
 
-/// Appends the queued pins to `roots`. `None` means that some were missed.
-fn drain(new_pins: &mut broadcast::Receiver<Cid>, mut roots: Option<Vec<Cid>>) -> Option<Vec<Cid>> {
-    for _ in 0..new_pins.len() {
-        match (new_pins.try_recv(), &mut roots) {
-            (Ok(root), Some(roots)) => roots.push(root),
-            (Err(TryRecvError::Lagged(_)), _) => roots = None,
-            (Ok(_), None) => {}
-            (Err(_), _) => break,
-        }
-    }
-    roots
+/// The pins that a table may lack.
+enum NewPins {
+    Known(Vec<Cid>),
+    /// Any recursive pin may be new, because the table is empty or notifications were missed.
+    Unknown,
 }
 
-/// Adds the DAGs at `roots`, or else those of all recursive pins. Returns the numbers of DAGs and
-/// of new links.
-async fn add_pins(
-    table: &Arc<Table>,
-    repo: &Repo,
-    roots: Option<Vec<Cid>>,
-) -> Result<(u64, u64), Error> {
+impl NewPins {
+    const fn is_empty(&self) -> bool {
+        matches!(self, Self::Known(roots) if roots.is_empty())
+    }
+
+    /// Adds the pins whose notifications are waiting in `queue`.
+    fn append_queued(&mut self, queue: &mut broadcast::Receiver<Cid>) {
+        for _ in 0..queue.len() {
+            match queue.try_recv() {
+                Ok(root) => {
+                    if let Self::Known(roots) = self {
+                        roots.push(root);
+                    }
+                }
+                Err(TryRecvError::Lagged(_)) => *self = Self::Unknown,
+                Err(_) => break,
+            }
+        }
+    }
+}
+
+/// Adds the DAGs of new pins. Returns the numbers of DAGs and of new links.
+async fn add_pins(table: &Arc<Table>, repo: &Repo, pins: NewPins) -> Result<(u64, u64), Error> {
     let table = Arc::clone(table);
     let repo = repo.clone();
     blocking(move || {
         repo.blocks().wait_for(Coverage::Complete)?;
-        let add = |(n_dags, n_links), root| Ok((n_dags + 1, n_links + table.add_dag(&repo, root)?));
-        match roots {
-            Some(roots) => roots.into_iter().try_fold((0, 0), add),
-            None => repo
-                .pins()
-                .all()
-                .try_fold((0, 0), |counts, pin| match pin? {
-                    (root, pin) if pin.kind == PinKind::Recursive => add(counts, root),
-                    _ => Ok(counts),
-                }),
+
+        let mut n_dags = 0;
+        let mut n_links = 0;
+        match pins {
+            NewPins::Known(roots) => {
+                for root in roots {
+                    n_dags += 1;
+                    n_links += table.add_dag(&repo, root)?;
+                }
+            }
+            NewPins::Unknown => {
+                for pin in repo.pins().all() {
+                    let (root, pin) = pin?;
+                    if pin.kind == PinKind::Recursive {
+                        n_dags += 1;
+                        n_links += table.add_dag(&repo, root)?;
+                    }
+                }
+            }
         }
+
+        Ok((n_dags, n_links))
     })
     .await
 }

@@ -91,6 +91,7 @@ impl Message {
     pub(super) async fn write(&self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let bytes = self.encode();
         let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
+
         stream
             .write_all(&[&length.to_be_bytes()[..], &bytes].concat())
             .await?;
@@ -106,13 +107,16 @@ impl Message {
                 "the message has {length} bytes, the limit is {MAX_BYTES}"
             )));
         }
+
         let mut bytes = vec![0; length];
         stream.read_exact(&mut bytes).await?;
+
         // Reading to the end of the stream lets it close without a reset, which could discard the
         // response.
         if stream.read(&mut [0]).await? > 0 {
             return Err(io::Error::other("the stream continues after the message"));
         }
+
         Self::decode(&bytes).ok_or_else(|| io::Error::other("the message is invalid"))
     }
 }
@@ -138,6 +142,7 @@ impl Cluster {
             let request = request.clone();
             async move { this.ask(node, &request).await }
         });
+
         responses
             .buffer_unordered(MAX_CONCURRENT)
             .filter_map(std::future::ready)
@@ -155,6 +160,7 @@ impl Cluster {
             request.write(&mut stream).await?;
             Message::read(&mut stream).await
         };
+
         let response = tokio::time::timeout(TIMEOUT, exchange)
             .await
             .unwrap_or_else(|late| Err(late.into()));

@@ -56,6 +56,7 @@ impl Scope {
         if self.pin.get().is_some() || Self::is_probe(&cid) {
             return Ok(());
         }
+
         match self.content.owner(cid, self.is_offline).await? {
             Ownership::Dag(_) | Ownership::Block(_) => Ok(()),
             Ownership::Foreign | Ownership::Unknown => Err(Error::message(format!(
@@ -73,9 +74,13 @@ impl Scope {
     /// Remembers the links of a block that the request has read, because a trustless client asks
     /// for them next. This also finds the blocks of pins that only Kubo daemons hold.
     pub(crate) async fn confirm_links(&self, cid: Cid, block: &Bytes) -> Result<(), Error> {
-        let Some(pin) = self.pin.get().copied().filter(|_| cid.codec() != ipld::RAW) else {
+        let Some(&pin) = self.pin.get() else {
             return Ok(());
         };
+        if cid.codec() == ipld::RAW {
+            return Ok(());
+        }
+
         let content = self.content.clone();
         let block = block.clone();
         compute(block.len(), move || {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cluster_compat::types::PeerId;
 use futures::{StreamExt as _, stream};
+use tokio::sync::{Semaphore, mpsc};
 use tracing::debug;
 
 use super::protocol::{Message, PROTOCOL, TIMEOUT};
@@ -31,57 +32,68 @@ pub(crate) fn start(core: &Arc<Core>) -> Result<(), Error> {
     if core.is_alone {
         return Ok(());
     }
-    let mut streams = core
+
+    let streams = core
         .swarm
         .accept(PROTOCOL, MAX_TRUSTED_REQUESTS)
         .map_err(|cause| Error::Start(cause.to_string()))?;
-    let this = Arc::clone(core);
-    core.tasks
-        .spawn_until_stopped("member requests", async move {
-            let limits = [MAX_UNTRUSTED_REQUESTS, MAX_TRUSTED_REQUESTS]
-                .map(tokio::sync::Semaphore::new)
-                .map(Arc::new);
-            while let Some((node, stream)) = streams.recv().await {
-                let member = this
-                    .cluster
-                    .members()
-                    .into_iter()
-                    .find(|member| member.node.peer == node);
-                let Some(Member { is_trusted, .. }) = member else {
-                    continue;
-                };
-                let Ok(permit) = Arc::clone(&limits[usize::from(is_trusted)]).try_acquire_owned()
-                else {
-                    continue;
-                };
-                let core = Arc::clone(&this);
-                this.tasks
-                    .spawn_until_stopped("member request", async move {
-                        let _permit = permit;
-                        if let Ok(Err(cause)) =
-                            tokio::time::timeout(TIMEOUT, serve(&core, stream, is_trusted)).await
-                        {
-                            debug!(target: "node", %node, "a member's request has failed: {cause}");
-                        }
-                    });
-            }
-        });
+    core.tasks.spawn_until_stopped(
+        "member requests",
+        accept_requests(Arc::clone(core), streams),
+    );
     core.tasks
         .spawn_until_stopped("member records", share_records(Arc::clone(core)));
     if is_public {
         core.tasks
             .spawn_until_stopped("member connections", stay_connected(Arc::clone(core)));
     }
+
     Ok(())
+}
+
+/// Serves each stream in a task of its own. A stream is dropped if it does not come from a member,
+/// or if too many requests are being handled.
+async fn accept_requests(core: Arc<Core>, mut streams: mpsc::Receiver<(PeerId, net::Stream)>) {
+    let trusted_slots = Arc::new(Semaphore::new(MAX_TRUSTED_REQUESTS));
+    let untrusted_slots = Arc::new(Semaphore::new(MAX_UNTRUSTED_REQUESTS));
+
+    while let Some((node, stream)) = streams.recv().await {
+        let member = core
+            .cluster
+            .members()
+            .into_iter()
+            .find(|member| member.node.peer == node);
+        let Some(Member { is_trusted, .. }) = member else {
+            continue;
+        };
+
+        let slots = if is_trusted {
+            &trusted_slots
+        } else {
+            &untrusted_slots
+        };
+        let Ok(permit) = Arc::clone(slots).try_acquire_owned() else {
+            continue;
+        };
+
+        let this = Arc::clone(&core);
+        core.tasks
+            .spawn_until_stopped("member request", async move {
+                let _permit = permit;
+                let served = tokio::time::timeout(TIMEOUT, serve(&this, stream, is_trusted)).await;
+                if let Ok(Err(cause)) = served {
+                    debug!(target: "node", %node, "a member's request has failed: {cause}");
+                }
+            });
+    }
 }
 
 async fn serve(core: &Core, mut stream: net::Stream, is_trusted: bool) -> io::Result<()> {
     let request = Message::read(&mut stream).await?;
-    respond(core, request, is_trusted)
+    let response = respond(core, request, is_trusted)
         .await
-        .map_err(io::Error::other)?
-        .write(&mut stream)
-        .await
+        .map_err(io::Error::other)?;
+    response.write(&mut stream).await
 }
 
 async fn respond(core: &Core, request: Message, is_trusted: bool) -> Result<Message, Error> {
@@ -115,6 +127,7 @@ async fn stay_connected(core: Arc<Core>) {
         members.retain(|member| member.is_trusted && !core.swarm.is_connected(&member.node.peer));
         // Without an address, a dial would search the DHTs. The cluster peer connects such nodes.
         members.retain(|member| !member.node.addrs.is_empty());
+
         let swarm = &core.swarm;
         let dial = |Member { node, .. }| async move {
             if let Err(cause) = swarm.dial(&node).await {
@@ -124,6 +137,7 @@ async fn stay_connected(core: Arc<Core>) {
         stream::iter(members)
             .for_each_concurrent(MAX_CONCURRENT_MEMBERS, dial)
             .await;
+
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }
@@ -134,12 +148,14 @@ async fn share_records(core: Arc<Core>) {
     let mut informed = HashSet::<PeerId>::new();
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
+
         let mut nodes = core.cluster.responders();
         informed.retain(|node| nodes.contains(node));
         nodes.retain(|node| !informed.contains(node));
         if nodes.is_empty() {
             continue;
         }
+
         let records = match core.names.own_record_messages().await {
             Ok(records) => records,
             Err(cause) => {
@@ -147,6 +163,7 @@ async fn share_records(core: Arc<Core>) {
                 continue;
             }
         };
+
         let cluster = &core.cluster;
         let records = &records;
         let send = |node| async move {

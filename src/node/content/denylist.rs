@@ -54,20 +54,20 @@ impl Denylist {
         if paths.is_empty() {
             return Ok(None);
         }
+
         let paths: Arc<[PathBuf]> = paths.iter().map(|path| config_dir.join(path)).collect();
         let opened = blocking(move || {
             let first_snapshot = files::scan(&paths)?;
             let (rules, fault) = files::load(&first_snapshot)?;
-            let rules = RwLock::new(Arc::new(rules));
-            let fault = RwLock::new(fault);
             Ok(Some(Arc::new(Self {
-                rules,
-                fault,
+                rules: RwLock::new(Arc::new(rules)),
+                fault: RwLock::new(fault),
                 members: OnceLock::new(),
                 paths,
                 first_snapshot,
             })))
         });
+
         opened
             .await
             .map_err(|cause| Error::Start(format!("network.denylists: {cause}")))
@@ -114,12 +114,16 @@ impl Denylist {
 /// Fails if the denylists at `paths`, which are relative to `config_dir`, cannot be read or have an
 /// invalid line.
 pub async fn check_denylists(config_dir: &Path, paths: &[String]) -> Result<(), Error> {
-    let fault = Denylist::open(config_dir, paths)
-        .await?
-        .map(|denylist| denylist.fault());
-    fault
-        .filter(|fault| !fault.is_empty())
-        .map_or(Ok(()), |fault| Err(Error::message(fault)))
+    let Some(denylist) = Denylist::open(config_dir, paths).await? else {
+        return Ok(());
+    };
+
+    let fault = denylist.fault();
+    if fault.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::message(fault))
+    }
 }
 
 /// Returns the lists in `directory` that `paths` do not include. Performs blocking I/O.
@@ -131,6 +135,7 @@ pub fn unread_denylists(config_dir: &Path, paths: &[String], directory: &Path) -
         .flatten()
         .filter_map(|(file, _)| file.canonicalize().ok())
         .collect();
+
     let mut lists = files::lists_in(directory).unwrap_or_default();
     lists.retain(|list| list.canonicalize().is_ok_and(|list| !read.contains(&list)));
     lists
@@ -157,10 +162,14 @@ impl net::Blocks for ServedBlocks {
     /// The rules are not searched for a block that the node lacks, because most wants are for such
     /// blocks.
     fn is_withheld(&self, cid: &Cid, peer: &PeerId) -> bool {
-        self.denylist.as_ref().is_some_and(|denylist| {
-            self.size(cid).is_none()
-                || denylist.verdict(&Root::Block(*cid.hash()), b"") == Verdict::Denied
-                    && !denylist.is_member(peer)
-        })
+        let Some(denylist) = &self.denylist else {
+            return false;
+        };
+        if self.size(cid).is_none() {
+            return true;
+        }
+
+        let verdict = denylist.verdict(&Root::Block(*cid.hash()), b"");
+        verdict == Verdict::Denied && !denylist.is_member(peer)
     }
 }

@@ -82,10 +82,12 @@ pub(crate) async fn run(core: Arc<Core>, damage: Arc<Damage>) {
             let _ = losses.changed().await;
             continue;
         }
+
         let repo = core.repo.clone();
         let started_at = Instant::now();
         let surveyed = blocking(move || survey(&repo)).await;
         let took = started_at.elapsed();
+
         match surveyed {
             Ok(survey) => {
                 let is_partial = survey.n_unlisted > 0 || has_mfs_blocks(&survey.repairs);
@@ -99,6 +101,7 @@ pub(crate) async fn run(core: Arc<Core>, damage: Arc<Damage>) {
             }
             Err(cause) => debug!(target: "node", "the pins cannot be checked yet: {cause}"),
         }
+
         // A traversal of a large store must not run all the time.
         sleep(PAUSE.max(took)).await;
     }
@@ -113,24 +116,26 @@ fn publish_pins(damage: &Damage, repairs: &[Repair]) -> Arc<[Cid]> {
     let pins = repairs
         .iter()
         .filter(|repair| repair.mfs_root.is_none() && repair.lacks != Lack::Nothing);
-    *damage.obstacles.lock() = pins
-        .clone()
-        .filter(|pin| pin.lacks == Lack::Nodes)
-        .map(|pin| pin.cid)
-        .collect();
+    let obstacles = pins.clone().filter(|pin| pin.lacks == Lack::Nodes);
+
+    *damage.obstacles.lock() = obstacles.map(|pin| pin.cid).collect();
     damage.pins.send_replace(pins.map(|pin| pin.cid).collect())
 }
 
 fn publish(damage: &Damage, survey: &Survey) {
     let before = publish_pins(damage, &survey.repairs);
     let pins = Arc::clone(&damage.pins.borrow());
+
     damage
         .n_unlisted_pins
         .store(survey.n_unlisted, Ordering::Relaxed);
     damage
         .is_mfs_damaged
         .store(has_mfs_blocks(&survey.repairs), Ordering::Relaxed);
-    if let Some(first) = pins.first().filter(|_| before != pins) {
+
+    if before != pins
+        && let Some(first) = pins.first()
+    {
         let n_pins = pins.len() as u64 + survey.n_unlisted;
         error!(target: "node", n_pins, "pins such as {first} lack blocks, which are fetched again");
     }
@@ -141,35 +146,33 @@ fn survey(repo: &Repo) -> Result<Survey, Error> {
     repo.blocks().wait_for(Coverage::Complete)?;
     // Every node pins the empty directory, and can restore it without asking another.
     let empty = crate::empty_directory_block();
+
     if repo.pins().get(&empty.cid)?.is_some()
         && repo.size(&empty.cid)?.is_none()
         && let Err(cause) = repo.put(&[empty])
     {
         debug!(target: "node", "the empty directory is not stored: {cause}");
     }
+
     let mut survey = Survey::default();
     for pin in repo.pins().all() {
         let (cid, pin) = pin?;
-        let mut lacks = Lack::Nothing;
-        match pin.kind {
-            PinKind::Direct if repo.size(&cid)?.is_some() => {}
-            PinKind::Direct => lacks = Lack::Leaves,
-            PinKind::Recursive => each_missing(repo, cid, &mut |_, _, lack| {
-                if lacks != Lack::Nodes {
-                    lacks = lack;
-                }
-            })?,
+        let lacks = lack_of_pin(repo, cid, pin.kind)?;
+        if lacks == Lack::Nothing {
+            continue;
         }
-        match lacks {
-            Lack::Nothing => {}
-            _ if survey.repairs.len() < MAX_LISTED => survey.repairs.push(Repair {
+
+        if survey.repairs.len() < MAX_LISTED {
+            survey.repairs.push(Repair {
                 cid,
                 mfs_root: None,
                 lacks,
-            }),
-            _ => survey.n_unlisted += 1,
+            });
+        } else {
+            survey.n_unlisted += 1;
         }
     }
+
     if let Some(root) = repo.mfs_root()? {
         let limit = survey.repairs.len() + MAX_MFS_BLOCKS;
         each_missing(repo, root, &mut |cid, was_stored, lacks| {
@@ -182,7 +185,23 @@ fn survey(repo: &Repo) -> Result<Survey, Error> {
             }
         })?;
     }
+
     Ok(survey)
+}
+
+/// Returns what a pin lacks. A missing DAG node outweighs missing leaves. Performs blocking I/O.
+fn lack_of_pin(repo: &Repo, cid: Cid, kind: PinKind) -> Result<Lack, Error> {
+    let mut lacks = Lack::Nothing;
+    match kind {
+        PinKind::Direct if repo.size(&cid)?.is_some() => {}
+        PinKind::Direct => lacks = Lack::Leaves,
+        PinKind::Recursive => each_missing(repo, cid, &mut |_, _, lack| {
+            if lacks != Lack::Nodes {
+                lacks = lack;
+            }
+        })?,
+    }
+    Ok(lacks)
 }
 
 /// Visits the missing blocks of a DAG. `visit` is also told whether the block was stored.
@@ -197,15 +216,12 @@ fn each_missing(
             may_have_links,
         } = found
         {
-            visit(
-                *cid,
-                was_stored,
-                if may_have_links {
-                    Lack::Nodes
-                } else {
-                    Lack::Leaves
-                },
-            );
+            let lack = if may_have_links {
+                Lack::Nodes
+            } else {
+                Lack::Leaves
+            };
+            visit(*cid, was_stored, lack);
         }
     });
     Ok(walk.add(root, ()).and_then(|()| walk.finish())?)
@@ -216,11 +232,12 @@ fn each_missing(
 async fn repair_all(core: &Core, damage: &Damage, mut repairs: Vec<Repair>) {
     let had_mfs_blocks = has_mfs_blocks(&repairs);
     let mut round = 0;
+
     while !repairs.is_empty() && has_mfs_blocks(&repairs) == had_mfs_blocks {
         // The longest timeout is left out if other repairs would have to wait for it.
-        let timeouts =
-            &STALL_TIMEOUTS[..STALL_TIMEOUTS.len() - usize::from(repairs.len() > MAX_ATTEMPTS)];
-        let at = round % timeouts.len();
+        let n_timeouts = STALL_TIMEOUTS.len() - usize::from(repairs.len() > MAX_ATTEMPTS);
+        let at = round % n_timeouts;
+
         for fetches in [Lack::Nodes, Lack::Leaves] {
             // A DAG node may be lost for good, so the rest of its pin gets a short attempt in some
             // later rounds.
@@ -229,19 +246,19 @@ async fn repair_all(core: &Core, damage: &Damage, mut repairs: Vec<Repair>) {
             let due: Vec<_> = due
                 .filter(|(_, repair)| repair.lacks == fetches || takes_all)
                 .collect();
-            let timeout = timeouts[at];
-            let max_wants = (MAX_ATTEMPTS / due.len().max(1)).max(1);
+
             let pass = Pass {
                 core,
                 damage,
                 fetches,
-                timeout,
-                max_wants,
+                timeout: STALL_TIMEOUTS[at],
+                max_wants: (MAX_ATTEMPTS / due.len().max(1)).max(1),
                 has_source: AtomicBool::new(false),
             };
             pass.run(due, &mut repairs).await;
             repairs.retain(|repair| repair.lacks != Lack::Nothing);
         }
+
         round += 1;
     }
 }
@@ -267,18 +284,23 @@ impl Pass<'_> {
         let mut ended = attempts
             .buffer_unordered(MAX_ATTEMPTS)
             .ready_chunks(MAX_ATTEMPTS);
+
         let mut n_unpublished = 0;
         while let Some(results) = ended.next().await {
             for (i, lacks) in results {
-                n_unpublished +=
-                    usize::from(std::mem::replace(&mut repairs[i].lacks, lacks) != lacks);
+                if repairs[i].lacks != lacks {
+                    repairs[i].lacks = lacks;
+                    n_unpublished += 1;
+                }
             }
+
             // Each publication copies the list, so a long one is published less often.
             if n_unpublished > repairs.len() / 1000 {
                 publish_pins(self.damage, repairs);
                 n_unpublished = 0;
             }
         }
+
         if n_unpublished > 0 {
             publish_pins(self.damage, repairs);
         }
@@ -291,12 +313,17 @@ impl Pass<'_> {
             match self.fetch(repair, &progress).await {
                 Ok(lacks) => lacks,
                 Err(cause) => {
-                    debug!(target: "node", cid = %repair.cid, "lost blocks cannot be fetched: {cause}");
+                    debug!(
+                        target: "node",
+                        cid = %repair.cid,
+                        "lost blocks cannot be fetched: {cause}"
+                    );
                     // The attempt ends like a stalled one, so that the next does not start at once.
                     std::future::pending().await
                 }
             }
         };
+
         tokio::select! {
             lacks = fetch => lacks,
             lacks = self.watch(repair, &progress) => lacks,
@@ -308,6 +335,7 @@ impl Pass<'_> {
         let Some(kind) = self.needed_kind(repair).await? else {
             return Ok(Lack::Nothing);
         };
+
         let cid = repair.cid;
         let session = self.core.fetcher.session();
         let (session, leaves) = match self.fetches {
@@ -315,6 +343,7 @@ impl Pass<'_> {
             _ => (session, Leaves::Trust),
         };
         let source = Source::new(self.core.repo.clone(), Some(session), None);
+
         match kind {
             PinKind::Recursive => {
                 pins::walk(&source, cid, leaves, self.max_wants, progress).await?
@@ -322,6 +351,7 @@ impl Pass<'_> {
             PinKind::Direct => drop(source.block(cid).await?),
         }
         self.has_source.store(true, Ordering::Relaxed);
+
         if repair.mfs_root.is_none() {
             if leaves == Leaves::Skip {
                 return Ok(Lack::Leaves);
@@ -329,6 +359,7 @@ impl Pass<'_> {
             self.damage.n_repaired_pins.fetch_add(1, Ordering::Relaxed);
             info!(target: "node", %cid, "a damaged pin is complete again");
         }
+
         Ok(Lack::Nothing)
     }
 
@@ -339,22 +370,26 @@ impl Pass<'_> {
         let mut stalled_for = Duration::ZERO;
         let pins = self.core.repo.pins();
         let mut n_unpins = pins.n_unpins();
+
         loop {
             sleep(CHECK_EVERY).await;
-            let has_changed = std::mem::replace(&mut n_unpins, pins.n_unpins()) != n_unpins
-                || repair.mfs_root.is_some();
-            if has_changed && matches!(self.needed_kind(repair).await, Ok(None)) {
+
+            let n_unpins_before = std::mem::replace(&mut n_unpins, pins.n_unpins());
+            let may_be_obsolete = n_unpins != n_unpins_before || repair.mfs_root.is_some();
+            if may_be_obsolete && matches!(self.needed_kind(repair).await, Ok(None)) {
                 return Lack::Nothing;
             }
-            let is_stalled = std::mem::replace(&mut seen, progress.get()) == seen;
-            stalled_for = if is_stalled {
-                stalled_for + CHECK_EVERY
+
+            let seen_before = std::mem::replace(&mut seen, progress.get());
+            if seen == seen_before {
+                stalled_for += CHECK_EVERY;
             } else {
-                Duration::ZERO
-            };
-            if stalled_for >= self.timeout
-                || (stalled_for >= STALL_TIMEOUTS[1] && self.has_source.load(Ordering::Relaxed))
-            {
+                stalled_for = Duration::ZERO;
+            }
+
+            let gives_way =
+                stalled_for >= STALL_TIMEOUTS[1] && self.has_source.load(Ordering::Relaxed);
+            if stalled_for >= self.timeout || gives_way {
                 return repair.lacks;
             }
         }

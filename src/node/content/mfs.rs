@@ -135,11 +135,13 @@ impl Mfs {
             .acquire_owned()
             .await
             .map_err(|_| Error::Stopped)?;
+
         let lease = source.repo().leases().acquire(protected);
         if let Some(protected) = protected {
             let repo = source.repo().clone();
             blocking(move || Ok(gc::protect(&repo, protected)?)).await?;
         }
+
         Ok(Edit {
             source,
             sizes: self.sizes.clone(),
@@ -156,13 +158,10 @@ pub(crate) fn names(path: &str) -> Vec<&str> {
 
 /// Returns the parent directory of a path, like Go's `path.Dir`.
 pub(crate) fn parent_dir(path: &str) -> &str {
-    path.rsplit_once('/').map_or("/", |(parent_dir, _)| {
-        if parent_dir.is_empty() {
-            "/"
-        } else {
-            parent_dir
-        }
-    })
+    match path.rsplit_once('/') {
+        None | Some(("", _)) => "/",
+        Some((parent, _)) => parent,
+    }
 }
 
 /// Returns the root CID of the MFS tree, which is the empty directory until the first edit.
@@ -193,6 +192,7 @@ pub(crate) async fn lookup(source: &Source, path: &str) -> Result<Cid, Error> {
             .await?
             .ok_or_else(|| Error::message(MISSING))?;
     }
+
     Ok(cid)
 }
 
@@ -251,6 +251,7 @@ impl Directory {
         let listed = Entries::open(source, cid).await?;
         let mut listed =
             listed.ok_or_else(|| Error::message(format!("{cid} is not a directory")))?;
+
         let mut entries = Vec::new();
         while let Some(link) = listed.next().await? {
             budget.spend(size_of::<DirectoryEntry>() + link.name.len())?;
@@ -260,6 +261,7 @@ impl Directory {
                 tsize: link.tsize,
             });
         }
+
         Ok(Self {
             entries,
             mode,
@@ -298,12 +300,14 @@ fn push_directory(
     let Some((mut root, mut tsize)) = nodes.pop() else {
         return Err(Error::message("a directory has a root"));
     };
+
     out.extend(nodes.into_iter().map(|(block, _)| block));
     if mode.is_some() || mtime.is_some() {
         tsize -= root.data.len() as u64;
         root = with_meta(&root, mode, mtime)?;
         tsize = tsize.saturating_add(root.data.len() as u64);
     }
+
     let cid = root.cid;
     out.push(root);
     Ok(Item { cid, tsize })
@@ -328,6 +332,7 @@ fn dag_pb(like: &Cid, node: &Node) -> Result<Block, Error> {
             hash_label(code)
         ))
     })?;
+
     let cid = match like.version() {
         cid::Version::V0 => Cid::new_v0(hash).map_err(|cause| Error::message(cause.to_string()))?,
         cid::Version::V1 => Cid::new_v1(DAG_PB, hash),
@@ -372,13 +377,15 @@ impl Edit {
             }
             directories.push((cid, *name));
         }
+
         let mut budget = MemoryBudget::default();
         for (cid, name) in directories.into_iter().rev() {
-            item = Some(
-                self.set_entry(cid, name, item, &mut budget, &mut blocks)
-                    .await?,
-            );
+            let changed = self
+                .set_entry(cid, name, item, &mut budget, &mut blocks)
+                .await?;
+            item = Some(changed);
         }
+
         let Some(root) = item else {
             return Err(Error::message("cannot delete root"));
         };
@@ -410,15 +417,16 @@ impl Edit {
                 return Ok(changed);
             }
         }
+
         let mut directory = Directory::read(&self.source, cid, budget).await?;
         directory.set(name, item);
-        let encoded = compute(
-            directory.entries.len() * size_of::<DirectoryEntry>(),
-            move || {
-                let mut blocks = Vec::new();
-                Ok((directory.write(&CidFormat::of(&cid), &mut blocks)?, blocks))
-            },
-        );
+
+        let n_bytes = directory.entries.len() * size_of::<DirectoryEntry>();
+        let encoded = compute(n_bytes, move || {
+            let mut blocks = Vec::new();
+            let changed = directory.write(&CidFormat::of(&cid), &mut blocks)?;
+            Ok((changed, blocks))
+        });
         let (changed, blocks) = encoded.await?;
         out.extend(blocks);
         Ok(changed)
@@ -439,10 +447,12 @@ impl Edit {
         if name.is_empty() {
             return Err(Error::message("cannot create file with empty name"));
         }
+
         let directory = self.directory(&format!("{parent}/")).await?;
         if child(&self.source, directory, name).await?.is_some() {
             return Err(Error::message(HAS_ENTRY));
         }
+
         self.set(path, Some(item)).await
     }
 
@@ -470,6 +480,7 @@ impl Edit {
             let exists = Error::message("cannot create directory '/': Already exists");
             return if parents { Ok(()) } else { Err(exists) };
         }
+
         let mut n_existing = 0;
         for (at, name) in names.iter().enumerate() {
             if !is_directory(&self.source, cid).await? {
@@ -485,6 +496,7 @@ impl Edit {
             }
             n_existing = at + 1;
         }
+
         if n_existing == names.len() {
             let is_allowed = parents && is_directory(&self.source, cid).await?;
             return if is_allowed {
@@ -493,6 +505,7 @@ impl Edit {
                 Err(Error::message(EXISTS))
             };
         }
+
         // The missing directories are built from the innermost to the outermost.
         let mut blocks = Vec::new();
         let empty = || Directory {
@@ -506,6 +519,7 @@ impl Edit {
             directory.set(name, Some(item));
             item = directory.write(&cid_format, &mut blocks)?;
         }
+
         self.put(&names[..=n_existing].join("/"), Some(item), blocks)
             .await
     }
@@ -517,6 +531,7 @@ impl Edit {
         if to_name.is_empty() {
             to_name = from_name;
         }
+
         let target = self.directory(&format!("{to_dir}/")).await?;
         let source = self.directory(&format!("{from_dir}/")).await?;
         let moved = child(&self.source, source, from_name)
@@ -525,6 +540,7 @@ impl Edit {
         if names(to).starts_with(&names(from)) && names(to).len() > names(from).len() {
             return Err(Error::message(format!("cannot move {from} into itself")));
         }
+
         if let Some(existing) = child(&self.source, target, to_name).await?
             && is_directory(&self.source, existing).await?
         {
@@ -534,11 +550,13 @@ impl Edit {
                 return Err(Error::message(HAS_ENTRY));
             }
         }
+
         let item = item(&self.source, moved).await?;
         let to = format!("{}/{to_name}", to_dir.trim_end_matches('/'));
         if names(&to) == names(from) {
             return Ok(());
         }
+
         self.set(&to, Some(item)).await?;
         self.set(from, None).await
     }
@@ -551,10 +569,12 @@ impl Edit {
     ) -> Result<(), Error> {
         let cid = lookup(&self.source, path).await?;
         let block = self.source.block(cid).await?;
-        let mut mode = None;
-        let mut mtime = None;
+
         let block = if cid.codec() == RAW {
+            let mut mode = None;
+            let mut mtime = None;
             change(&mut mode, &mut mtime);
+
             // A raw block cannot hold metadata, so its content is wrapped in a CIDv0 dag-pb node,
             // as in Kubo.
             let like = empty_directory();
@@ -564,23 +584,21 @@ impl Edit {
             };
             blocking(move || with_meta(&dag_pb(&like, &node)?, mode, mtime)).await?
         } else {
-            let unixfs = read(&self.source, cid).await?;
-            mode = unixfs.mode;
-            mtime = unixfs.mtime;
+            let UnixFs {
+                mut mode,
+                mut mtime,
+                ..
+            } = read(&self.source, cid).await?;
             change(&mut mode, &mut mtime);
-            blocking(move || {
-                with_meta(
-                    &Block {
-                        cid,
-                        data: block,
-                        is_spare: false,
-                    },
-                    mode,
-                    mtime,
-                )
-            })
-            .await?
+
+            let block = Block {
+                cid,
+                data: block,
+                is_spare: false,
+            };
+            blocking(move || with_meta(&block, mode, mtime)).await?
         };
+
         let item = Item {
             cid: block.cid,
             tsize: unixfs::measure(&block.data)?.1,
@@ -598,11 +616,16 @@ impl Edit {
         if !is_directory(&self.source, cid).await? {
             return Err(Error::message("can only update directories"));
         }
+
         let directory = Directory::read(&self.source, cid, &mut MemoryBudget::default()).await?;
         let cid_format = cid_format.clone();
-        let mut blocks = Vec::new();
-        let (item, blocks) =
-            blocking(move || Ok((directory.write(&cid_format, &mut blocks)?, blocks))).await?;
+        let (item, blocks) = blocking(move || {
+            let mut blocks = Vec::new();
+            let item = directory.write(&cid_format, &mut blocks)?;
+            Ok((item, blocks))
+        })
+        .await?;
+
         self.put(path, Some(item), blocks).await
     }
 }

@@ -49,6 +49,7 @@ pub(super) fn scan(paths: &[PathBuf]) -> Result<Snapshot, Error> {
         } else {
             Ok(vec![path.clone()])
         };
+
         for file in files.map_err(|cause| unreadable(path, &cause))? {
             let meta = fs::metadata(&file).map_err(|cause| unreadable(&file, &cause))?;
             if !meta.is_file() {
@@ -57,17 +58,16 @@ pub(super) fn scan(paths: &[PathBuf]) -> Result<Snapshot, Error> {
                     &io::Error::other("it is not a regular file"),
                 ));
             }
-            let changed_at = (meta.ctime(), meta.ctime_nsec());
-            snapshot.push((
-                file,
-                Stamp {
-                    inode: meta.ino(),
-                    len: meta.len(),
-                    changed_at,
-                },
-            ));
+
+            let stamp = Stamp {
+                inode: meta.ino(),
+                len: meta.len(),
+                changed_at: (meta.ctime(), meta.ctime_nsec()),
+            };
+            snapshot.push((file, stamp));
         }
     }
+
     Ok(snapshot)
 }
 
@@ -80,6 +80,7 @@ pub(super) fn lists_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
             files.push(dir.join(name));
         }
     }
+
     files.sort();
     Ok(files)
 }
@@ -99,16 +100,17 @@ pub(super) fn load(snapshot: &Snapshot) -> Result<(Rules, String), Error> {
         format::parse(file, |rule| builder.add(rule), report)
             .map_err(|cause| unreadable(path, &cause))?;
     }
+
     let rules = builder.finish();
     info!(target: "node", "Denylist: {} rules from {} files", rules.n_rules(), snapshot.len());
-    let fault = first_invalid.map(|first| {
-        let fault = format!(
-            "invalid denylist line {first} ({n_invalid} in all); the other rules are in force"
-        );
-        warn!(target: "node", "{fault}");
-        fault
-    });
-    Ok((rules, fault.unwrap_or_default()))
+
+    let Some(first) = first_invalid else {
+        return Ok((rules, String::new()));
+    };
+    let fault =
+        format!("invalid denylist line {first} ({n_invalid} in all); the other rules are in force");
+    warn!(target: "node", "{fault}");
+    Ok((rules, fault))
 }
 
 /// Replaces the rules whenever the files change. `loaded` describes the files from which the
@@ -118,25 +120,31 @@ pub(super) async fn watch(denylist: Arc<Denylist>, paths: Arc<[PathBuf]>, loaded
     let mut previous = Ok(loaded);
     let mut n_unstable = 0;
     let mut polls_until_retry = None::<u32>;
+
     loop {
         tokio::time::sleep(POLL_EVERY).await;
         let paths = Arc::clone(&paths);
         let current = blocking(move || scan(&paths))
             .await
             .map_err(|cause| cause.to_string());
-        let is_stable = std::mem::replace(&mut previous, current.clone()) == current;
+        let is_stable = current == previous;
+        previous = current.clone();
+
         polls_until_retry = polls_until_retry.map(|n_polls| n_polls.saturating_sub(1));
         if current == tried && polls_until_retry != Some(0) {
             continue;
         }
+
         // A file that is being rewritten lacks some of its rules.
         if !is_stable && n_unstable < MAX_UNSTABLE_POLLS {
             n_unstable += 1;
             continue;
         }
+
         tried = current.clone();
         n_unstable = 0;
         polls_until_retry = None;
+
         match blocking(move || load(&current.map_err(Error::Message)?)).await {
             Ok((rules, fault)) => {
                 *denylist.rules.write() = Arc::new(rules);

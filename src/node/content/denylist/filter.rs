@@ -61,9 +61,11 @@ impl ipld::read::Filter for Filter {
             Path::Immutable { root, segments, .. } => (Root::Block(*root.hash()), join(segments)),
             Path::Mutable { name, segments } => (Root::of_name(name), join(segments)),
         };
+
         if self.check(&root, &path)? == Verdict::Excepted {
             self.excepted.lock().push(root.clone());
         }
+
         let alias = (root, path);
         let mut aliases = self.aliases.lock();
         if !aliases.contains(&alias) {
@@ -73,21 +75,24 @@ impl ipld::read::Filter for Filter {
     }
 
     fn check_below(&self, relative: &[u8]) -> Result<(), Error> {
-        self.aliases.lock().iter().try_for_each(|(root, path)| {
+        for (root, path) in self.aliases.lock().iter() {
             let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
-            self.check(root, &[path.as_slice(), separator, relative].concat())
-                .map(drop)
-        })
+            self.check(root, &[path.as_slice(), separator, relative].concat())?;
+        }
+        Ok(())
     }
 
     fn check_entry(&self, relative: &[u8], cid: &Cid) -> Result<(), Error> {
         self.check_below(relative)?;
+
         let (latest, ancestors) = &mut *self.ancestors.lock();
         ancestors.retain(|(_, len)| relative.starts_with(&latest[..*len]));
         *latest = [relative, b"/"].concat();
-        ancestors
-            .iter()
-            .try_for_each(|(root, len)| self.check(root, &relative[*len..]).map(drop))?;
+
+        for (root, len) in ancestors.iter() {
+            self.check(root, &relative[*len..])?;
+        }
+
         ancestors.push((Root::Block(*cid.hash()), latest.len()));
         Ok(())
     }

@@ -34,17 +34,16 @@ pub(crate) enum Root {
 impl Root {
     /// Parses what follows `/ipns/`.
     pub(crate) fn of_name(name: &str) -> Self {
-        let key = check_id_length(name).ok().and_then(|()| {
-            let of_cid = || parse_cid(name).ok().map(|cid| *cid.hash());
-            name.parse::<PeerId>()
-                .ok()
-                .map(Multihash::from)
-                .or_else(of_cid)
-        });
-        key.map_or_else(
-            || Self::Domain(name.trim_end_matches('.').to_ascii_lowercase()),
-            Self::Key,
-        )
+        if check_id_length(name).is_ok() {
+            if let Ok(peer) = name.parse::<PeerId>() {
+                return Self::Key(peer.into());
+            }
+            if let Ok(cid) = parse_cid(name) {
+                return Self::Key(*cid.hash());
+            }
+        }
+
+        Self::Domain(name.trim_end_matches('.').to_ascii_lowercase())
     }
 }
 
@@ -87,33 +86,33 @@ pub(crate) fn parse(
         report(error);
         (0, start)
     });
+
     let mut list = rest.chain(list);
     let mut line = Vec::new();
     loop {
         number += 1;
         line.clear();
-        match list
+        let len = list
             .by_ref()
             .take(MAX_LINE_BYTES as u64 + 1)
-            .read_until(b'\n', &mut line)?
-        {
-            0 => return Ok(()),
-            len if len > MAX_LINE_BYTES => {
-                if !line.ends_with(b"\n") {
-                    list.skip_until(b'\n')?;
-                }
-                report((
-                    number,
-                    format!("the line has more than {MAX_LINE_BYTES} bytes"),
-                ));
+            .read_until(b'\n', &mut line)?;
+        if len == 0 {
+            return Ok(());
+        }
+
+        if len > MAX_LINE_BYTES {
+            if !line.ends_with(b"\n") {
+                list.skip_until(b'\n')?;
             }
-            _ => {
-                // A carriage return alone also ends a rule or a comment.
-                for part in line.split(|byte| *byte == b'\r') {
-                    if let Err(message) = parse_line(part, &mut add) {
-                        report((number, message));
-                    }
-                }
+            let message = format!("the line has more than {MAX_LINE_BYTES} bytes");
+            report((number, message));
+            continue;
+        }
+
+        // A carriage return alone also ends a rule or a comment.
+        for part in line.split(|byte| *byte == b'\r') {
+            if let Err(message) = parse_line(part, &mut add) {
+                report((number, message));
             }
         }
     }
@@ -129,6 +128,7 @@ fn skip_header(start: &[u8]) -> Result<(usize, &[u8]), LineError> {
         }
         len += line.len();
     }
+
     Ok((0, start))
 }
 
@@ -140,6 +140,7 @@ fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
             format!("the header is not valid YAML: {cause}"),
         )
     })?;
+
     let version = match &fields {
         Value::Null => None,
         Value::Mapping(fields) => fields.get("version"),
@@ -150,9 +151,11 @@ fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
             ));
         }
     };
+
     if version.is_none_or(|version| version.as_u64() == Some(1) || version.as_str() == Some("1")) {
         return Ok(());
     }
+
     let line = header
         .split(|byte| *byte == b'\n')
         .position(|line| line.starts_with(b"version"));
@@ -170,43 +173,50 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
     let Some(item) = words.next().filter(|item| !item.starts_with(b"#")) else {
         return Ok(());
     };
+
     let item = str::from_utf8(item).map_err(|_| "the rule is not UTF-8".to_owned())?;
-    let (allows, text) = item
-        .strip_prefix(['!', '+', '-'])
-        .map_or((false, item), |text| (true, text));
-    let parse = |text: &str| {
-        let pattern = text
-            .strip_prefix("//")
-            .map_or_else(|| parse_path(text), parse_hash);
-        pattern.map_err(|why| format!("invalid rule {:?}: {why}", excerpt(item)))
+    let (allows, text) = match item.strip_prefix(['!', '+', '-']) {
+        Some(text) => (true, text),
+        None => (false, item),
     };
-    let pattern = parse(text)?;
+
+    let invalid = |why| format!("invalid rule {:?}: {why}", excerpt(item));
+    let pattern = parse_pattern(text).map_err(invalid)?;
     let has_path = matches!(&pattern, Pattern::Exact(_, path) if !path.is_empty());
     add(Rule { pattern, allows })?;
+
     // Kubo reads a plus sign in a path as a space, and the specification does not, so the rule
     // covers both.
     if text.contains('+') {
-        add(Rule {
-            pattern: parse(&text.replace('+', "%20"))?,
-            allows,
-        })?;
+        let pattern = parse_pattern(&text.replace('+', "%20")).map_err(invalid)?;
+        add(Rule { pattern, allows })?;
     }
+
     if let Some(why) = likely_mistake(text) {
         return Err(format!(
             "the rule {:?} applies literally: {why}",
             excerpt(item)
         ));
     }
+
     // A plain word after a path may belong to it, and the rule would then miss its target.
-    match words
-        .next()
-        .filter(|word| has_path && !word.iter().any(|byte| b"#:=".contains(byte)))
+    if has_path
+        && let Some(word) = words.next()
+        && !word.iter().any(|byte| b"#:=".contains(byte))
     {
-        Some(word) => Err(format!(
+        return Err(format!(
             "the rule applies without {:?}; write a space in a path as %20, or # before a remark",
             excerpt(&String::from_utf8_lossy(word))
-        )),
-        None => Ok(()),
+        ));
+    }
+
+    Ok(())
+}
+
+fn parse_pattern(text: &str) -> Result<Pattern, String> {
+    match text.strip_prefix("//") {
+        Some(hash) => parse_hash(hash),
+        None => parse_path(text),
     }
 }
 
@@ -215,6 +225,7 @@ fn likely_mistake(text: &str) -> Option<&'static str> {
     let first = text.split('/').nth(1).unwrap_or_default();
     let is_miswritten =
         |namespace: &str| first != namespace && first.eq_ignore_ascii_case(namespace);
+
     if text.contains(['?', '#']) {
         Some("remove the query or fragment of a URL, or write ? as %3F and # as %23")
     } else if text.strip_suffix('*').unwrap_or(text).contains('*') {
@@ -233,12 +244,14 @@ fn parse_hash(text: &str) -> Result<Pattern, String> {
     if hex::decode_to_slice(text, &mut digest).is_ok() {
         return Ok(Pattern::LegacyHash(digest));
     }
+
     check_id_length(text)?;
     let hash = Base::Base58Btc
         .decode(text)
         .ok()
         .and_then(|bytes| Multihash::from_bytes(&bytes).ok());
     let hash = hash.ok_or("expected a multihash in base 58, or a SHA-256 digest in hexadecimal")?;
+
     let is_usable = hash.code() != ipld::names::IDENTITY
         && hash.size() >= MIN_DIGEST_BYTES
         && ipld::hash::digest(hash.code(), hash.size(), b"").is_some();
@@ -249,6 +262,7 @@ fn parse_hash(text: &str) -> Result<Pattern, String> {
             hash.size()
         ));
     }
+
     Ok(Pattern::DoubleHash(hash))
 }
 
@@ -265,31 +279,42 @@ fn parse_path(text: &str) -> Result<Pattern, String> {
         _ if text.starts_with('/') || text.ends_with('*') => (Root::Any, text),
         _ => return Err(unknown.to_owned()),
     };
-    let is_domain_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    if matches!(&root, Root::Domain(domain) if domain.is_empty() || !domain.bytes().all(is_domain_byte))
+
+    if let Root::Domain(domain) = &root
+        && !is_valid_domain(domain)
     {
         return Err("expected an IPNS key, or a domain in ASCII without wildcards".to_owned());
     }
-    let (path, is_prefix) = path
-        .strip_suffix('*')
-        .map_or((path, false), |path| (path, true));
+
+    let (path, is_prefix) = match path.strip_suffix('*') {
+        Some(prefix) => (prefix, true),
+        None => (path, false),
+    };
     let path: Vec<u8> = percent_decode_str(path).collect();
     let segments: Vec<&[u8]> = path
         .split(|byte| *byte == b'/')
         .filter(|segment| !segment.is_empty())
         .collect();
+
     // The last segment of a prefix is the start of a name, as in `/.*`.
     let mut names = segments.iter().rev().skip(usize::from(is_prefix));
     if names.any(|name| matches!(*name, b"." | b"..")) {
         return Err("a path must not have the segments . and ..".to_owned());
     }
+
     let path = segments.join(&b'/');
     if root == Root::Any && path.is_empty() {
         return Err("it would match all content".to_owned());
     }
+
     Ok(if is_prefix {
         Pattern::Prefix(root, path)
     } else {
         Pattern::Exact(root, path)
     })
+}
+
+fn is_valid_domain(domain: &str) -> bool {
+    let is_domain_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    !domain.is_empty() && domain.bytes().all(is_domain_byte)
 }

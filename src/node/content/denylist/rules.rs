@@ -92,11 +92,13 @@ impl Builder {
         if self.n_added == MAX_RULES {
             return Err(format!("the lists have more than {MAX_RULES} rules"));
         }
+
         let rules = &mut self.rules;
         rules.has_rootless_paths |= matches!(
             rule.pattern,
             Pattern::Exact(Root::Any, _) | Pattern::Prefix(Root::Any, _)
         );
+
         let hasher = match rule.pattern {
             Pattern::Exact(root, path) => rooted(EXACT, &root).chain_update(path),
             Pattern::Prefix(root, path) => {
@@ -120,10 +122,9 @@ impl Builder {
                 Sha256::new_with_prefix([LEGACY_HASH]).chain_update(digest)
             }
         };
-        rules.entries.push((
-            fingerprint(hasher),
-            Rank(self.n_added * 2 + u32::from(rule.allows)),
-        ));
+
+        let rank = Rank(self.n_added * 2 + u32::from(rule.allows));
+        rules.entries.push((fingerprint(hasher), rank));
         self.n_added += 1;
         Ok(())
     }
@@ -151,17 +152,16 @@ impl Rules {
         if matches!(root, Root::Block(hash) if is_empty_block(hash)) {
             return Verdict::Allowed;
         }
+
         let root_denial = self.last_match(root, b"").filter(|rank| rank.denies());
-        let of_any_root = || {
-            self.has_rootless_paths
-                .then(|| self.last_match(&Root::Any, path))
-                .flatten()
-        };
-        let of_path = if path.is_empty() {
-            None
-        } else {
-            self.last_match(root, path).max(of_any_root())
-        };
+        let mut of_path = None;
+        if !path.is_empty() {
+            of_path = self.last_match(root, path);
+            if self.has_rootless_paths {
+                of_path = of_path.max(self.last_match(&Root::Any, path));
+            }
+        }
+
         match (root_denial, of_path) {
             (_, Some(rank)) if rank.denies() => Verdict::Denied,
             (None, _) => Verdict::Allowed,
@@ -172,6 +172,7 @@ impl Rules {
 
     fn last_match(&self, root: &Root, path: &[u8]) -> Option<Rank> {
         let mut last = self.find(rooted(EXACT, root).chain_update(path));
+
         let mut prefix = rooted(PREFIX, root);
         let mut n_hashed = 0;
         for &len in self.prefix_lengths.range(..=path.len()) {
@@ -179,6 +180,7 @@ impl Rules {
             n_hashed = len;
             last = last.max(self.find(prefix.clone()));
         }
+
         last.max(self.last_double_hash(root, path))
             .max(self.last_legacy_hash(root, path))
     }
@@ -187,6 +189,7 @@ impl Rules {
         if self.hash_functions.is_empty() {
             return None;
         }
+
         let root = match root {
             Root::Block(hash) | Root::Key(hash) => Base::Base58Btc.encode(hash.to_bytes()),
             Root::Domain(domain) => format!("/ipns/{domain}"),
@@ -194,6 +197,7 @@ impl Rules {
         };
         let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
         let text = [root.as_bytes(), separator, path].concat();
+
         let hashes = self
             .hash_functions
             .iter()
@@ -209,6 +213,7 @@ impl Rules {
         if !self.has_legacy_hashes {
             return None;
         }
+
         let find = |root: &str| {
             let digest = Sha256::new_with_prefix(root)
                 .chain_update("/")
@@ -218,6 +223,7 @@ impl Rules {
         };
         let find_cid =
             |codec: u64, hash: &Multihash<64>| find(&Cid::new_v1(codec, *hash).to_string());
+
         match root {
             Root::Block(hash) => LEGACY_CODECS
                 .into_iter()

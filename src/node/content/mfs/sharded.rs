@@ -75,11 +75,12 @@ impl Sharded<'_> {
         let threshold = DirectoryLimits::default().hamt_threshold;
         let entry_size =
             |cid: Option<Cid>| cid.map_or(0, |cid| (name.len() + cid.encoded_len()) as u64);
-        let size = self
+
+        let cached = self
             .sizes
             .take(&self.cid)
             .filter(|size| *size > threshold + SCAN_MARGIN_BYTES / 4);
-        let size = match size {
+        let size = match cached {
             Some(size) => size,
             None => self.scan(threshold + SCAN_MARGIN_BYTES).await?,
         };
@@ -87,25 +88,25 @@ impl Sharded<'_> {
         if size + added <= threshold {
             return Ok(None);
         }
+
         let mut update = Update::new(name, self.root.fanout).map_err(Error::message)?;
         let mut next = Some(self.cid);
         while let Some(cid) = next {
             let step = self.source.decode(cid, move |block| {
-                Ok((
-                    update.descend(&block).map_err(ipld::read::Error::Message)?,
-                    update,
-                    block.len(),
-                ))
+                let next = update.descend(&block).map_err(ipld::read::Error::Message)?;
+                Ok((next, update, block.len()))
             });
             let n_bytes;
             (next, update, n_bytes) = step.await?;
             budget.spend(n_bytes)?;
             self.source.record_progress();
         }
+
         let size = (size + added).saturating_sub(entry_size(update.current()));
         if size <= threshold {
             return Ok(None);
         }
+
         let nodes = update.finish(
             item.map(|item| (item.cid, item.tsize)),
             CidFormat::of(&self.cid).builder()?,
@@ -116,6 +117,7 @@ impl Sharded<'_> {
             .map(|node| (node.block, node.tsize))
             .collect();
         let root = push_directory(nodes, self.root.mode, self.root.mtime, out)?;
+
         self.sizes.insert(root.cid, size);
         Ok(Some(root))
     }
@@ -128,12 +130,14 @@ impl Sharded<'_> {
         let mut pending = VecDeque::from([self.cid]);
         let mut seen = HashSet::new();
         let mut size = MIN_SHARD_BYTES;
+
         while size < enough
             && let Some(cid) = pending.pop_front()
         {
             if seen.len() == MAX_SCANNED_SHARDS || !seen.insert(Fingerprint::of(&cid)) {
                 return Ok(0);
             }
+
             self.source.record_progress();
             let read = self.source.decode(cid, move |block| {
                 let mut n_bytes = 0;
@@ -148,10 +152,12 @@ impl Sharded<'_> {
                 visited.map_err(ipld::read::Error::Message)?;
                 Ok((n_bytes, shards))
             });
+
             let (n_bytes, shards) = read.await?;
             size = size - MIN_SHARD_BYTES + n_bytes + MIN_SHARD_BYTES * shards.len() as u64;
             pending.extend(shards);
         }
+
         Ok(size)
     }
 }

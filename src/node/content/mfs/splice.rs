@@ -85,15 +85,15 @@ impl<'a> Splice<'a> {
             zeros: HashMap::new(),
             reader: None,
         };
+
         if let Some((cid, _)) = target.old {
             splice.old_children = splice.read_children(Position::ROOT, cid).await?;
         }
+
         // The links of a small balanced file look the same, but its leaves have another UnixFS
         // type.
-        if let Some(first) = splice
-            .old_children
-            .first()
-            .filter(|first| first.cid.codec() == DAG_PB)
+        if let Some(first) = splice.old_children.first()
+            && first.cid.codec() == DAG_PB
         {
             let kind = source
                 .decode(first.cid, |block| Ok(unixfs::decode(&block)?.kind))
@@ -102,6 +102,7 @@ impl<'a> Splice<'a> {
                 splice.old_children.clear();
             }
         }
+
         Ok(splice)
     }
 
@@ -121,6 +122,7 @@ impl<'a> Splice<'a> {
         let children = self
             .build_children(Position::ROOT, old_children, writer)
             .await?;
+
         // A file with one raw leaf is that leaf, and stays a raw block if it becomes empty. Go:
         // boxo `mod.DagModifier`.
         let root = match children[..] {
@@ -138,6 +140,7 @@ impl<'a> Splice<'a> {
                     .await?
             }
         };
+
         writer.flush().await?;
         Ok(Item {
             cid: root.cid,
@@ -151,6 +154,7 @@ impl<'a> Splice<'a> {
         if cid.codec() != DAG_PB {
             return Ok(Vec::new());
         }
+
         // The positions are limited by the range that is written.
         self.source.record_progress();
         let encoder = self.encoder;
@@ -160,6 +164,7 @@ impl<'a> Splice<'a> {
             let mut expected = position.children(old_size);
             let mut is_trickle = message.kind == Kind::File && message.data.is_empty();
             let mut children = Vec::new();
+
             let visited = pb::each_link(&block, |link| {
                 match (expected.next(), message.block_sizes.get(children.len())) {
                     (Some(child), Some(&size))
@@ -177,6 +182,7 @@ impl<'a> Splice<'a> {
                 Ok(())
             });
             visited.map_err(ipld::read::Error::Message)?;
+
             Ok(if is_trickle && expected.next().is_none() {
                 children
             } else {
@@ -197,10 +203,8 @@ impl<'a> Splice<'a> {
         async move {
             let mut children = Vec::new();
             for (at, child) in position.children(self.new_size).enumerate() {
-                children.push(
-                    self.build_subtree(child, old_children.get(at).copied(), writer)
-                        .await?,
-                );
+                let old = old_children.get(at).copied();
+                children.push(self.build_subtree(child, old, writer).await?);
             }
             Ok(children)
         }
@@ -219,18 +223,11 @@ impl<'a> Splice<'a> {
         let is_full = range == position.range();
         let is_written = !intersect(&range, &self.upload.range).is_empty();
         let is_gap = is_full && !is_written && range.start >= self.old_size;
+
         let reusable = if is_gap {
             self.zeros.get(&position.depth).copied()
         } else if is_written {
-            // The formats differ if another request has replaced the file during the upload.
-            let uploaded = self
-                .upload
-                .subtrees
-                .iter()
-                .find(|(other, _)| *other == position);
-            uploaded
-                .filter(|_| self.upload.format == self.target.format)
-                .map(|(_, subtree)| *subtree)
+            self.uploaded_subtree(position)
         } else {
             // The size of a partly filled subtree does not show whether its leaves are regular.
             old.filter(|old| is_full && old.size == size)
@@ -238,6 +235,7 @@ impl<'a> Splice<'a> {
         if let Some(subtree) = reusable {
             return Ok(subtree);
         }
+
         let node = if position.depth == 0 {
             self.build_leaf(range, old).await?
         } else {
@@ -248,6 +246,7 @@ impl<'a> Splice<'a> {
             let children = self.build_children(position, old_children, writer).await?;
             self.encoder.inner_node(&children)
         };
+
         let subtree = match old {
             Some(old) if !is_written && old.cid == node.block.cid => Subtree {
                 tsize: node.tsize,
@@ -255,10 +254,23 @@ impl<'a> Splice<'a> {
             },
             _ => writer.put(node, size).await?,
         };
+
         if is_gap {
             self.zeros.insert(position.depth, subtree);
         }
         Ok(subtree)
+    }
+
+    /// Returns the full subtree that the upload has at a position, if the file can link to it.
+    fn uploaded_subtree(&self, position: Position) -> Option<Subtree> {
+        // The formats differ if another request has replaced the file during the upload.
+        if self.upload.format != self.target.format {
+            return None;
+        }
+
+        let subtrees = &self.upload.subtrees;
+        let (_, subtree) = subtrees.iter().find(|(other, _)| *other == position)?;
+        Some(*subtree)
     }
 
     /// Encodes the leaf for a range: zeros, overwritten by the old file, overwritten by the upload.
@@ -268,6 +280,7 @@ impl<'a> Splice<'a> {
         let mut buffer = Encoder::leaf_buffer(len);
         buffer.resize(LEAF_HEAD + len, 0);
         let content = &mut buffer[LEAF_HEAD..];
+
         let kept = intersect(&range, &(0..self.old_size));
         if let Some((root, size)) = self.target.old
             && !kept.is_empty()
@@ -279,23 +292,20 @@ impl<'a> Splice<'a> {
                 None => self.read(root, kept.start..size, out).await?,
             }
         }
+
         for (position, subtree) in &upload.subtrees {
             if position.range().contains(&range.start) {
-                self.read(
-                    subtree.cid,
-                    range.start - position.start..subtree.size,
-                    content,
-                )
-                .await?;
+                let rest = range.start - position.start..subtree.size;
+                self.read(subtree.cid, rest, content).await?;
             }
         }
-        for (start, fragment) in upload
-            .fragments
-            .iter()
-            .filter(|(start, _)| range.contains(start))
-        {
-            content[(start - range.start) as usize..][..fragment.len()].copy_from_slice(fragment);
+        for (start, fragment) in &upload.fragments {
+            if range.contains(start) {
+                let at = (start - range.start) as usize;
+                content[at..][..fragment.len()].copy_from_slice(fragment);
+            }
         }
+
         let encoder = self.encoder;
         compute(len, move || Ok(encoder.leaf(buffer))).await
     }
@@ -317,6 +327,7 @@ impl<'a> Splice<'a> {
                     .boxed(),
             }
         }));
+
         while !out.is_empty() {
             if reader.unread.is_empty() {
                 reader.unread = reader.pieces.try_next().await?.ok_or_else(|| {
@@ -325,6 +336,7 @@ impl<'a> Splice<'a> {
                     ))
                 })?;
             }
+
             let piece = reader.unread.split_to(reader.unread.len().min(out.len()));
             let (filled, rest) = out.split_at_mut(piece.len());
             filled.copy_from_slice(&piece);

@@ -118,15 +118,12 @@ impl Encoder {
     }
 
     pub(super) fn leaf(self, buffer: Vec<u8>) -> Node {
-        builder::leaf(
-            if self.raw_leaves {
-                LeafKind::Raw
-            } else {
-                LeafKind::Data
-            },
-            self.cids,
-            buffer,
-        )
+        let kind = if self.raw_leaves {
+            LeafKind::Raw
+        } else {
+            LeafKind::Data
+        };
+        builder::leaf(kind, self.cids, buffer)
     }
 
     pub(super) fn inner_node(self, children: &[Subtree]) -> Node {
@@ -145,6 +142,7 @@ impl Encoder {
         } else {
             (self.version, DAG_PB)
         };
+
         (cid.version() == cid::Version::V0) == (version == 0)
             && cid.codec() == codec
             && Some(cid.hash().code()) == self.hash_code

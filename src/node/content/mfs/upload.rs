@@ -55,16 +55,19 @@ impl<'a> BlockWriter<'a> {
             let what = "hash identity for blocks of more than 64 bytes".into();
             return Err(Error::message(adder::Error::NotSupported(what).to_string()));
         }
+
         let subtree = Subtree {
             cid: block.cid,
             tsize,
             size,
         };
+
         self.n_bytes += block.data.len();
         self.batch.push(block);
         if self.n_bytes >= BATCH_BYTES {
             self.start_batch().await?;
         }
+
         Ok(subtree)
     }
 
@@ -78,6 +81,7 @@ impl<'a> BlockWriter<'a> {
 
     async fn start_batch(&mut self) -> Result<(), Error> {
         self.finish_batch().await?;
+
         let repo = self.repo.clone();
         let batch = std::mem::take(&mut self.batch);
         self.n_bytes = 0;
@@ -90,7 +94,8 @@ impl<'a> BlockWriter<'a> {
 
     async fn finish_batch(&mut self) -> Result<(), Error> {
         if let Some(writing) = self.writing.take() {
-            (self.on_stored)(&writing.await.map_err(|_| Error::Stopped)??);
+            let cids = writing.await.map_err(|_| Error::Stopped)??;
+            (self.on_stored)(&cids);
         }
         Ok(())
     }
@@ -122,6 +127,7 @@ impl Upload {
             subtrees: Vec::new(),
             fragments: Vec::new(),
         };
+
         let mut hashing = VecDeque::with_capacity(MAX_HASHING);
         let mut buffer = Encoder::leaf_buffer(0);
         let mut start = offset;
@@ -135,6 +141,7 @@ impl Upload {
                 if taken.len() < n_missing {
                     continue;
                 }
+
                 let chunk =
                     std::mem::replace(&mut buffer, Encoder::leaf_buffer(CHUNK_BYTES as usize));
                 if start.is_multiple_of(CHUNK_BYTES) {
@@ -145,6 +152,7 @@ impl Upload {
                         .push((start, Bytes::from(chunk).slice(LEAF_HEAD..)));
                 }
                 start = upload.range.end;
+
                 if hashing.len() == MAX_HASHING
                     && let Some(oldest) = hashing.pop_front()
                 {
@@ -152,12 +160,14 @@ impl Upload {
                 }
             }
         }
+
         for leaf in hashing {
             upload.push_leaf(leaf, encoder, writer).await?;
         }
         upload
             .fragments
             .push((start, Bytes::from(buffer).slice(LEAF_HEAD..)));
+
         writer.flush().await?;
         Ok(upload)
     }
@@ -171,13 +181,15 @@ impl Upload {
     ) -> Result<(), Error> {
         let position = Position { start, depth: 0 };
         let leaf = leaf.await.map_err(|_| Error::Stopped)?;
-        self.subtrees
-            .push((position, writer.put(leaf, CHUNK_BYTES).await?));
+        let subtree = writer.put(leaf, CHUNK_BYTES).await?;
+        self.subtrees.push((position, subtree));
+
         let end = position.range().end;
         for parent in Position::ending_at(end) {
             if parent.start < self.range.start {
                 break;
             }
+
             let first = self
                 .subtrees
                 .partition_point(|(position, _)| position.start < parent.start);
@@ -186,6 +198,7 @@ impl Upload {
                 .drain(first..)
                 .map(|(_, child)| child)
                 .collect();
+
             let subtree = writer
                 .put(encoder.inner_node(&children), end - parent.start)
                 .await?;

@@ -43,24 +43,22 @@ impl Mfs {
         let repo = source.repo().clone();
         let _upload_lease = repo.leases().acquire(None);
         let mut writer = BlockWriter::new(repo.clone(), on_stored);
-        let format = self
-            .edit(source.clone(), None)
-            .await?
-            .prepare_write(args)
-            .await?
-            .format;
+
+        let edit = self.edit(source.clone(), None).await?;
+        let format = edit.prepare_write(args).await?.format;
+        drop(edit);
         let upload = Upload::read(data, args.offset, format, &mut writer).await?;
 
         let edit = self.edit(source.clone(), None).await?;
         let target = edit.prepare_write(args).await?;
         let splice = Splice::new(source, &target, &upload).await?;
-        let to_convert = target
-            .old
-            .filter(|_| splice.n_bytes_to_convert() > MAX_LOCKED_CONVERSION_BYTES);
-        let Some((old, _)) = to_convert else {
-            return edit
-                .set(&args.path, Some(splice.build(&mut writer).await?))
-                .await;
+        let is_long_conversion = splice.n_bytes_to_convert() > MAX_LOCKED_CONVERSION_BYTES;
+        let old = match target.old {
+            Some((old, _)) if is_long_conversion => old,
+            _ => {
+                let item = splice.build(&mut writer).await?;
+                return edit.set(&args.path, Some(item)).await;
+            }
         };
 
         // The conversion runs without the lock. It is repeated with the lock if the file has
@@ -69,13 +67,12 @@ impl Mfs {
         blocking(move || Ok(gc::protect(&repo, old)?)).await?;
         drop(edit);
         let mut item = splice.build(&mut writer).await?;
+
         let edit = self.edit(source.clone(), None).await?;
         let current = edit.prepare_write(args).await?;
         if current != target {
-            item = Splice::new(source, &current, &upload)
-                .await?
-                .build(&mut writer)
-                .await?;
+            let splice = Splice::new(source, &current, &upload).await?;
+            item = splice.build(&mut writer).await?;
         }
         edit.set(&args.path, Some(item)).await
     }
@@ -90,6 +87,7 @@ impl Edit {
             self.mkdir(parent_dir(path), true, args.cid_format.clone())
                 .await?;
         }
+
         let (old, cids) = match lookup(source, path).await {
             Ok(cid) => match unixfs::stat(source, cid).await? {
                 entry if entry.kind == EntryKind::File => {
@@ -109,6 +107,7 @@ impl Edit {
             }
             Err(cause) => return Err(cause),
         };
+
         Ok(Target {
             format: FileFormat {
                 raw_leaves: args.raw_leaves.unwrap_or(cids.version > 0),
