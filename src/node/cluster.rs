@@ -30,7 +30,7 @@ use net::Contact;
 pub(super) use self::content::{Content, Ownership};
 pub(super) use self::scope::Scope;
 pub(super) use self::server::start;
-use super::Error;
+use crate::error::Error;
 use crate::network::swarm::{Members, Swarm};
 
 /// Another member of the cluster that is online.

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use cluster_compat::types::Cid;
 use ipld::read;
 
+/// The start of the message of [`Error::OutOfScope`].
+const OUT_OF_SCOPE: &str = "this gateway serves only its own pinned content";
+
 /// An error of the embedded node. Messages match Kubo's if Kubo has the same error.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
@@ -51,6 +54,23 @@ pub enum Error {
     /// A garbage collection was requested while another was running.
     #[error("{}", blockstore::Error::Collecting)]
     Collecting,
+    /// The denylist refuses the content.
+    #[error("{}", read::Error::Denied)]
+    Denied,
+    /// A request to the cluster-only gateway needs a block that no pin covers. The field is the
+    /// rest of the message.
+    #[error("{OUT_OF_SCOPE}{0}")]
+    OutOfScope(String),
+    /// An MFS path does not exist. Go: boxo `mfs`.
+    #[error("file does not exist")]
+    NoSuchFile,
+    /// No valid record of an IPNS name was found.
+    #[error("could not resolve name")]
+    Unresolved,
+    /// The current version of a published name cannot be told until the cluster peer knows the
+    /// pinset. The field is the reason.
+    #[error("the current version is not known: {0}")]
+    VersionUnknown(String),
     /// Any other error, with its message.
     #[error("{0}")]
     Message(String),
@@ -67,9 +87,10 @@ impl Error {
         Self::Message(text.into())
     }
 
-    /// Returns whether the denylist has refused the content.
-    pub(crate) fn is_denial(&self) -> bool {
-        matches!(self, Self::Message(message) if *message == read::Error::Denied.to_string())
+    pub(crate) fn out_of_scope(cid: &Cid) -> Self {
+        Self::OutOfScope(format!(
+            ", and no pin covers the block {cid}: a direct pin covers only its own block"
+        ))
     }
 }
 
@@ -97,7 +118,12 @@ impl From<read::Error> for Error {
             read::Error::BadPath(text) => Self::BadPath(text),
             read::Error::NoPath(text) => Self::NoPath(text),
             read::Error::Stopped => Self::Stopped,
-            read::Error::Denied | read::Error::Message(_) => Self::Message(cause.to_string()),
+            read::Error::Denied => Self::Denied,
+            // A block source fails with a `read::Error`, which has no variant for this refusal.
+            read::Error::Message(text) => match text.strip_prefix(OUT_OF_SCOPE) {
+                Some(rest) => Self::OutOfScope(rest.to_owned()),
+                None => Self::Message(text),
+            },
         }
     }
 }
@@ -109,8 +135,38 @@ impl From<Error> for read::Error {
             Error::BadPath(text) => Self::BadPath(text),
             Error::NoPath(text) => Self::NoPath(text),
             Error::Stopped => Self::Stopped,
-            _ if cause.is_denial() => Self::Denied,
+            Error::Denied => Self::Denied,
             _ => Self::Message(cause.to_string()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn through_reader(cause: Error) -> Error {
+        read::Error::from(cause).into()
+    }
+
+    #[test]
+    fn refusals_keep_their_type_through_a_reader() {
+        let cid = crate::testing::block(b"foreign").cid;
+
+        let refusal = through_reader(Error::out_of_scope(&cid));
+
+        assert!(matches!(refusal, Error::OutOfScope(_)));
+        assert_eq!(
+            refusal.to_string(),
+            format!(
+                "this gateway serves only its own pinned content, and no pin covers the block \
+                 {cid}: a direct pin covers only its own block"
+            )
+        );
+        assert!(matches!(through_reader(Error::Denied), Error::Denied));
+        assert!(matches!(
+            through_reader(Error::message("other")),
+            Error::Message(_)
+        ));
     }
 }

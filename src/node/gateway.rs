@@ -75,9 +75,10 @@ use self::conditional::{etags, not_modified};
 use self::format::{Format, accepts_html};
 use self::host::{Hosts, Origin, Route};
 use self::response::{GatewayError, TIMEOUT, redirect, text_response, without_body};
-use super::{Core, Error, names};
+use super::{Core, names};
 use crate::content::denylist::Denylist;
 use crate::content::source::Source;
+use crate::error::Error;
 
 /// Timeout for resolving the path of an `only-if-cached` request, which may still need a DNS
 /// lookup.

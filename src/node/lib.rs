@@ -35,10 +35,11 @@
 
 mod cluster;
 mod content;
-mod error;
+pub mod error;
 mod gateway;
 mod names;
 mod network;
+mod released;
 mod rpc;
 #[cfg(test)]
 mod testing;
@@ -72,7 +73,6 @@ use self::content::heal;
 use self::content::mfs::Mfs;
 pub use self::content::monitor::{StoreMonitor, StoreStatus, rebuild_index};
 use self::content::source::{Source, StoredBlocks};
-pub use self::error::Error;
 use self::names::dnslink::DnsLinks;
 pub use self::names::ipns::adopt_record;
 pub use self::names::keystore;
@@ -89,6 +89,7 @@ use self::network::peering::Peering;
 use self::network::swarm::{Swarm, SwarmArgs};
 pub use self::network::swarm_key;
 use self::network::{connectivity, listen, provide_strategy, swarm_options};
+pub use self::released::Error;
 use self::rpc::Access;
 pub use self::rpc::rpc_signatures;
 
@@ -231,9 +232,9 @@ impl Core {
         self.swarm.stored(cids);
     }
 
-    fn request_stop(&self) -> Result<(), Error> {
+    fn request_stop(&self) -> Result<(), error::Error> {
         if !self.is_alone {
-            return Err(Error::message(
+            return Err(error::Error::message(
                 "this node stops with the cluster peer it belongs to",
             ));
         }
@@ -264,10 +265,10 @@ impl Node {
         args: NodeArgs,
         options: NodeOptions,
     ) -> BoxFuture<'static, Result<Self, Error>> {
-        Box::pin(Self::assemble(args, options))
+        Box::pin(async move { Ok(Self::assemble(args, options).await?) })
     }
 
-    async fn assemble(args: NodeArgs, options: NodeOptions) -> Result<Self, Error> {
+    async fn assemble(args: NodeArgs, options: NodeOptions) -> Result<Self, error::Error> {
         let NodeOptions {
             blockstore,
             network,
@@ -282,10 +283,10 @@ impl Node {
             is_alone,
         } = args;
         let node_dir = config.path(&dir);
-        cluster_compat::config::make_folder(&node_dir).map_err(Error::Start)?;
+        cluster_compat::config::make_folder(&node_dir).map_err(error::Error::Start)?;
         let marker = node_dir.join(UNFINISHED_ADOPTION);
         if marker.exists() {
-            return Err(Error::Start(format!(
+            return Err(error::Error::Start(format!(
                 "the adoption of a Kubo repository is unfinished; repeat `ipfs-cluster-service \
                  adopt`. To give it up, and to lose the blocks that --delete-blocks has moved, \
                  delete {}",
@@ -333,13 +334,13 @@ impl Node {
         });
         let swarm = swarm
             .await
-            .map_err(|cause| Error::Start(cause.to_string()))?;
+            .map_err(|cause| error::Error::Start(cause.to_string()))?;
         let effective = Embedded {
             bootstrap: peer_lists.get().bootstrap,
             ..config.clone()
         };
-        let searcher =
-            Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::Start)?;
+        let searcher = Searcher::new(swarm.clone(), &effective, secret.is_some())
+            .map_err(error::Error::Start)?;
         let fetcher = Fetcher::start(swarm.clone(), searcher, &repo, &tasks);
         let links =
             DnsLinks::new(&config.dnslinks).with_published(PublishedHosts::new(&published_hosts));
@@ -570,7 +571,7 @@ impl Node {
 }
 
 /// Opens the repository. Like Kubo, it stores and pins the empty directory in a new repository.
-fn open(args: &RepoArgs) -> Result<Repo, Error> {
+fn open(args: &RepoArgs) -> Result<Repo, error::Error> {
     let repo = Repo::open(args)?;
     repo.blocks()
         .health
@@ -604,9 +605,9 @@ fn empty_directory_block() -> Block {
 }
 
 /// Loads the key pair from the node's directory, generating it on first use.
-fn identity(dir: &Path) -> Result<Keypair, Error> {
+fn identity(dir: &Path) -> Result<Keypair, error::Error> {
     let path = dir.join(IDENTITY);
-    let failed = |cause: cluster_compat::config::Error| Error::Start(cause.to_string());
+    let failed = |cause: cluster_compat::config::Error| error::Error::Start(cause.to_string());
     if !path.exists() {
         Identity::generate()
             .and_then(|identity| identity.save(&path))
@@ -628,15 +629,15 @@ pub fn socket_address(dir: &Path) -> Option<Multiaddr> {
 }
 
 /// Binds the RPC socket and restricts it to this user.
-async fn bind_socket(dir: &Path) -> Result<(Multiaddr, Listener), Error> {
+async fn bind_socket(dir: &Path) -> Result<(Multiaddr, Listener), error::Error> {
     let path = dir.join(SOCKET);
     let addr = socket_address(dir)
-        .ok_or_else(|| Error::Start(format!("{} is not UTF-8", path.display())))?;
+        .ok_or_else(|| error::Error::Start(format!("{} is not UTF-8", path.display())))?;
     let listener = Listener::bind(&addr)
         .await
-        .map_err(|cause| Error::Start(cause.to_string()))?;
+        .map_err(|cause| error::Error::Start(cause.to_string()))?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))
-        .map_err(|cause| Error::Start(format!("{}: {cause}", path.display())))?;
+        .map_err(|cause| error::Error::Start(format!("{}: {cause}", path.display())))?;
     Ok((addr, listener))
 }
 
@@ -657,9 +658,9 @@ fn origins(addr: &Multiaddr) -> Vec<String> {
 
 /// Runs a job on Tokio's blocking thread pool.
 async fn blocking<R: Send + 'static>(
-    job: impl FnOnce() -> Result<R, Error> + Send + 'static,
-) -> Result<R, Error> {
+    job: impl FnOnce() -> Result<R, error::Error> + Send + 'static,
+) -> Result<R, error::Error> {
     tokio::task::spawn_blocking(job)
         .await
-        .map_err(|_| Error::Stopped)?
+        .map_err(|_| error::Error::Stopped)?
 }

@@ -31,13 +31,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use self::cache::{Outcome, RecordCache};
-use self::dnslink::{DnsLinks, Resolution, UNRESOLVED};
+use self::dnslink::{DnsLinks, Resolution};
 use self::ipns::{Record, SignedRecord};
 use self::keystore::{Keystore, MAX_KEY_NAME, PrivateKey};
 use self::lookup::Lookup;
-use self::published::is_unknown_version;
 pub(super) use self::replicas::Replicas;
-use super::{Error, blocking};
+use super::blocking;
+use crate::error::Error;
 use crate::network::swarm::Swarm;
 
 /// Name of the node's own key.
@@ -464,7 +464,6 @@ impl Names {
                     self.links.forget(name);
                 }
                 self.links.resolve(name).await.map_err(|cause| match cause {
-                    cause if is_unknown_version(&cause) => cause,
                     Error::Message(message) if self.is_within_cluster => Error::NoPath(message),
                     cause => cause,
                 })
@@ -545,7 +544,7 @@ impl Names {
             return self
                 .valid_local_record(name)
                 .await?
-                .ok_or_else(|| Error::message(UNRESOLVED));
+                .ok_or(Error::Unresolved);
         }
         if self.search == Search::default() {
             let start = |outcome| {
@@ -608,7 +607,7 @@ impl Names {
             (Some(found), Some(local)) if local.supersedes(&found) => local,
             (Some(found), _) => found,
             (None, Some(local)) if !self.swarm.connections().is_empty() => local,
-            (None, _) => return Err(Error::message(UNRESOLVED)),
+            (None, _) => return Err(Error::Unresolved),
         };
         Ok(if self.search.skips_cache {
             best

@@ -14,7 +14,8 @@ use tokio::sync::Semaphore;
 use super::Cluster;
 use super::parents::{ParentIndex, Table, to_v1};
 use super::protocol::Message;
-use crate::{Error, blocking};
+use crate::blocking;
+use crate::error::Error;
 
 /// Number of blocks in each of the two generations of [`Confirmed`]. Both together take about 7 MB.
 const GENERATION: usize = 100_000;

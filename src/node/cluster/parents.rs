@@ -21,7 +21,8 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Notify, broadcast, watch};
 use tracing::warn;
 
-use crate::{Error, blocking};
+use crate::blocking;
+use crate::error::Error;
 
 /// Maximum number of links that one search follows.
 const MAX_STEPS: usize = 20_000;

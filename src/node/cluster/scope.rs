@@ -12,11 +12,8 @@ use ipld::inline_block;
 
 use super::parents::links;
 use super::{Content, Ownership};
-use crate::Error;
 use crate::content::source::compute;
-
-/// The start of the message for a block outside the scope.
-const REFUSED: &str = "this gateway serves only its own pinned content";
+use crate::error::Error;
 
 /// The content that one request may read.
 pub(crate) struct Scope {
@@ -59,16 +56,8 @@ impl Scope {
 
         match self.content.owner(cid, self.is_offline).await? {
             Ownership::Dag(_) | Ownership::Block(_) => Ok(()),
-            Ownership::Foreign | Ownership::Unknown => Err(Error::message(format!(
-                "{REFUSED}, and no pin covers the block {cid}: a direct pin covers only its own \
-                 block"
-            ))),
+            Ownership::Foreign | Ownership::Unknown => Err(Error::out_of_scope(&cid)),
         }
-    }
-
-    /// Returns whether an error is a failure of [`Self::check`].
-    pub(crate) fn is_refusal(error: &Error) -> bool {
-        matches!(error, Error::Message(message) if message.starts_with(REFUSED))
     }
 
     /// Remembers the links of a block that the request has read, because a trustless client asks

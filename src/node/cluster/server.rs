@@ -12,7 +12,8 @@ use tracing::debug;
 
 use super::protocol::{Message, PROTOCOL, TIMEOUT};
 use super::{Member, Ownership};
-use crate::{Core, Error};
+use crate::Core;
+use crate::error::Error;
 
 /// Maximum number of requests that are handled concurrently, for trusted and for untrusted members.
 const MAX_TRUSTED_REQUESTS: usize = 256;

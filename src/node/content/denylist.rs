@@ -29,8 +29,9 @@ use parking_lot::RwLock;
 pub(crate) use self::filter::Filter;
 use self::format::Root;
 use self::rules::{Rules, Verdict};
+use crate::blocking;
+use crate::error::Error;
 use crate::network::swarm::Members;
-use crate::{Error, blocking};
 
 /// The current rules of the configured lists.
 pub(crate) struct Denylist {

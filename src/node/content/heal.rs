@@ -27,7 +27,8 @@ use tracing::{debug, error, info};
 use super::monitor::Damage;
 use super::pins::{self, Leaves, Progress};
 use super::source::Source;
-use crate::{Core, Error, blocking};
+use crate::error::Error;
+use crate::{Core, blocking};
 
 /// Maximum number of damaged pins that are listed and repaired after one traversal. The others are
 /// only counted.

@@ -34,12 +34,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use self::sharded::{Sharded, SizeCache};
 pub(crate) use self::write::WriteArgs;
 use super::source::{Source, compute};
-use crate::{EMPTY_DIRECTORY, Error, blocking};
+use crate::error::Error;
+use crate::{EMPTY_DIRECTORY, blocking};
 
 /// Memory limit for the directory entries that one edit rewrites. About 400,000 entries fit.
 const MAX_ENTRY_BYTES: usize = 64 << 20;
 
-const MISSING: &str = "file does not exist";
 const EXISTS: &str = "file already exists";
 const HAS_ENTRY: &str = "directory already has entry by that name";
 
@@ -188,17 +188,10 @@ pub(crate) async fn lookup(source: &Source, path: &str) -> Result<Cid, Error> {
                 names[..=at].join("/")
             )));
         }
-        cid = child(source, cid, name)
-            .await?
-            .ok_or_else(|| Error::message(MISSING))?;
+        cid = child(source, cid, name).await?.ok_or(Error::NoSuchFile)?;
     }
 
     Ok(cid)
-}
-
-/// Returns whether an error means that an MFS path does not exist.
-pub(crate) fn is_missing(cause: &Error) -> bool {
-    matches!(cause, Error::Message(text) if text == MISSING)
 }
 
 /// Returns whether a DAG node is a UnixFS directory.
@@ -370,7 +363,7 @@ impl Edit {
                 Some(&(parent, name)) => child(&self.source, parent, name).await?,
                 None => Some(root(&self.source).await?),
             };
-            let cid = cid.ok_or_else(|| Error::message(MISSING))?;
+            let cid = cid.ok_or(Error::NoSuchFile)?;
             check_codec(&cid)?;
             if !is_directory(&self.source, cid).await? {
                 return Err(Error::message(format!("{cid} is not a directory")));
@@ -491,7 +484,7 @@ impl Edit {
             }
             match child(&self.source, cid, name).await? {
                 Some(next) => cid = next,
-                None if !parents && at + 1 < names.len() => return Err(Error::message(MISSING)),
+                None if !parents && at + 1 < names.len() => return Err(Error::NoSuchFile),
                 None => break,
             }
             n_existing = at + 1;
@@ -536,7 +529,7 @@ impl Edit {
         let source = self.directory(&format!("{from_dir}/")).await?;
         let moved = child(&self.source, source, from_name)
             .await?
-            .ok_or_else(|| Error::message(MISSING))?;
+            .ok_or(Error::NoSuchFile)?;
         if names(to).starts_with(&names(from)) && names(to).len() > names(from).len() {
             return Err(Error::message(format!("cannot move {from} into itself")));
         }

@@ -11,7 +11,7 @@ use cluster_compat::config::{Blockstore, Embedded};
 use cluster_compat::types::Cid;
 use tokio::sync::watch;
 
-use crate::Error;
+use crate::error::Error;
 
 /// Counters and faults of the block store.
 #[derive(Debug, Clone, Default)]

@@ -15,7 +15,8 @@ use ipld::pb::PbLink;
 use ipld::read::walk::{Distinct, Fingerprint, LinkList, MAX_PIN_LINK_BYTES, MAX_VISITED, Visited};
 
 use super::source::{Source, compute};
-use crate::{Error, blocking};
+use crate::blocking;
+use crate::error::Error;
 
 /// Maximum number of blocks looked up in the repository in one batch.
 const CHUNK: usize = 64;

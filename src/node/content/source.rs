@@ -13,10 +13,11 @@ use ipld::read::path::{self, Path, Resolved};
 use ipld::read::{self, BlockSource};
 
 use super::denylist::Filter;
+use crate::blocking;
 use crate::cluster::Scope;
+use crate::error::Error;
 use crate::names::Names;
 use crate::network::fetch::Session;
-use crate::{Error, blocking};
 
 /// Interval at which a fetch checks whether its block has been stored meanwhile.
 const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(3);

@@ -17,8 +17,8 @@ use super::format::Format;
 use super::headers::{Disposition, file_name};
 use super::response::{GatewayError, prefetched_body};
 use super::{IMMUTABLE, X_IPFS_ROOTS, block, listing};
-use crate::Error;
 use crate::content::source::Source;
+use crate::error::Error;
 
 /// The empty identity CID, used as the root of a CAR whose path does not exist. Go: boxo `gateway`,
 /// `emptyRoot`.

@@ -8,8 +8,8 @@ use ipld::read::{self, Filter as _};
 
 use super::format::Format;
 use super::{ContentRequest, blocks_of};
-use crate::Error;
 use crate::content::source::Source;
+use crate::error::Error;
 
 /// Maximum number of CIDs that are checked before a response starts.
 const MAX_CIDS: usize = 4096;

@@ -15,8 +15,8 @@ use ipld::read::unixfs::{self, Entry, EntryKind};
 
 use super::response::{GatewayError, redirect};
 use super::{ContentRequest, MARKUP_FACTOR, file, headers, pages};
-use crate::Error;
 use crate::content::source::Source;
+use crate::error::Error;
 
 /// Maximum number of entries in a directory listing, which keeps the page readable.
 const MAX_LISTED: usize = 10_000;

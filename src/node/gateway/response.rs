@@ -18,9 +18,7 @@ use ipld::read;
 use tracing::debug;
 
 use super::pages;
-use crate::Error;
-use crate::cluster::Scope;
-use crate::names::published::is_unknown_version;
+use crate::error::Error;
 
 /// Timeout for the start of a response, and then for each further chunk. Go: Kubo
 /// `Gateway.RetrievalTimeout`.
@@ -94,14 +92,12 @@ impl GatewayError {
 
 impl From<&Error> for GatewayError {
     fn from(cause: &Error) -> Self {
-        let is_missing = matches!(cause, Error::NotFound(_)) || Scope::is_refusal(cause);
+        let is_missing = matches!(cause, Error::NotFound(_) | Error::OutOfScope(_));
         let status = match cause {
             Error::BadPath(_) => StatusCode::BAD_REQUEST,
-            Error::NoPath(_) => StatusCode::NOT_FOUND,
-            _ if is_missing => StatusCode::NOT_FOUND,
-            _ if cause.is_denial() => StatusCode::GONE,
-            Error::Stopped => StatusCode::SERVICE_UNAVAILABLE,
-            _ if is_unknown_version(cause) => StatusCode::SERVICE_UNAVAILABLE,
+            Error::NoPath(_) | Error::NotFound(_) | Error::OutOfScope(_) => StatusCode::NOT_FOUND,
+            Error::Denied => StatusCode::GONE,
+            Error::Stopped | Error::VersionUnknown(_) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self {

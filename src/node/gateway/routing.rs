@@ -194,7 +194,7 @@ impl Router {
             .swarm
             .find_providers(&cid)
             .await
-            .map_err(|_| crate::Error::Stopped)?;
+            .map_err(|_| crate::error::Error::Stopped)?;
         let (records, mut receiver) = tokio::sync::mpsc::channel(records::MAX_RECORDS);
         let cluster = self.core.cluster.clone();
         // The search runs in a task, so that a client that stops reading does not keep its permit.

@@ -14,8 +14,9 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
 use super::response::{GatewayError, prefetched_body, redirect};
 use super::{ContentRequest, denied, headers, media_type};
+use crate::blocking;
 use crate::content::source::Source;
-use crate::{Error, blocking};
+use crate::error::Error;
 
 /// Characters that are percent-encoded in the `Location` header of a redirect.
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::ipns::SignedRecord;
-use crate::Error;
+use crate::error::Error;
 
 /// Maximum number of cached records. Clients choose the names, so the least recently used record is
 /// evicted.

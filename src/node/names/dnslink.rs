@@ -17,9 +17,7 @@ use ipld::read::path::parse;
 use parking_lot::Mutex;
 
 use super::published::PublishedHosts;
-use crate::Error;
-
-pub(crate) const UNRESOLVED: &str = "could not resolve name";
+use crate::error::Error;
 
 /// Timeout of one DNS query.
 const DNS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -190,8 +188,9 @@ async fn query_dns(domain: &str) -> Result<Resolution, Error> {
     let fqdn = format!("{domain}.");
     let failed = |cause: &str| {
         Error::message(format!(
-            "DNSLink lookup for {} failed: {UNRESOLVED}: {cause}",
-            quote(&fqdn)
+            "DNSLink lookup for {} failed: {}: {cause}",
+            quote(&fqdn),
+            Error::Unresolved
         ))
     };
     let missing =

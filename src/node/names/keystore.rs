@@ -16,7 +16,7 @@ use libp2p::identity::{KeyType, Keypair, secp256k1};
 use multibase::Base;
 
 use super::{SELF, ipns};
-use crate::Error;
+use crate::error::Error;
 
 /// Maximum size of an imported key file.
 pub const MAX_KEY_BYTES: usize = 16 << 10;

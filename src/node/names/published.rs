@@ -10,10 +10,7 @@ use std::sync::{Arc, OnceLock};
 use cluster_compat::types::Cid;
 use futures::future::BoxFuture;
 
-use crate::Error;
-
-/// The start of the message of an error that ends when the cluster peer knows the pinset.
-const UNKNOWN: &str = "the current version is not known";
+use crate::error::Error;
 
 /// Tells the node the current version of a published name.
 pub trait CurrentVersions: Send + Sync {
@@ -63,17 +60,10 @@ impl PublishedHosts {
             Some(versions) => versions.current(name).await,
             None => Err("the cluster peer is not running".to_owned()),
         };
-        current
-            .map_err(|cause| Error::message(format!("{UNKNOWN}: {cause}")))?
-            .ok_or_else(|| {
-                Error::NoPath(format!(
-                    "the published name {name:?} has no current version"
-                ))
-            })
+        current.map_err(Error::VersionUnknown)?.ok_or_else(|| {
+            Error::NoPath(format!(
+                "the published name {name:?} has no current version"
+            ))
+        })
     }
-}
-
-/// Returns whether an error says that the current version of a name is not known yet.
-pub(crate) fn is_unknown_version(error: &Error) -> bool {
-    matches!(error, Error::Message(message) if message.starts_with(UNKNOWN))
 }

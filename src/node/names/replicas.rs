@@ -17,11 +17,11 @@ use tokio::sync::Semaphore;
 use tracing::debug;
 
 use super::Names;
-use super::dnslink::UNRESOLVED;
 use super::ipns::{self, SignedRecord};
+use crate::blocking;
 use crate::cluster::Cluster;
 use crate::cluster::protocol::Message;
-use crate::{Error, blocking};
+use crate::error::Error;
 
 /// Maximum number of guest records, which have at most 10 KiB each. The least recently used is
 /// evicted.
@@ -132,7 +132,8 @@ impl Names {
         };
         found.ok_or_else(|| {
             Error::NoPath(format!(
-                "{UNRESOLVED}: no member of the cluster has a record of it"
+                "{}: no member of the cluster has a record of it",
+                Error::Unresolved
             ))
         })
     }

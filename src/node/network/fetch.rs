@@ -44,7 +44,7 @@ pub(crate) use self::search::Searcher;
 pub use self::search::router_lists;
 use self::writer::{Put, WriteQueue};
 use super::swarm::Swarm;
-use crate::Error;
+use crate::error::Error;
 
 /// Budget for the estimated size of the requested blocks. It applies to each session, and to all
 /// active sessions together.

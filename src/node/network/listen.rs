@@ -8,7 +8,7 @@ use cluster_compat::types::Multiaddr;
 use net::ports;
 use tracing::info;
 
-use crate::Error;
+use crate::error::Error;
 
 /// Maximum number of attempts to bind the gateway to a free port. An attempt can fail if another
 /// program takes the chosen port first.

@@ -16,7 +16,7 @@ use tracing::info;
 use super::fetch::Searcher;
 use super::peering::{MAX_PEERS, contacts};
 use super::swarm::Swarm;
-use crate::Error;
+use crate::error::Error;
 
 /// File name of the lists in the node's directory.
 const FILE: &str = "peers.json";

@@ -14,7 +14,7 @@ use tokio_util::sync::DropGuard;
 use tracing::debug;
 
 use super::swarm::Swarm;
-use crate::Error;
+use crate::error::Error;
 
 /// Maximum number of peers to stay connected to. Each has one task.
 pub(crate) const MAX_PEERS: usize = 256;

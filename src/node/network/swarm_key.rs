@@ -11,7 +11,7 @@ use libp2p::pnet::PreSharedKey;
 use multihash_codetable::{Code, MultihashDigest as _};
 use tracing::info;
 
-use crate::Error;
+use crate::error::Error;
 
 const FILE: &str = "swarm.key";
 /// A file whose presence makes a missing key an error.

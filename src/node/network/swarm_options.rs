@@ -8,7 +8,7 @@ use cluster_compat::types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use net::{AddressFilter, Certificate, OpenOptions};
 
-use crate::Error;
+use crate::error::Error;
 
 /// Returns the swarm's options. Fails if the certificate cannot be loaded, or if no listener would
 /// use it.

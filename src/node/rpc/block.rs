@@ -17,7 +17,8 @@ use serde::Serialize;
 use super::pin::root_of;
 use crate::content::pins::{self, Progress};
 use crate::content::source::{Source, compute};
-use crate::{Core, Error, blocking};
+use crate::error::Error;
+use crate::{Core, blocking};
 
 /// Size of the largest block that every Bitswap implementation must exchange. Go: Kubo
 /// `cmdutils.SoftBlockLimit`.

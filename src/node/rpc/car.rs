@@ -24,7 +24,8 @@ use super::pin::root_of;
 use super::refs::async_rows;
 use crate::content::pins::{self, Progress};
 use crate::content::source::{Source, compute};
-use crate::{Core, Error, blocking};
+use crate::error::Error;
+use crate::{Core, blocking};
 
 /// Maximum size of a CAR header or section. Go: `go-car/v2`, `DefaultMaxAllowedSectionSize`.
 const MAX_SECTION_BYTES: u64 = 8 << 20;

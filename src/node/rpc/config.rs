@@ -15,9 +15,10 @@ use serde_json::{Value, json};
 
 use super::peers::{AddrInfo, edit, texts};
 use super::swarm::peer_id;
+use crate::Core;
+use crate::error::Error;
 use crate::network::peer_lists::Lists;
 use crate::network::peering::contacts;
-use crate::{Core, Error};
 
 /// Maximum size of the document that `config/replace` reads.
 const MAX_DOCUMENT_BYTES: usize = 1 << 20;

@@ -19,7 +19,8 @@ use super::block::{HARD_LIMIT, check_size, next_file};
 use super::refs::async_rows;
 use crate::content::pins::{self, Progress};
 use crate::content::source::compute;
-use crate::{Core, Error, blocking};
+use crate::error::Error;
+use crate::{Core, blocking};
 
 /// Reads a multicodec that is given by its code, or by a name that `look_up` knows.
 fn multicodec(text: &str, look_up: fn(&str) -> Option<u64>) -> Result<u64, Failure> {

@@ -104,6 +104,6 @@ impl Host for NodeHost {
     }
 }
 
-fn failed(cause: crate::Error) -> adder::Error {
+fn failed(cause: crate::error::Error) -> adder::Error {
     adder::Error::Api(cluster_compat::api::Error::internal(cause.to_string()))
 }

@@ -24,9 +24,10 @@ use ipld::{DAG_PB, RAW, names};
 use serde::Serialize;
 
 use super::files::with_entries;
+use crate::Core;
 use crate::content::mfs::{self, CidFormat, Edit, WriteArgs, parent_dir};
 use crate::content::source::Source;
-use crate::{Core, Error};
+use crate::error::Error;
 
 /// The `format` that Kubo's command line sends with every `files/stat` unless the user gives
 /// another.
@@ -97,7 +98,7 @@ async fn node_at(source: &Source, text: &str) -> Result<Cid, Error> {
     if !text.starts_with("/ipfs/") {
         let is_content_path = text.starts_with("/ipns/") || text.starts_with("/ipld/");
         match mfs::lookup(source, text).await {
-            Err(cause) if is_content_path && mfs::is_missing(&cause) => {}
+            Err(Error::NoSuchFile) if is_content_path => {}
             found => return found,
         }
     }
@@ -369,7 +370,7 @@ pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 async fn unlink_file(edit: &Edit, path: &str) -> Result<(), Error> {
     let cid = match mfs::lookup(edit.source(), path).await {
         Ok(cid) => cid,
-        Err(cause) if mfs::is_missing(&cause) => return Ok(()),
+        Err(Error::NoSuchFile) => return Ok(()),
         Err(cause) => return Err(cause),
     };
     if mfs::is_directory(edit.source(), cid).await? {
@@ -481,7 +482,7 @@ async fn remove(edit: &Edit, path: &str, is_recursive: bool, is_forced: bool) ->
     let path = path.trim_end_matches('/');
     let cid = match mfs::lookup(edit.source(), path).await {
         Ok(cid) => cid,
-        Err(cause) if is_forced && mfs::is_missing(&cause) => return Ok(()),
+        Err(Error::NoSuchFile) if is_forced => return Ok(()),
         Err(cause) => return Err(cause),
     };
     if !is_forced && !is_recursive && mfs::is_directory(edit.source(), cid).await? {

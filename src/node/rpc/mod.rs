@@ -52,8 +52,8 @@ use http::{Method, StatusCode};
 pub use self::table::rpc_signatures;
 use super::Core;
 
-impl From<super::Error> for Failure {
-    fn from(cause: super::Error) -> Self {
+impl From<crate::error::Error> for Failure {
+    fn from(cause: crate::error::Error) -> Self {
         Self::new(cause.to_string())
     }
 }

@@ -14,9 +14,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::swarm::peer_id;
+use crate::error::Error;
 use crate::network::peer_lists::Lists;
 use crate::network::peering::{contacts, split_peer};
-use crate::{Core, Error, blocking};
+use crate::{Core, blocking};
 
 /// A peer and its addresses in the JSON form of libp2p's `peer.AddrInfo`.
 #[derive(Serialize, Deserialize)]

@@ -19,7 +19,8 @@ use super::options::Announcement;
 use super::refs::async_rows;
 use crate::content::pins::{self, IndirectPins, Progress};
 use crate::content::source::Source;
-use crate::{Core, Error, blocking};
+use crate::error::Error;
+use crate::{Core, blocking};
 
 /// Interval between two progress lines of `pin/add`.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);

@@ -17,7 +17,8 @@ use tokio::time::Instant;
 
 use super::pin::root_of;
 use crate::content::source::Source;
-use crate::{Core, Error, blocking};
+use crate::error::Error;
+use crate::{Core, blocking};
 
 /// Number of buffered output rows. It is small, because one task both produces and consumes the
 /// rows, and a row can be as large as a block.

@@ -16,8 +16,16 @@ use crate::{Core, blocking};
 
 /// Number of output rows buffered before a slow client applies backpressure.
 const MAX_QUEUED: usize = 256;
-/// Kubo's description of a corrupt block.
-const MISMATCH: &str = "block in storage has different hash than requested";
+
+/// What is wrong with a stored block.
+#[derive(Debug, thiserror::Error)]
+enum Corruption {
+    /// The block store has dropped the block. The message is Kubo's.
+    #[error("block in storage has different hash than requested")]
+    Mismatch,
+    #[error("{0}")]
+    Unreadable(blockstore::Error),
+}
 
 /// Handles `repo/stat` from counters, without a scan.
 pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
@@ -136,7 +144,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
                 if let Some(why) = check(&repo, &key) {
                     n_bad += 1;
                     msg = format!("block {cid} was corrupt ({why})");
-                    if why == MISMATCH {
+                    if matches!(why, Corruption::Mismatch) {
                         msg.push_str(", removed");
                     }
                     if heals {
@@ -178,14 +186,16 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
 }
 
 /// Reads a listed block, and returns what is wrong with it.
-fn check(repo: &Repo, key: &[u8]) -> Option<String> {
-    let read = repo.blocks().get_hashed(key).and_then(|block| match block {
+fn check(repo: &Repo, key: &[u8]) -> Option<Corruption> {
+    let is_lost = repo.blocks().get_hashed(key).and_then(|block| match block {
         Some(_) => Ok(false),
         // A block that a collection has removed meanwhile is absent.
         None => Ok(matches!(repo.blocks().lookup(key)?, Lookup::Lost(_))),
     });
-    read.map_or_else(
-        |cause| Some(cause.to_string()),
-        |is_lost| is_lost.then(|| MISMATCH.to_owned()),
-    )
+
+    match is_lost {
+        Ok(false) => None,
+        Ok(true) => Some(Corruption::Mismatch),
+        Err(cause) => Some(Corruption::Unreadable(cause)),
+    }
 }

@@ -12,7 +12,8 @@ use tracing::{info, warn};
 
 use super::rules::{Builder, Rules};
 use super::{Denylist, format};
-use crate::{Error, blocking};
+use crate::blocking;
+use crate::error::Error;
 
 /// Interval at which the files are checked for changes.
 const POLL_EVERY: Duration = Duration::from_secs(1);

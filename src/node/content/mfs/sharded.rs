@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::super::source::Source;
 use super::{CidFormat, Item, MemoryBudget, push_directory};
-use crate::Error;
+use crate::error::Error;
 
 /// How far beyond the threshold a scan counts, so that many entries can be removed before the next
 /// scan.

@@ -22,7 +22,7 @@ use super::super::source::{Source, compute};
 use super::Item;
 use super::trickle::{Encoder, FileFormat, Position, Subtree};
 use super::upload::{BlockWriter, Upload};
-use crate::Error;
+use crate::error::Error;
 
 /// The file that a write changes, as it is in the MFS tree.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use ipld::names::hash_code;
 use ipld::{DAG_PB, RAW};
 
 use super::CidFormat;
-use crate::Error;
+use crate::error::Error;
 
 /// Content size of every leaf except the last.
 pub(super) const CHUNK_BYTES: u64 = 256 << 10;

@@ -18,7 +18,7 @@ use ipld::cids::identifies_block;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::trickle::{CHUNK_BYTES, Encoder, FileFormat, Position, Subtree};
-use crate::Error;
+use crate::error::Error;
 
 /// Number of leaves that are hashed concurrently.
 const MAX_HASHING: usize = 8;

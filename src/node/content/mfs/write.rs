@@ -12,8 +12,9 @@ use super::super::source::Source;
 use super::splice::{Splice, Target};
 use super::trickle::FileFormat;
 use super::upload::{BlockWriter, OnStored, Upload};
-use super::{CidFormat, Edit, Mfs, is_missing, lookup, parent_dir};
-use crate::{Error, blocking};
+use super::{CidFormat, Edit, Mfs, lookup, parent_dir};
+use crate::blocking;
+use crate::error::Error;
 
 /// Size of the largest file that is converted to the trickle layout while other edits wait.
 const MAX_LOCKED_CONVERSION_BYTES: u64 = 1 << 20;
@@ -95,7 +96,7 @@ impl Edit {
                 }
                 _ => return Err(Error::message(format!("{path} was not a file"))),
             },
-            Err(cause) if is_missing(&cause) && args.create && !path.ends_with('/') => {
+            Err(Error::NoSuchFile) if args.create && !path.ends_with('/') => {
                 lookup(source, parent_dir(path)).await?;
                 // As in Kubo, a new file defaults to CIDv0 regardless of its directory's CID
                 // format.

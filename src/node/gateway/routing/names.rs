@@ -17,8 +17,8 @@ use sha2::{Digest as _, Sha256};
 use super::super::ranges;
 use super::super::response::{GatewayError, text_response};
 use super::{CACHE_BRIEFLY, Router, SEARCH_TIMEOUT, accepts};
-use crate::Error;
 use crate::cluster::Ownership;
+use crate::error::Error;
 use crate::names::ipns::{self, SignedRecord};
 
 const MEDIA_TYPE: &str = "application/vnd.ipfs.ipns-record";
@@ -199,8 +199,7 @@ impl Router {
 fn found(result: Result<SignedRecord, Error>) -> Result<Option<SignedRecord>, GatewayError> {
     match result {
         Ok(signed) => Ok(Some(signed)),
-        Err(Error::NoPath(_)) => Ok(None),
-        Err(Error::Message(message)) if message == crate::names::dnslink::UNRESOLVED => Ok(None),
+        Err(Error::NoPath(_) | Error::Unresolved) => Ok(None),
         Err(cause) => Err(cause.into()),
     }
 }

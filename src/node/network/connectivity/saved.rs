@@ -17,7 +17,8 @@ use tracing::warn;
 use super::super::peering::contacts;
 use super::addresses::{is_direct_and_public, may_be_public};
 use super::assess::{MAX_ADDRS, Observation};
-use crate::{Error, blocking};
+use crate::blocking;
+use crate::error::Error;
 
 /// File name of the list in the node's directory.
 const FILE: &str = "dht-servers.json";

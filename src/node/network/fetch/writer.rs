@@ -9,7 +9,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::super::swarm::Swarm;
-use crate::{Error, blocking};
+use crate::blocking;
+use crate::error::Error;
 
 /// Capacity of the queue of fetched blocks that wait to be written.
 const MAX_UNWRITTEN: usize = 1024;
