@@ -80,7 +80,7 @@ pub use self::names::published::CurrentVersions;
 use self::names::published::PublishedHosts;
 use self::names::{Names, Replicas};
 pub use self::network::connectivity::{
-    ConnectivityMonitor, ConnectivityStatus, DhtState, Sighting, Visitor,
+    ConnectivityMonitor, ConnectivityStatus, DhtState, Sighting, Visitor, VisitorError,
 };
 use self::network::fetch::{Fetcher, Searcher};
 pub use self::network::fetch::{Holders, router_lists};

@@ -36,7 +36,7 @@ pub(crate) use self::addresses::may_be_public;
 use self::assess::Observation;
 use self::saved::SavedServers;
 pub use self::status::{ConnectivityMonitor, ConnectivityStatus, DhtState};
-pub use self::visitor::{Sighting, Visitor};
+pub use self::visitor::{Sighting, Visitor, VisitorError};
 use super::peering::contacts;
 use crate::Core;
 

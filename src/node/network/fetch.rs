@@ -38,8 +38,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
+pub(crate) use self::gateways::{DownloadError, download_once, is_http};
 use self::gateways::{Gateway, Miss};
-pub(crate) use self::gateways::{download_once, is_http};
 pub(crate) use self::search::Searcher;
 pub use self::search::router_lists;
 use self::writer::{Put, WriteQueue};

@@ -17,7 +17,7 @@ use net::{AddressFilter, Contact, Network, OpenArgs, OpenOptions, Scope};
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
 
-use super::super::fetch::{download_once, is_http};
+use super::super::fetch::{DownloadError, download_once, is_http};
 use super::super::peering::{contacts, split_peer};
 use super::addresses::{is_dialable, may_be_public};
 use super::assess::{Observation, WAN_DHT};
@@ -68,6 +68,36 @@ pub struct Sighting {
     pub addrs: Vec<Multiaddr>,
 }
 
+/// The reason why a [`Visitor`] has not reached a node or the DHT, or has not got a block.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum VisitorError {
+    /// The visitor's swarm has failed to start, to dial, to search or to fetch.
+    #[error(transparent)]
+    Network(#[from] net::Error),
+    /// The visitor has not joined the DHT in time.
+    #[error("no DHT server responded in {} s", TIMEOUT.as_secs())]
+    JoinTimeout,
+    /// All queries to the closest DHT servers have failed.
+    #[error("no DHT server responded to a query")]
+    NoServerResponded,
+    /// The address of an HTTP provider is not an HTTPS address.
+    #[error("clients use only HTTPS addresses")]
+    NotHttps,
+    /// An HTTP provider has not sent the block.
+    #[error(transparent)]
+    Download(#[from] DownloadError),
+    /// An HTTP provider has not responded in time.
+    #[error("no response in {} s", TIMEOUT.as_secs())]
+    DownloadTimeout,
+    /// Bitswap has not delivered the block in time.
+    #[error("no valid block arrived in {} s", TIMEOUT.as_secs())]
+    BitswapTimeout,
+    /// The block came from another peer than the examined one.
+    #[error("{0} sent the block first")]
+    OtherSender(PeerId),
+}
+
 /// A node with a new identity, no blocks and no listening port. It stops when it is dropped.
 pub struct Visitor {
     network: Network,
@@ -90,7 +120,7 @@ impl Drop for Visitor {
 }
 
 impl Visitor {
-    async fn start(bootstrap: Vec<Multiaddr>, filter: AddressFilter) -> Result<Self, String> {
+    async fn start(bootstrap: Vec<Multiaddr>, filter: AddressFilter) -> Result<Self, VisitorError> {
         let tasks = Tasks::new();
         let args = OpenArgs {
             keypair: Keypair::generate_ed25519(),
@@ -105,9 +135,7 @@ impl Visitor {
         };
         let mut options = OpenOptions::default();
         options.filter = filter.clone();
-        let network = Network::start_open_with(args, options)
-            .await
-            .map_err(|cause| cause.to_string())?;
+        let network = Network::start_open_with(args, options).await?;
         Ok(Self {
             network,
             filter,
@@ -116,7 +144,7 @@ impl Visitor {
     }
 
     /// Starts a visitor that stays out of the DHT. It dials no address in the `filtered` ranges.
-    pub async fn alone(filtered: Vec<Multiaddr>) -> Result<Self, String> {
+    pub async fn alone(filtered: Vec<Multiaddr>) -> Result<Self, VisitorError> {
         Self::start(Vec::new(), AddressFilter::new(filtered)).await
     }
 
@@ -126,7 +154,7 @@ impl Visitor {
         entries: &[Multiaddr],
         examined: PeerId,
         filtered: Vec<Multiaddr>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, VisitorError> {
         let filter = AddressFilter::new(filtered);
         let exempt = entries.to_vec();
         filter.exempt(Box::new(move || exempt.clone()));
@@ -155,27 +183,28 @@ impl Visitor {
             tokio::select! { () = dials => {}, () = joined => {} }
         })
         .await;
-        outcome.map_err(|_| format!("no DHT server responded in {} s", TIMEOUT.as_secs()))?;
+        outcome.map_err(|_| VisitorError::JoinTimeout)?;
         Ok(visitor)
     }
 
     /// Asks the servers closest to a CID whether `peer` provides it.
-    pub async fn find_record(&self, cid: &Cid, peer: PeerId) -> Result<Sighting, String> {
+    pub async fn find_record(&self, cid: &Cid, peer: PeerId) -> Result<Sighting, VisitorError> {
         self.survey(GET_PROVIDERS, cid.hash().to_bytes(), peer)
             .await
     }
 
     /// Asks the servers closest to a peer ID for that peer's addresses.
-    pub async fn find_peer(&self, peer: PeerId) -> Result<Sighting, String> {
+    pub async fn find_peer(&self, peer: PeerId) -> Result<Sighting, VisitorError> {
         self.survey(FIND_NODE, peer.to_bytes(), peer).await
     }
 
-    async fn survey(&self, kind: i32, key: Vec<u8>, peer: PeerId) -> Result<Sighting, String> {
-        let servers = self
-            .network
-            .closest_servers(Scope::Wan, &key)
-            .await
-            .map_err(|cause| cause.to_string())?;
+    async fn survey(
+        &self,
+        kind: i32,
+        key: Vec<u8>,
+        peer: PeerId,
+    ) -> Result<Sighting, VisitorError> {
+        let servers = self.network.closest_servers(Scope::Wan, &key).await?;
         let request = DhtMessage {
             kind,
             key,
@@ -210,7 +239,7 @@ impl Visitor {
             }
         }
         if sighting.n_asked == 0 {
-            Err("no DHT server responded to a query".to_owned())
+            Err(VisitorError::NoServerResponded)
         } else {
             Ok(sighting)
         }
@@ -250,12 +279,9 @@ impl Visitor {
         cid: Cid,
         peer: PeerId,
         addr: &Multiaddr,
-    ) -> Option<Result<usize, String>> {
+    ) -> Option<Result<usize, VisitorError>> {
         if is_http(addr) {
-            let block = timeout(TIMEOUT, download_once(addr, cid, &self.filter)).await;
-            let block =
-                block.unwrap_or_else(|_| Err(format!("no response in {} s", TIMEOUT.as_secs())));
-            return Some(block.map(|block| block.len()));
+            return Some(self.download(cid, addr).await);
         }
         if !is_dialable(addr) {
             return None;
@@ -263,29 +289,34 @@ impl Visitor {
         Some(async { self.dial(peer, addr).await?.fetch(cid, peer).await }.await)
     }
 
+    /// Fetches a block from an HTTP provider, and returns its size in bytes.
+    async fn download(&self, cid: Cid, addr: &Multiaddr) -> Result<usize, VisitorError> {
+        match timeout(TIMEOUT, download_once(addr, cid, &self.filter)).await {
+            Ok(Some(block)) => Ok(block?.len()),
+            Ok(None) => Err(VisitorError::NotHttps),
+            Err(_elapsed) => Err(VisitorError::DownloadTimeout),
+        }
+    }
+
     /// Connects to `peer` at exactly one address, as a new visitor that knows no other.
-    pub async fn dial(&self, peer: PeerId, addr: &Multiaddr) -> Result<Self, String> {
+    pub async fn dial(&self, peer: PeerId, addr: &Multiaddr) -> Result<Self, VisitorError> {
         let visitor = Self::start(Vec::new(), self.filter.clone()).await?;
-        let dialled = visitor
-            .network
-            .dial_at(&Contact {
-                peer,
-                addrs: vec![addr.clone()],
-            })
-            .await;
-        dialled.map_err(|cause| cause.to_string())?;
+        let contact = Contact {
+            peer,
+            addrs: vec![addr.clone()],
+        };
+        visitor.network.dial_at(&contact).await?;
         Ok(visitor)
     }
 
     /// Fetches a block from `peer` over Bitswap, verifies it against its CID, and returns its size
     /// in bytes.
-    pub async fn fetch(&self, cid: Cid, peer: PeerId) -> Result<usize, String> {
+    pub async fn fetch(&self, cid: Cid, peer: PeerId) -> Result<usize, VisitorError> {
         let fetched = timeout(TIMEOUT, self.network.fetch_block_from(cid, &[peer], None)).await;
-        let fetched =
-            fetched.map_err(|_| format!("no valid block arrived in {} s", TIMEOUT.as_secs()))?;
-        let fetched = fetched.map_err(|cause| cause.to_string())?;
+        let fetched = fetched.map_err(|_| VisitorError::BitswapTimeout)??;
+
         match fetched.from {
-            Some(other) if other != peer => Err(format!("{other} sent the block first")),
+            Some(other) if other != peer => Err(VisitorError::OtherSender(other)),
             _ => Ok(fetched.block.len()),
         }
     }

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use self::backoff::{Backoff, MAX_RETRY_AFTER};
-use super::http::{HttpClient, describe, has_private_ip};
+use super::http::{HttpClient, HttpError, has_private_ip};
 use crate::content::source::compute;
 
 /// Maximum number of concurrent requests to one gateway.
@@ -74,15 +74,23 @@ pub(super) enum Miss {
     Paused,
 }
 
-/// The reason why a request failed.
-enum Failure {
+/// The reason why an HTTP provider did not deliver a block.
+#[derive(Debug, thiserror::Error)]
+pub enum DownloadError {
+    /// The provider does not have the block, or will not serve it.
+    #[error("the server does not offer the block")]
     Absent,
     /// There was no response, or it broke off.
-    Transport(String),
+    #[error(transparent)]
+    Transport(HttpError),
     /// An error status, with the delay that the response asks for.
+    #[error("the server responds with {0}")]
     Status(StatusCode, Duration),
     /// A maintenance page is an outage, not a forgery.
+    #[error("the server sends something else than the block")]
     WebPage,
+    /// The response does not match the CID.
+    #[error("the server sends something else than the block")]
     WrongBytes,
 }
 
@@ -179,7 +187,7 @@ impl Gateways {
             Ok(block) => block,
             Err(failure) => {
                 let miss = gateway.back_off(cid, &failure);
-                self.set_retry(gateway, cid, matches!(failure, Failure::Status(..)));
+                self.set_retry(gateway, cid, matches!(failure, DownloadError::Status(..)));
                 return Err(miss);
             }
         };
@@ -218,12 +226,12 @@ impl Gateways {
 
 impl Gateway {
     /// Requests a block and verifies it.
-    async fn download(&self, http: &HttpClient, cid: Cid) -> Result<Bytes, Failure> {
+    async fn download(&self, http: &HttpClient, cid: Cid) -> Result<Bytes, DownloadError> {
         let url = format!("{}/ipfs/{cid}?format=raw", self.url);
         let mut response = http
             .get(&url, "application/vnd.ipld.raw")
             .await
-            .map_err(Failure::Transport)?;
+            .map_err(DownloadError::Transport)?;
         let status = response.status();
         let header = |name| {
             response
@@ -237,12 +245,12 @@ impl Gateway {
                 StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT
             )
         {
-            return Err(Failure::Absent);
+            return Err(DownloadError::Absent);
         }
         if status != StatusCode::OK {
             let asked = header(header::RETRY_AFTER)
                 .and_then(|text| backoff::retry_after(text, SystemTime::now()));
-            return Err(Failure::Status(status, asked.unwrap_or_default()));
+            return Err(DownloadError::Status(status, asked.unwrap_or_default()));
         }
         let is_page =
             header(header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"));
@@ -250,11 +258,11 @@ impl Gateway {
         while let Some(chunk) = response
             .chunk()
             .await
-            .map_err(|e| Failure::Transport(describe(e)))?
+            .map_err(|e| DownloadError::Transport(e.into()))?
         {
             if block.len() + chunk.len() > MAX_BLOCK_BYTES {
                 warn!(target: "node", %cid, "{} offers a block of more than {MAX_BLOCK_BYTES} bytes", self.url);
-                return Err(Failure::Absent);
+                return Err(DownloadError::Absent);
             }
             block.extend_from_slice(&chunk);
         }
@@ -266,8 +274,8 @@ impl Gateway {
         .await
         {
             Ok(true) => Ok(block),
-            _ if is_page => Err(Failure::WebPage),
-            _ => Err(Failure::WrongBytes),
+            _ if is_page => Err(DownloadError::WebPage),
+            _ => Err(DownloadError::WrongBytes),
         }
     }
 
@@ -280,18 +288,18 @@ impl Gateway {
     }
 
     /// Delays the block or the whole gateway after a failed request.
-    fn back_off(&self, cid: Cid, failure: &Failure) -> Miss {
+    fn back_off(&self, cid: Cid, failure: &DownloadError) -> Miss {
         let now = Instant::now();
         let mut backoff = self.backoff.lock();
         let (cause, asked) = match failure {
-            Failure::Absent => return Miss::Absent,
-            Failure::Transport(cause) => (cause.clone(), Duration::ZERO),
-            Failure::Status(status, asked) => (format!("it responded with {status}"), *asked),
-            Failure::WebPage => (
+            DownloadError::Absent => return Miss::Absent,
+            DownloadError::Transport(cause) => (cause.to_string(), Duration::ZERO),
+            DownloadError::Status(status, asked) => (format!("it responded with {status}"), *asked),
+            DownloadError::WebPage => (
                 "it sent a web page instead of a block".to_owned(),
                 Duration::ZERO,
             ),
-            Failure::WrongBytes => {
+            DownloadError::WrongBytes => {
                 if backoff.paused_until() <= now + MAX_RETRY_AFTER {
                     warn!(target: "node", %cid, "dropping the provider {} for an hour: it sent wrong bytes", self.url);
                 }
@@ -301,8 +309,10 @@ impl Gateway {
             }
         };
         backoff.fail(&cid, now, asked);
-        if let Failure::Status(StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE, _) =
-            failure
+        if let DownloadError::Status(
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE,
+            _,
+        ) = failure
         {
             backoff.pause(now, asked);
         }
@@ -322,27 +332,16 @@ pub(crate) fn is_http(addr: &Multiaddr) -> bool {
         .any(|part| matches!(part, Protocol::Http | Protocol::Https))
 }
 
-/// Fetches and verifies one block from the provider at an HTTPS address, without retries.
+/// Fetches and verifies one block from the provider at an HTTPS address, without retries. Returns
+/// `None` if the address must not be contacted.
 pub(crate) async fn download_once(
     addr: &Multiaddr,
     cid: Cid,
     filter: &AddressFilter,
-) -> Result<Bytes, String> {
+) -> Option<Result<Bytes, DownloadError>> {
     let gateways = Gateways::new(Arc::new(HttpClient::filtered(filter)));
-    let gateway = gateways
-        .at(addr, false)
-        .ok_or("clients use only HTTPS addresses")?;
-    gateway
-        .download(&gateways.http, cid)
-        .await
-        .map_err(|failure| match failure {
-            Failure::Absent => "the server does not offer the block".to_owned(),
-            Failure::Transport(cause) => cause,
-            Failure::Status(status, _) => format!("the server responds with {status}"),
-            Failure::WebPage | Failure::WrongBytes => {
-                "the server sends something else than the block".to_owned()
-            }
-        })
+    let gateway = gateways.at(addr, false)?;
+    Some(gateway.download(&gateways.http, cid).await)
 }
 
 /// Converts the address of an HTTP provider to a URL.

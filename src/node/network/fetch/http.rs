@@ -2,10 +2,10 @@
 
 use std::error::Error as _;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use net::AddressFilter;
+use net::{AddressFilter, Filtered};
 use reqwest::{Client, ClientBuilder, Response, Url, dns, header, redirect};
 
 /// Timeout for connecting. Go: boxo `httpnet.DefaultDialTimeout`.
@@ -18,6 +18,24 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a whole request, so that a server cannot hold it open by sending a byte at a time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The reason why a request got no response, or why the response broke off.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum HttpError {
+    /// The URL names an address in a filtered range.
+    #[error(transparent)]
+    Filtered(Arc<Filtered>),
+    /// The client cannot be built, or the exchange has failed.
+    #[error("{}", root_cause(.0))]
+    Transport(#[source] Arc<reqwest::Error>),
+}
+
+impl From<reqwest::Error> for HttpError {
+    /// Drops the URL, which may contain credentials.
+    fn from(cause: reqwest::Error) -> Self {
+        Self::Transport(Arc::new(cause.without_url()))
+    }
+}
+
 /// Sends `GET` requests. It follows no redirect, because that would bypass the checks of a
 /// provider's address.
 ///
@@ -25,10 +43,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// may fail.
 #[derive(Default)]
 pub(super) struct HttpClient {
-    plain: OnceLock<Result<Client, String>>,
+    plain: OnceLock<Result<Client, HttpError>>,
     /// The client for HTTPS. Only this one honours the proxy environment variables, and only
     /// without a filter.
-    secure: OnceLock<Result<Client, String>>,
+    secure: OnceLock<Result<Client, HttpError>>,
     filter: Option<AddressFilter>,
 }
 
@@ -59,13 +77,15 @@ impl HttpClient {
         }
     }
 
-    pub(super) async fn get(&self, url: &str, accept: &'static str) -> Result<Response, String> {
-        if let (Some(filter), Some(ip)) = (
-            &self.filter,
-            Url::parse(url).ok().as_ref().and_then(host_ip),
-        ) {
-            filter.check(ip).map_err(|cause| cause.to_string())?;
+    pub(super) async fn get(&self, url: &str, accept: &'static str) -> Result<Response, HttpError> {
+        if let Some(filter) = &self.filter
+            && let Some(ip) = Url::parse(url).ok().as_ref().and_then(host_ip)
+        {
+            filter
+                .check(ip)
+                .map_err(|cause| HttpError::Filtered(Arc::new(cause)))?;
         }
+
         // A proxy would resolve the name itself, out of the filter's sight.
         let builder = || match self.filter.clone() {
             Some(filter) => Client::builder()
@@ -79,19 +99,20 @@ impl HttpClient {
             self.plain
                 .get_or_init(|| build(builder().no_proxy().tls_certs_only([])))
         };
-        let client = client.as_ref().map_err(String::clone)?;
+        let client = client.as_ref().map_err(HttpError::clone)?;
+
         let send = || client.get(url).header(header::ACCEPT, accept).send();
         match send().await {
             // The server may have closed an idle connection just as it was reused.
             Err(cause) if !cause.is_connect() && !cause.is_timeout() => {
-                send().await.map_err(describe)
+                send().await.map_err(HttpError::from)
             }
-            outcome => outcome.map_err(describe),
+            outcome => outcome.map_err(HttpError::from),
         }
     }
 }
 
-fn build(builder: ClientBuilder) -> Result<Client, String> {
+fn build(builder: ClientBuilder) -> Result<Client, HttpError> {
     builder
         .user_agent(concat!("ipfs-cluster-rs/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
@@ -100,12 +121,11 @@ fn build(builder: ClientBuilder) -> Result<Client, String> {
         .timeout(REQUEST_TIMEOUT)
         .http2_adaptive_window(true)
         .build()
-        .map_err(describe)
+        .map_err(HttpError::from)
 }
 
 /// Returns the root cause of an error. reqwest's own message only says that the request failed.
-pub(super) fn describe(error: reqwest::Error) -> String {
-    let error = error.without_url();
+fn root_cause(error: &reqwest::Error) -> String {
     let root = std::iter::successors(error.source(), |cause| (*cause).source()).last();
     root.map_or_else(|| error.to_string(), ToString::to_string)
 }
@@ -140,7 +160,8 @@ mod tests {
             let refusal = client
                 .get(&format!("http://{host}:{port}/"), "*/*")
                 .await
-                .unwrap_err();
+                .unwrap_err()
+                .to_string();
             assert!(refusal.contains("address_filters"), "{host}: {refusal}");
         }
         assert_eq!(

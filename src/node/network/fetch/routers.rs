@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tracing::{info, warn};
 
-use super::http::{HttpClient, describe, has_private_ip};
+use super::http::{HttpClient, HttpError, has_private_ip};
 
 /// The transfer protocols that the node speaks. `unknown` selects records without a protocol, such
 /// as those of a DHT.
@@ -36,6 +36,19 @@ pub(crate) struct Found {
     /// Whether a router in the operator's own network named the provider. Only then is it contacted
     /// without TLS.
     pub(super) is_from_local_router: bool,
+}
+
+/// The reason why a router's response cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum RouterError {
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error("it responded with {0}")]
+    Status(StatusCode),
+    #[error("its response exceeds {MAX_RESPONSE_BYTES} bytes")]
+    TooLarge,
+    #[error("its response is not valid JSON")]
+    InvalidJson,
 }
 
 /// One delegated router.
@@ -78,7 +91,10 @@ impl Router {
                 (self, response, Records::default()),
                 async |(this, response, mut records)| {
                     let mut response = response?;
-                    let chunk = response.chunk().await.map_err(describe);
+                    let chunk = response
+                        .chunk()
+                        .await
+                        .map_err(|cause| RouterError::Http(cause.into()));
                     let parsed = chunk.and_then(|chunk| match chunk {
                         Some(chunk) => Ok((records.push(&chunk)?, Some(response))),
                         None => Ok((records.finish().inspect(|_| this.succeeded())?, None)),
@@ -102,7 +118,7 @@ impl Router {
     }
 
     /// Returns the router's response, or `None` if the router knows no provider.
-    async fn request(&self, http: &HttpClient, cid: &Cid) -> Result<Option<Response>, String> {
+    async fn request(&self, http: &HttpClient, cid: &Cid) -> Result<Option<Response>, RouterError> {
         let url = format!("{}/routing/v1/providers/{cid}?{FILTER}", self.base);
         let response = http
             .get(&url, "application/x-ndjson, application/json")
@@ -110,11 +126,11 @@ impl Router {
         match response.status() {
             StatusCode::OK => Ok(Some(response)),
             StatusCode::NOT_FOUND => Ok(None),
-            status => Err(format!("it responded with {status}")),
+            status => Err(RouterError::Status(status)),
         }
     }
 
-    fn failed(&self, cause: &str) -> Option<Response> {
+    fn failed(&self, cause: &RouterError) -> Option<Response> {
         if !self.is_failing.swap(true, Ordering::Relaxed) {
             let name = &self.name;
             warn!(
@@ -160,10 +176,10 @@ struct Document<'a> {
 
 impl Records {
     /// Adds a part of the response, and returns the records that are complete.
-    fn push(&mut self, chunk: &[u8]) -> Result<Vec<Contact>, String> {
+    fn push(&mut self, chunk: &[u8]) -> Result<Vec<Contact>, RouterError> {
         self.n_bytes += chunk.len();
         if self.n_bytes > MAX_RESPONSE_BYTES {
-            return Err(format!("its response exceeds {MAX_RESPONSE_BYTES} bytes"));
+            return Err(RouterError::TooLarge);
         }
         self.pending.extend_from_slice(chunk);
         let mut contacts = Vec::new();
@@ -186,11 +202,11 @@ impl Records {
         Ok(contacts)
     }
 
-    fn finish(&self) -> Result<Vec<Contact>, String> {
+    fn finish(&self) -> Result<Vec<Contact>, RouterError> {
         if self.pending.trim_ascii().is_empty() {
             Ok(Vec::new())
         } else {
-            Err("its response is not valid JSON".to_owned())
+            Err(RouterError::InvalidJson)
         }
     }
 }
@@ -224,7 +240,7 @@ mod tests {
 
     use super::*;
 
-    fn read(response: &[u8], chunk_bytes: usize) -> Result<Vec<Contact>, String> {
+    fn read(response: &[u8], chunk_bytes: usize) -> Result<Vec<Contact>, RouterError> {
         let mut records = Records::default();
         let mut contacts = Vec::new();
         for chunk in response.chunks(chunk_bytes) {
@@ -280,10 +296,16 @@ mod tests {
             }
         }
         assert_eq!(read(br#"{"Providers": null}"#, 99).unwrap(), []);
-        assert!(read(b"<html>", 99).unwrap_err().contains("not valid JSON"));
+        assert!(
+            read(b"<html>", 99)
+                .unwrap_err()
+                .to_string()
+                .contains("not valid JSON")
+        );
         assert!(
             read(&vec![b' '; MAX_RESPONSE_BYTES + 1], 4096)
                 .unwrap_err()
+                .to_string()
                 .contains("exceeds")
         );
     }
