@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
+use cluster_compat::backoff::{Backoff, Policy};
 use cluster_compat::types::{Multiaddr, PeerId};
 use futures::future::{BoxFuture, OptionFuture};
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -50,9 +51,9 @@ const GRACE: Duration = Duration::from_secs(20);
 /// Time that the bootstrap nodes get before other servers are dialled.
 const BOOTSTRAP_HEAD_START: Duration = Duration::from_secs(3);
 
-/// Bounds of the exponential backoff between attempts to rejoin.
-const MIN_BACKOFF: Duration = Duration::from_secs(2);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// The delays between attempts to rejoin, and the share by which jitter may lengthen them.
+const REJOIN_BACKOFF: Policy = Policy::new(Duration::from_secs(2), Duration::from_secs(60));
+const REJOIN_JITTER: f64 = 0.25;
 
 /// Time after which an attempt stops waiting for a dial. The dial itself continues.
 const DIAL_WAIT: Duration = Duration::from_secs(4);
@@ -82,7 +83,7 @@ pub(crate) fn start(
         bootstrap: Vec::new(),
         monitor: monitor.clone(),
         alone_since: None,
-        backoff: MIN_BACKOFF,
+        backoff: REJOIN_BACKOFF.start(),
         next_attempt: Instant::now(),
     };
     supervisor.observe();
@@ -112,7 +113,7 @@ struct Supervisor {
     monitor: ConnectivityMonitor,
     /// The time since which the node has wanted a DHT server and has had none.
     alone_since: Option<Instant>,
-    backoff: Duration,
+    backoff: Backoff,
     next_attempt: Instant,
 }
 
@@ -131,9 +132,10 @@ impl Supervisor {
                 attempt = None;
             }
             if lacks_servers && attempt.is_none() && Instant::now() >= self.next_attempt {
-                self.next_attempt =
-                    Instant::now() + self.backoff.mul_f64(1.0 + base::task::jitter() / 4.0);
-                self.backoff = MAX_BACKOFF.min(self.backoff * 2);
+                let delay = self
+                    .backoff
+                    .next_delay_with_jitter(REJOIN_JITTER, base::task::jitter());
+                self.next_attempt = Instant::now() + delay;
                 attempt = Some(self.attempt().run().boxed());
             }
             self.saved.write_if_due().await;
@@ -165,7 +167,7 @@ impl Supervisor {
         drop(members);
         let now = Instant::now();
         if has_news || !seen.servers.is_empty() {
-            self.backoff = MIN_BACKOFF;
+            self.backoff.reset();
             self.next_attempt = now;
         }
         let is_alone = seen.private_reason.is_none() && seen.servers.is_empty();

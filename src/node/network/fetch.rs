@@ -33,6 +33,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use blockstore::Repo;
 use bytes::Bytes;
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::{Block, Cid, PeerId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -69,9 +70,8 @@ const MAX_ESTIMATE_KIB: u32 = (net::MAX_BLOCK_BYTES >> 10) as u32;
 /// `ProviderSearchDelay`.
 const STALL_AFTER: Duration = Duration::from_secs(1);
 
-/// Initial and maximum backoff between two searches for the providers of a block.
-const INITIAL_BACKOFF: Duration = Duration::from_secs(10);
-const MAX_BACKOFF: Duration = Duration::from_secs(120);
+/// The delays between two searches for the providers of a block.
+const SEARCH_BACKOFF: Policy = Policy::new(Duration::from_secs(10), Duration::from_secs(120));
 
 /// Number of peers that a session remembers as recent senders of blocks.
 const MAX_RECENT_SENDERS: usize = 8;
@@ -370,7 +370,7 @@ impl Session {
     /// Searches for providers of a block, with backoff, while the session is stalled. Returns only
     /// if a search gets the block over HTTP.
     async fn search(&self, cid: Cid, root: Cid) -> (Bytes, Arc<Gateway>) {
-        let mut backoff = INITIAL_BACKOFF;
+        let mut backoff = SEARCH_BACKOFF.start();
         loop {
             let _only_search = self.search_lock.acquire().await;
             // The previous search may have found a provider that has this block too.
@@ -386,8 +386,7 @@ impl Session {
                 return fetched;
             }
             // During the backoff, Bitswap asks the newly connected providers for the block.
-            tokio::time::sleep(backoff).await;
-            backoff = MAX_BACKOFF.min(backoff * 2);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

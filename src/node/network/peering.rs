@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::task::Tasks;
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::{Multiaddr, PeerId};
 use libp2p::multiaddr::Protocol;
 use net::Contact;
@@ -22,8 +23,8 @@ pub(crate) const MAX_PEERS: usize = 256;
 /// Interval between two checks of a connection, and the delay after the first failed dial.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Maximum delay between two dials of a peer.
-const MAX_BACKOFF: Duration = Duration::from_secs(5 * 60);
+/// The delays between two dials of a peer.
+const DIAL_BACKOFF: Policy = Policy::new(CHECK_EVERY, Duration::from_secs(5 * 60));
 
 /// The peers that the node stays connected to.
 pub(crate) struct Peering {
@@ -87,20 +88,19 @@ impl Peering {
 }
 
 async fn stay_connected(swarm: Swarm, contact: Contact) {
-    let mut backoff = CHECK_EVERY;
+    let mut backoff = DIAL_BACKOFF.start();
     let mut next_dial = Instant::now();
     loop {
         if swarm.is_connected(&contact.peer) {
             // The protection ends with the connection, so it is renewed at every check.
             swarm.protect(contact.peer);
-            backoff = CHECK_EVERY;
+            backoff.reset();
             next_dial = Instant::now();
         } else if Instant::now() >= next_dial {
             if let Err(cause) = swarm.dial(&contact).await {
                 debug!(target: "node", "cannot connect to the peering peer {}: {cause}", contact.peer);
             }
-            next_dial = Instant::now() + backoff;
-            backoff = MAX_BACKOFF.min(backoff * 2);
+            next_dial = Instant::now() + backoff.next_delay();
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }

@@ -6,6 +6,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cluster_compat::backoff::{Backoff, Policy};
 use cluster_compat::config::write_private;
 use cluster_compat::types::{Multiaddr, PeerId};
 use libp2p::multiaddr::Protocol;
@@ -29,10 +30,9 @@ const MAX_SERVERS: usize = 48;
 /// Maximum number of bytes that are read from the file.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// Bounds of the pause between writes. It doubles with each write, so the first servers are saved
-/// at once, and the constant turnover of connections later causes few writes.
-const MIN_WRITE_PAUSE: Duration = Duration::from_secs(1);
-const MAX_WRITE_PAUSE: Duration = Duration::from_secs(600);
+/// The pauses between writes. They double with each write, so the first servers are saved at once,
+/// and the constant turnover of connections later causes few writes.
+const WRITE_BACKOFF: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(600));
 
 /// The content of the file.
 #[derive(Default, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ pub(super) struct SavedServers {
     servers: Vec<Contact>,
     is_dirty: bool,
     has_failed: bool,
-    pause: Duration,
+    backoff: Backoff,
     next_write: Instant,
 }
 
@@ -73,7 +73,7 @@ impl SavedServers {
             servers: public_contacts(&stored.servers),
             is_dirty: false,
             has_failed: false,
-            pause: MIN_WRITE_PAUSE,
+            backoff: WRITE_BACKOFF.start(),
             next_write: Instant::now(),
         }
     }
@@ -125,8 +125,7 @@ impl SavedServers {
 
     pub(super) async fn write_if_due(&mut self) {
         if self.is_dirty && Instant::now() >= self.next_write {
-            self.next_write = Instant::now() + self.pause;
-            self.pause = MAX_WRITE_PAUSE.min(self.pause * 2);
+            self.next_write = Instant::now() + self.backoff.next_delay();
             self.write().await;
         }
     }

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::Multiaddr;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -40,8 +41,11 @@ const MAX_LOOKUPS: usize = 24;
 /// attempt.
 const ATTEMPTS: usize = 3;
 
-/// Delay between attempts, and the longest delay between lookups while no server responds.
+/// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// The delays between lookups while no server responds. The sixth is the longest.
+const LOOKUP_BACKOFF: Policy = Policy::new(Duration::from_micros(312_500), RETRY_DELAY);
 
 /// Time that the servers of a region have in any case, and the additional time for each key.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -272,14 +276,13 @@ impl<D: Dht> Sweeper<D> {
     /// Adds the closest servers of a key to `servers`, and returns the prefix of the key in which
     /// no other server exists. Repeats the lookup until a server responds.
     async fn look_up(&self, key: &[u8], servers: &mut BTreeMap<u64, D::Server>) -> Prefix {
-        let mut delay = RETRY_DELAY / 32;
+        let mut backoff = LOOKUP_BACKOFF.start();
         let mut was_short = false;
         loop {
             let found = self.dht.closest(key).await;
             self.is_online.store(!found.is_empty(), Relaxed);
             if found.is_empty() {
-                sleep(delay).await;
-                delay = RETRY_DELAY.min(delay * 2);
+                sleep(backoff.next_delay()).await;
                 continue;
             }
             // A short result means that the DHT has no more servers, or that the lookup was

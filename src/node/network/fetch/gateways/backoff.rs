@@ -6,12 +6,12 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, SystemTime};
 
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::Cid;
 use tokio::time::Instant;
 
-/// The first delay of a block or of the provider, and the limit up to which it doubles.
-const MIN_DELAY: Duration = Duration::from_secs(1);
-const MAX_DELAY: Duration = Duration::from_secs(30);
+/// The delays of a block or of the provider.
+const DELAYS: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(30));
 
 /// The longest delay that a provider can ask for with `Retry-After`.
 pub(super) const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
@@ -35,14 +35,15 @@ pub(super) struct Backoff {
 #[derive(Clone, Copy)]
 struct Delay {
     until: Instant,
-    next: Duration,
+    /// Number of delays that have started.
+    n_delays: u32,
 }
 
 impl Delay {
     const fn new(now: Instant) -> Self {
         Self {
             until: now,
-            next: MIN_DELAY,
+            n_delays: 0,
         }
     }
 
@@ -50,8 +51,8 @@ impl Delay {
     /// double it.
     fn extend(&mut self, now: Instant, at_least: Duration) {
         if now >= self.until {
-            self.until = now + self.next;
-            self.next = MAX_DELAY.min(self.next * 2);
+            self.until = now + DELAYS.delay(self.n_delays);
+            self.n_delays = self.n_delays.saturating_add(1);
         }
         self.until = self.until.max(now + at_least);
     }
@@ -86,7 +87,7 @@ impl Backoff {
     pub(super) fn succeed(&mut self, cid: &Cid) {
         self.blocks.remove(&self.hasher.hash_one(cid));
         self.n_new_failures = 0;
-        self.provider.next = MIN_DELAY;
+        self.provider.n_delays = 0;
     }
 
     /// Pauses the whole provider.
@@ -175,7 +176,7 @@ mod tests {
         (1..12).for_each(|number| backoff.fail(&cid(number), now, Duration::ZERO));
         assert_eq!(backoff.paused_until(), now);
         (12..3 * MAX_BLOCKS).for_each(|number| backoff.fail(&cid(number), now, Duration::ZERO));
-        assert_eq!(backoff.ready_at(&cid(0)), now + MIN_DELAY);
+        assert_eq!(backoff.ready_at(&cid(0)), now + DELAYS.first());
         assert_eq!(backoff.blocks.len(), MAX_BLOCKS);
     }
 
