@@ -9,11 +9,13 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use base::protobuf::{Fields, Value as Field, put_bytes, put_number};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use cluster_compat::file::sync_parent;
 use libp2p::identity::{KeyType, Keypair, secp256k1};
 use multibase::Base;
+use pem::{EncodeConfig, LineEnding, Pem};
+use pkcs8::der::asn1::{AnyRef, OctetStringRef};
+use pkcs8::der::{self, Encode as _, Tag};
+use pkcs8::{AlgorithmIdentifierRef, ObjectIdentifier, PrivateKeyInfoRef};
 
 use super::{SELF, ipns};
 use crate::error::Error;
@@ -24,17 +26,21 @@ pub const MAX_KEY_BYTES: usize = 16 << 10;
 /// limits.
 pub(super) const MAX_KEY_NAME: usize = 120;
 
-const PEM_BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
-const PEM_END: &str = "-----END PRIVATE KEY-----";
-/// DER tags, and the contents of the PKCS #8 algorithm identifiers of RFC 8410, RFC 8017 and
-/// RFC 5480.
+const PEM_LABEL: &str = "PRIVATE KEY";
+
+/// The object identifiers of RFC 8410, RFC 5480, SEC 2 and RFC 8017.
+const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
+const ELLIPTIC_CURVE: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
+static SECP256K1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.10");
+const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
+
+/// The version of the `ECPrivateKey` of RFC 5915.
+const EC_KEY_VERSION: u8 = 1;
+
+/// The DER tags that an import reads.
 const INTEGER: u8 = 0x02;
 const OCTET_STRING: u8 = 0x04;
 const SEQUENCE: u8 = 0x30;
-const ED25519_ALGORITHM: &[u8] = b"\x06\x03\x2b\x65\x70";
-const SECP256K1_ALGORITHM: &[u8] =
-    b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x0a";
-const RSA_ALGORITHM: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
 
 /// The format of an exported key. Neither format is encrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,24 +117,12 @@ impl PrivateKey {
         if format == KeyFormat::Protobuf {
             return Ok(self.protobuf.clone());
         }
-        let mut fields = Fields::new(&self.protobuf);
-        let mut data = &[][..];
-        while let Ok(Some(field)) = fields.next() {
-            if let (2, Field::Bytes(bytes)) = field {
-                data = bytes;
-            }
-        }
-        let (algorithm, key) = match (self.keypair.key_type(), data.first_chunk::<32>()) {
-            (KeyType::Ed25519, Some(seed)) => (ED25519_ALGORITHM, der(OCTET_STRING, seed)),
-            // This is the `ECPrivateKey` of RFC 5915, without the optional public key.
-            (KeyType::Secp256k1, Some(secret)) => (
-                SECP256K1_ALGORITHM,
-                der(
-                    SEQUENCE,
-                    &[der(INTEGER, &[1]), der(OCTET_STRING, secret)].concat(),
-                ),
-            ),
-            (KeyType::RSA, _) => (RSA_ALGORITHM, data.to_vec()),
+
+        let data = self.key_data();
+        let info = match (self.keypair.key_type(), data.first_chunk::<32>()) {
+            (KeyType::Ed25519, Some(seed)) => ed25519_to_pkcs8(seed),
+            (KeyType::Secp256k1, Some(secret)) => secp256k1_to_pkcs8(secret),
+            (KeyType::RSA, _) => to_pkcs8(rsa_algorithm(), data),
             (other, _) => {
                 let supported = KeyFormat::Protobuf.name();
                 return Err(Error::message(format!(
@@ -136,18 +130,21 @@ impl PrivateKey {
                 )));
             }
         };
-        let info = [
-            der(INTEGER, &[0]),
-            der(SEQUENCE, algorithm),
-            der(OCTET_STRING, &key),
-        ]
-        .concat();
-        // 48 bytes give the 64 characters of a PEM line.
-        let lines: Vec<String> = der(SEQUENCE, &info)
-            .chunks(48)
-            .map(|line| STANDARD.encode(line))
-            .collect();
-        Ok(format!("{PEM_BEGIN}\n{}\n{PEM_END}\n", lines.join("\n")).into_bytes())
+        let info = info.map_err(|cause| Error::message(cause.to_string()))?;
+
+        Ok(to_pem(info).into_bytes())
+    }
+
+    /// Returns the field `Data` of libp2p's `PrivateKey` message.
+    fn key_data(&self) -> &[u8] {
+        let mut fields = Fields::new(&self.protobuf);
+        let mut data = &[][..];
+        while let Ok(Some(field)) = fields.next() {
+            if let (2, Field::Bytes(bytes)) = field {
+                data = bytes;
+            }
+        }
+        data
     }
 
     /// Returns the peer ID of the key.
@@ -164,22 +161,65 @@ impl PrivateKey {
     }
 }
 
-/// Encodes a DER value.
-fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let len: Vec<u8> = content
-        .len()
-        .to_be_bytes()
-        .into_iter()
-        .skip_while(|byte| *byte == 0)
-        .collect();
-    match content.len() {
-        short @ 0..=0x7f => [&[tag, short as u8], content].concat(),
-        _ => [&[tag, 0x80 | len.len() as u8], &len[..], content].concat(),
+const fn ed25519_algorithm() -> AlgorithmIdentifierRef<'static> {
+    AlgorithmIdentifierRef {
+        oid: ED25519,
+        parameters: None,
     }
+}
+
+fn secp256k1_algorithm() -> AlgorithmIdentifierRef<'static> {
+    AlgorithmIdentifierRef {
+        oid: ELLIPTIC_CURVE,
+        parameters: Some((&SECP256K1).into()),
+    }
+}
+
+const fn rsa_algorithm() -> AlgorithmIdentifierRef<'static> {
+    AlgorithmIdentifierRef {
+        oid: RSA,
+        parameters: Some(AnyRef::NULL),
+    }
+}
+
+fn ed25519_to_pkcs8(seed: &[u8]) -> der::Result<Vec<u8>> {
+    let key = OctetStringRef::new(seed)?.to_der()?;
+    to_pkcs8(ed25519_algorithm(), &key)
+}
+
+fn secp256k1_to_pkcs8(secret: &[u8]) -> der::Result<Vec<u8>> {
+    // This is the `ECPrivateKey` of RFC 5915, without the optional public key.
+    let mut fields = EC_KEY_VERSION.to_der()?;
+    fields.extend(OctetStringRef::new(secret)?.to_der()?);
+    let key = AnyRef::new(Tag::Sequence, &fields)?.to_der()?;
+
+    to_pkcs8(secp256k1_algorithm(), &key)
+}
+
+fn to_pkcs8(algorithm: AlgorithmIdentifierRef<'_>, key: &[u8]) -> der::Result<Vec<u8>> {
+    PrivateKeyInfoRef::new(algorithm, OctetStringRef::new(key)?).to_der()
+}
+
+fn to_pem(pkcs8: Vec<u8>) -> String {
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    pem::encode_config(&Pem::new(PEM_LABEL, pkcs8), config)
+}
+
+/// Returns the content of the first `PRIVATE KEY` block of a file.
+fn from_pem(file: &[u8]) -> Option<Vec<u8>> {
+    let text = str::from_utf8(file).ok()?;
+    let start = text.find(&format!("-----BEGIN {PEM_LABEL}-----"))?;
+
+    // The parser would take everything before a blank line for headers, which a key does not have.
+    let block = text[start..].replace('\n', "\t");
+    pem::parse(block).ok().map(Pem::into_contents)
 }
 
 /// Splits DER into the content of its first value, which must have the given tag, and the bytes
 /// after that value.
+///
+/// An import accepts more than the parser of `pkcs8`: lengths that are not in their shortest form,
+/// any version, and any bytes after the key.
 fn split_der(tag: u8, bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     match bytes.strip_prefix(&[tag])? {
         [len @ 0..=0x7f, rest @ ..] | [0x81, len, rest @ ..] => {
@@ -192,46 +232,46 @@ fn split_der(tag: u8, bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     }
 }
 
-fn pem_to_protobuf(pem: &[u8]) -> Option<Vec<u8>> {
-    let (text, _) = str::from_utf8(pem)
-        .ok()?
-        .split_once(PEM_BEGIN)?
-        .1
-        .split_once(PEM_END)?;
-    let bytes = STANDARD
-        .decode(text.split_whitespace().collect::<String>())
-        .ok()?;
-    let (_version, rest) = split_der(INTEGER, split_der(SEQUENCE, &bytes)?.0)?;
+fn pem_to_protobuf(file: &[u8]) -> Option<Vec<u8>> {
+    let bytes = from_pem(file)?;
+    let (info, _) = split_der(SEQUENCE, &bytes)?;
+    let (_version, rest) = split_der(INTEGER, info)?;
     let (algorithm, rest) = split_der(SEQUENCE, rest)?;
     let (key, _) = split_der(OCTET_STRING, rest)?;
-    match algorithm {
-        ED25519_ALGORITHM => {
-            let seed = split_der(OCTET_STRING, key)?.0.to_vec();
-            Keypair::ed25519_from_bytes(seed)
-                .ok()?
-                .to_protobuf_encoding()
-                .ok()
-        }
-        SECP256K1_ALGORITHM => {
-            let ([1], rest) = split_der(INTEGER, split_der(SEQUENCE, key)?.0)? else {
-                return None;
-            };
-            let (secret, _) = split_der(OCTET_STRING, rest)?;
-            // Some encoders drop the leading zeros of the secret.
-            let padded = [&vec![0; 32_usize.checked_sub(secret.len())?], secret].concat();
-            let secret = secp256k1::SecretKey::try_from_bytes(padded).ok()?;
-            Keypair::from(secp256k1::Keypair::from(secret))
-                .to_protobuf_encoding()
-                .ok()
-        }
-        RSA_ALGORITHM => {
-            let mut protobuf = Vec::new();
-            put_number(&mut protobuf, 1, 0);
-            put_bytes(&mut protobuf, 2, key);
-            Some(protobuf)
-        }
-        _ => None,
+
+    let algorithm = AnyRef::new(Tag::Sequence, algorithm).ok()?;
+    let algorithm: AlgorithmIdentifierRef<'_> = algorithm.decode_as().ok()?;
+    if algorithm == ed25519_algorithm() {
+        parse_ed25519(key)?.to_protobuf_encoding().ok()
+    } else if algorithm == secp256k1_algorithm() {
+        parse_secp256k1(key)?.to_protobuf_encoding().ok()
+    } else if algorithm == rsa_algorithm() {
+        let mut protobuf = Vec::new();
+        put_number(&mut protobuf, 1, 0);
+        put_bytes(&mut protobuf, 2, key);
+        Some(protobuf)
+    } else {
+        None
     }
+}
+
+fn parse_ed25519(key: &[u8]) -> Option<Keypair> {
+    let (seed, _) = split_der(OCTET_STRING, key)?;
+    Keypair::ed25519_from_bytes(seed.to_vec()).ok()
+}
+
+fn parse_secp256k1(key: &[u8]) -> Option<Keypair> {
+    let (fields, _) = split_der(SEQUENCE, key)?;
+    let ([EC_KEY_VERSION], rest) = split_der(INTEGER, fields)? else {
+        return None;
+    };
+    let (secret, _) = split_der(OCTET_STRING, rest)?;
+
+    // Some encoders drop the leading zeros of the secret.
+    let n_zeros = 32_usize.checked_sub(secret.len())?;
+    let padded = [&vec![0; n_zeros], secret].concat();
+    let secret = secp256k1::SecretKey::try_from_bytes(padded).ok()?;
+    Some(secp256k1::Keypair::from(secret).into())
 }
 
 /// The named keys of a node, which exclude its own key `self`. All methods perform blocking I/O.
@@ -404,6 +444,65 @@ mod tests {
         );
     }
 
+    /// The example of RFC 8410, section 10.3.
+    const ED25519_PEM: &str = "-----BEGIN PRIVATE KEY-----\n\
+        MC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n\
+        -----END PRIVATE KEY-----\n";
+    const SECP256K1_PEM: &str = "-----BEGIN PRIVATE KEY-----\n\
+        MD4CAQAwEAYHKoZIzj0CAQYFK4EEAAoEJzAlAgEBBCABAgMEBQYHCAkKCwwNDg8Q\n\
+        ERITFBUWFxgZGhscHR4fIA==\n\
+        -----END PRIVATE KEY-----\n";
+    const RSA_PEM: &str = include_str!("../../../fixtures/tls/rsa.key");
+
+    fn import_and_export(file: &str) -> Result<String, Error> {
+        let key = PrivateKey::decode(file.as_bytes(), KeyFormat::Pem)?;
+        Ok(String::from_utf8(key.encode(KeyFormat::Pem)?).unwrap())
+    }
+
+    #[test]
+    fn exported_pem_has_the_standard_bytes() {
+        for file in [ED25519_PEM, SECP256K1_PEM, RSA_PEM] {
+            assert_eq!(import_and_export(file).unwrap(), file);
+        }
+    }
+
+    #[test]
+    fn import_accepts_loose_pem_and_der() {
+        let der = from_pem(ED25519_PEM.as_bytes()).unwrap();
+        let files = [
+            ED25519_PEM.replace('\n', "\r\n"),
+            ED25519_PEM.replace('\n', "\n\n"),
+            ED25519_PEM.replace('\n', ""),
+            format!("A remark\n-----BEGIN OTHER-----\n?\n{ED25519_PEM}{SECP256K1_PEM}"),
+            // Lengths in a long form.
+            to_pem([&[SEQUENCE, 0x81], &der[1..]].concat()),
+            to_pem([&[SEQUENCE, 0x82, 0], &der[1..]].concat()),
+            // Version 2 without a public key.
+            to_pem([&der[..4], &[1], &der[5..]].concat()),
+            // Bytes after the key, inside and outside of the sequence.
+            to_pem([&[SEQUENCE, der[1] + 1], &der[2..], &[0, 0]].concat()),
+        ];
+
+        for file in files {
+            assert_eq!(import_and_export(&file).unwrap(), ED25519_PEM, "{file}");
+        }
+    }
+
+    #[test]
+    fn import_refuses_other_blocks_and_algorithms() {
+        for file in [
+            ED25519_PEM.replace("PRIVATE", "ENCRYPTED PRIVATE"),
+            ED25519_PEM.replacen('\n', "\nProc-Type: 4,ENCRYPTED\n\n", 1),
+            include_str!("../../../fixtures/tls/p521.key").to_owned(),
+        ] {
+            assert_eq!(
+                import_and_export(&file).unwrap_err().to_string(),
+                "unable to unmarshall format=pem-pkcs8-cleartext: expected an unencrypted \
+                 Ed25519, secp256k1 or RSA key in a PRIVATE KEY block"
+            );
+        }
+    }
+
     #[test]
     fn secp256k1_key_survives_pem() {
         let key = PrivateKey::of(Keypair::generate_secp256k1()).unwrap();
@@ -424,9 +523,9 @@ mod tests {
                 .protobuf,
             key.protobuf
         );
-        let valid = STANDARD.decode(pem.lines().nth(1).unwrap()).unwrap();
+        let valid = from_pem(pem.as_bytes()).unwrap();
         let decode = |der: &[u8]| {
-            let pem = format!("{PEM_BEGIN}\n{}\n{PEM_END}\n", STANDARD.encode(der));
+            let pem = to_pem(der.to_vec());
             PrivateKey::decode(pem.as_bytes(), KeyFormat::Pem).is_ok()
         };
         for at in 0..valid.len() {
