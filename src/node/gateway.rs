@@ -129,6 +129,7 @@ pub(super) fn handler(core: Arc<Core>, audience: Audience) -> Handler {
         core.names.links().published(),
     ));
     let router = routing::Router::new(Arc::clone(&core));
+
     make_handler(Arc::new(Gateway {
         core,
         access,
@@ -141,43 +142,10 @@ pub(super) fn handler(core: Arc<Core>, audience: Audience) -> Handler {
 
 fn make_handler(gateway: Arc<Gateway>) -> Handler {
     let access = Arc::clone(&gateway.access);
-    budget::layer(
-        access.layer(Arc::new(move |request: Request, peer: PeerAddr| {
-            let gateway = Arc::clone(&gateway);
-            async move {
-                let (head, body) = request.into_parts();
-                // The host of a published site may be the only one that is exposed, so it serves
-                // nothing else.
-                let is_site = host::is_published(gateway.core.names.links(), &head);
-                if let Err(refusal) = gateway.check_host(&head, is_site) {
-                    return refusal.into_response(false);
-                }
-                if head.method == Method::CONNECT && !is_site {
-                    return tunnel::open(&gateway, Request::from_parts(head, body), peer);
-                }
-                if gateway.router.serves(&head) && !is_site && !gateway.hosts.is_subdomain(&head) {
-                    return gateway.router.respond(head, body).await;
-                }
-                let result = tokio::time::timeout(TIMEOUT, gateway.handle(&head, is_site)).await;
-                let timed_out = || {
-                    Err(GatewayError::new(
-                        StatusCode::GATEWAY_TIMEOUT,
-                        "the content was not found in time",
-                    ))
-                };
-                let result = result.unwrap_or_else(|_| timed_out());
-                let mut response =
-                    result.unwrap_or_else(|error| error.into_response(accepts_html(&head.headers)));
-                response::add_cors_headers(response.headers_mut());
-                if head.method == Method::HEAD {
-                    without_body(response)
-                } else {
-                    response
-                }
-            }
-            .boxed()
-        })),
-    )
+    let handler: Handler = Arc::new(move |request: Request, peer: PeerAddr| {
+        Arc::clone(&gateway).serve(request, peer).boxed()
+    });
+    budget::layer(access.layer(handler))
 }
 
 /// A parsed gateway request for content.
@@ -277,18 +245,72 @@ impl ContentRequest<'_> {
         let format = self
             .format
             .filter(|format| self.query.get("format") != format.query_value())?;
+
         let mut query = self.query.clone();
         query.set("format", format.query_value());
         if format == Format::Car {
             self.car.add_to_query(&mut query);
         }
+
         // Extra slashes are trimmed, because a URL that starts with `//` names a host.
         let url_path = headers::escape(self.url_path.trim_start_matches('/'));
         HeaderValue::try_from(format!("/{url_path}?{}", query.encode())).ok()
     }
+
+    /// Sets the headers that describe the request's path, which error responses have too.
+    fn set_path_headers(&self, response_headers: &mut HeaderMap) {
+        if self.is_published {
+            headers::require_revalidation(response_headers);
+        }
+        if let Some(location) = self.location() {
+            response_headers.insert(CONTENT_LOCATION, location);
+        }
+
+        let path =
+            percent_encode(&byte_text::to_bytes(&self.text), PATH_HEADER_ESCAPES).to_string();
+        if let Ok(path) = HeaderValue::try_from(path) {
+            response_headers.insert(X_IPFS_PATH, path);
+        }
+        if let Some(uri) = uri::header(&self.path, self.text.ends_with('/')) {
+            response_headers.insert(uri::IPFS_URI, uri);
+        }
+    }
 }
 
 impl Gateway {
+    /// Passes a request to a tunnel, to the routing API or to the content handler.
+    async fn serve(self: Arc<Self>, request: Request, peer: PeerAddr) -> Response {
+        let (head, body) = request.into_parts();
+        // The host of a published site may be the only one that is exposed, so it serves nothing
+        // else.
+        let is_site = host::is_published(self.core.names.links(), &head);
+        if let Err(refusal) = self.check_host(&head, is_site) {
+            return refusal.into_response(false);
+        }
+
+        if head.method == Method::CONNECT && !is_site {
+            return tunnel::open(&self, Request::from_parts(head, body), peer);
+        }
+        if self.router.serves(&head) && !is_site && !self.hosts.is_subdomain(&head) {
+            return self.router.respond(head, body).await;
+        }
+
+        let result = tokio::time::timeout(TIMEOUT, self.handle(&head, is_site)).await;
+        let result = result.unwrap_or_else(|_elapsed| {
+            let message = "the content was not found in time";
+            Err(GatewayError::new(StatusCode::GATEWAY_TIMEOUT, message))
+        });
+
+        let mut response =
+            result.unwrap_or_else(|error| error.into_response(accepts_html(&head.headers)));
+        response::add_cors_headers(response.headers_mut());
+        if head.method == Method::HEAD {
+            without_body(response)
+        } else {
+            response
+        }
+    }
+
     fn check_host(&self, head: &Parts, is_site: bool) -> Result<(), GatewayError> {
         host::check_request(head)?;
         if self.audience == Audience::Sites && !is_site {
@@ -301,39 +323,26 @@ impl Gateway {
     }
 
     async fn handle(&self, head: &Parts, is_site: bool) -> Result<Response, GatewayError> {
-        let allowed = HeaderValue::from_static("GET, HEAD, OPTIONS");
         if !matches!(head.method, Method::GET | Method::HEAD) {
-            let mut response = match head.method {
-                Method::OPTIONS => respond::empty(StatusCode::OK),
-                _ => text_response(StatusCode::METHOD_NOT_ALLOWED, "this gateway is read only"),
-            };
-            response.headers_mut().insert(ALLOW, allowed);
-            return Ok(response);
+            return Ok(allowed_methods_response(&head.method));
         }
+
         let url_path = mux::decoded_path(&head.uri);
-        let bad_request = |message: &str| GatewayError::new(StatusCode::BAD_REQUEST, message);
         let raw_query = head.uri.query().unwrap_or_default();
-        for (what, len, limit) in [
-            ("path", url_path.len(), path::MAX_PATH_BYTES),
-            ("query", raw_query.len(), MAX_QUERY_BYTES),
-        ] {
-            if len > limit {
-                let message = format!("the {what} has {len} bytes, the limit is {limit}");
-                return Err(GatewayError::new(StatusCode::URI_TOO_LONG, message));
-            }
-        }
+        check_length("path", url_path.len(), path::MAX_PATH_BYTES)?;
+        check_length("query", raw_query.len(), MAX_QUERY_BYTES)?;
+
         let url_path = byte_text::from_bytes(&url_path);
         let url_path = url_path.as_str();
         let query = Query::parse(raw_query);
         if !is_site && let Some(location) = protocol_handler_path(url_path, &query)? {
             return redirect(StatusCode::MOVED_PERMANENTLY, &location);
         }
+
         let missing = || GatewayError::new(StatusCode::NOT_FOUND, "404 page not found");
-        let (text, origin, allows_deserialized) = match self
-            .hosts
-            .route(self.core.names.links(), head, url_path)
-            .await?
-        {
+        let links = self.core.names.links();
+        let route = self.hosts.route(links, head, url_path).await?;
+        let (text, origin, allows_deserialized) = match route {
             Route::Content {
                 path,
                 origin,
@@ -348,26 +357,26 @@ impl Gateway {
         if let Some(response) = canonical_redirect(&text, &origin, head)? {
             return Ok(response);
         }
+
         let format = match Format::of(&query, &head.headers) {
             // A site's own scripts may give `format` another meaning.
             Err(_) if is_site => Format::of(&Query::parse(""), &head.headers)?,
             format => format?,
         };
         let car = match format {
-            Some(Format::Car) => {
-                car::Options::of(&query, &head.headers).map_err(|message| bad_request(&message))?
-            }
+            Some(Format::Car) => car::Options::of(&query, &head.headers)
+                .map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))?,
             _ => car::Options::default(),
         };
+
         let path = path::parse(&text).map_err(GatewayError::from)?;
         if !allows_deserialized && !is_trustless(&path, format) {
             let message = "only trustless requests are accepted on this gateway: \
                          https://specs.ipfs.tech/http-gateways/trustless-gateway/";
             return Err(GatewayError::new(StatusCode::NOT_ACCEPTABLE, message));
         }
-        let is_head = head.method == Method::HEAD;
-        let headers = &head.headers;
-        let is_published = matches!(&path, Path::Mutable { name, .. } if self.core.names.links().is_published(name));
+
+        let is_published = matches!(&path, Path::Mutable { name, .. } if links.is_published(name));
         let mut request = ContentRequest {
             text,
             path,
@@ -375,8 +384,8 @@ impl Gateway {
             origin,
             raw_query,
             query,
-            headers,
-            is_head,
+            headers: &head.headers,
+            is_head: head.method == Method::HEAD,
             is_published,
             is_site,
             budget: &self.core.gateway_budget,
@@ -384,27 +393,14 @@ impl Gateway {
             format,
             car,
         };
+
         let result = self.content(&request).await;
         let mut response =
-            result.unwrap_or_else(|error| error.into_response(accepts_html(headers)));
+            result.unwrap_or_else(|error| error.into_response(accepts_html(&head.headers)));
         if let Some(reservation) = request.reservation.take() {
             response = reservation.attach(response);
         }
-        let response_headers = response.headers_mut();
-        if is_published {
-            headers::require_revalidation(response_headers);
-        }
-        if let Some(location) = request.location() {
-            response_headers.insert(CONTENT_LOCATION, location);
-        }
-        let path =
-            percent_encode(&byte_text::to_bytes(&request.text), PATH_HEADER_ESCAPES).to_string();
-        if let Ok(path) = HeaderValue::try_from(path) {
-            response_headers.insert(X_IPFS_PATH, path);
-        }
-        if let Some(uri) = uri::header(&request.path, request.text.ends_with('/')) {
-            response_headers.insert(uri::IPFS_URI, uri);
-        }
+        request.set_path_headers(response.headers_mut());
         Ok(response)
     }
 
@@ -418,21 +414,21 @@ impl Gateway {
             );
             GatewayError::new(StatusCode::PRECONDITION_FAILED, message)
         };
+
         let filter = self.core.denylist.as_ref().map(Denylist::filter);
         if let Some(filter) = &filter {
             filter.enter(&request.path)?;
         }
+
         if request.format == Some(Format::Record) {
             let has_peers = !self.core.swarm.connections().is_empty();
-            let result = record::serve(
-                &cluster_only::names(&self.core),
-                is_offline || !has_peers,
-                request,
-            )
-            .await;
-            let is_missing = |error: &GatewayError| is_cached && error.status.is_server_error();
-            return result.map_err(|error| if is_missing(&error) { missing() } else { error });
+            let names = cluster_only::names(&self.core);
+            return match record::serve(&names, is_offline || !has_peers, request).await {
+                Err(error) if is_cached && error.status.is_server_error() => Err(missing()),
+                result => result,
+            };
         }
+
         let source = cluster_only::source(&self.core, is_offline)
             .filtered(filter)
             .recording();
@@ -440,6 +436,7 @@ impl Gateway {
             let found = resolve_request(&source, request).await?;
             return respond(source, found, request).await;
         }
+
         // An `only-if-cached` request fails instead of waiting for missing content.
         match tokio::time::timeout(CACHED_TIMEOUT, resolve_request(&source, request)).await {
             Ok(Ok(Lookup::Content(resolved, _)))
@@ -452,6 +449,27 @@ impl Gateway {
             _ => Err(missing()),
         }
     }
+}
+
+/// Responds to `OPTIONS`, and refuses any other method that does not read.
+fn allowed_methods_response(method: &Method) -> Response {
+    let mut response = match *method {
+        Method::OPTIONS => respond::empty(StatusCode::OK),
+        _ => text_response(StatusCode::METHOD_NOT_ALLOWED, "this gateway is read only"),
+    };
+
+    let allowed = HeaderValue::from_static("GET, HEAD, OPTIONS");
+    response.headers_mut().insert(ALLOW, allowed);
+    response
+}
+
+/// Fails if a part of the URL has more than `limit` bytes.
+fn check_length(part: &str, len: usize, limit: usize) -> Result<(), GatewayError> {
+    if len > limit {
+        let message = format!("the {part} has {len} bytes, the limit is {limit}");
+        return Err(GatewayError::new(StatusCode::URI_TOO_LONG, message));
+    }
+    Ok(())
 }
 
 /// Outcome of resolving the content path of a request.
@@ -477,30 +495,32 @@ async fn resolve_request(
         .follow(request.path.clone())
         .await
         .map_err(|cause| failed(&cause))?;
+
     source.enter(&path)?;
     cluster_only::check_root(source, &path).await?;
+
     let cause = match source.resolve(&path).await {
         Ok(resolved) => {
             denied::check(source, &path, &resolved, request).await?;
             let name = headers::file_name(&request.text).to_owned();
-            return Ok(Lookup::Content(
-                Resolved {
-                    max_age,
-                    ..resolved
-                },
-                name,
-            ));
+            let resolved = Resolved {
+                max_age,
+                ..resolved
+            };
+            return Ok(Lookup::Content(resolved, name));
         }
         Err(cause) => cause,
     };
+
     if !matches!(cause, Error::NoPath(_)) {
         return Err(failed(&cause));
     }
     if let (Some(Format::Car), Path::Immutable { root, .. }) = (request.format, &path) {
         return Ok(Lookup::Absent(*root));
     }
+
     let wants_page =
-        request.format.is_none() || request.is_site && request.format == Some(Format::Json);
+        request.format.is_none() || (request.is_site && request.format == Some(Format::Json));
     if wants_page && request.origin != Origin::Shared {
         match website::fallback(&source.unrecorded(), &path, request).await? {
             Some(website::Fallback::Response(response)) => return Ok(Lookup::Response(response)),
@@ -510,18 +530,18 @@ async fn resolve_request(
                 let resolved = resolved
                     .map_err(|cause| GatewayError::unresolved(&other.to_string(), &cause))?;
                 denied::check(source, &other, &resolved, request).await?;
+
                 let name = headers::file_name(&other.to_string()).to_owned();
-                return Ok(Lookup::Content(
-                    Resolved {
-                        max_age,
-                        ..resolved
-                    },
-                    name,
-                ));
+                let resolved = Resolved {
+                    max_age,
+                    ..resolved
+                };
+                return Ok(Lookup::Content(resolved, name));
             }
             None => {}
         }
     }
+
     Err(failed(&cause))
 }
 
@@ -533,6 +553,7 @@ async fn respond(
 ) -> Result<Response, GatewayError> {
     let path_blocks = source.recorded();
     let source = source.unrecorded();
+
     let (resolved, name) = match found {
         Lookup::Content(resolved, name) => (resolved, name),
         Lookup::Response(response) => return Ok(response),
@@ -540,14 +561,17 @@ async fn respond(
             return car::serve_absence_proof(source, root, path_blocks, request).await;
         }
     };
+
     let native_format = Format::of_codec(resolved.cid.codec());
     let etags = etags(&resolved, native_format, &path_blocks, request)?;
     ranges::check_if_match(request.headers, &etags)?;
     let matching_etag = ranges::matching_etag(request.headers, &etags);
+
     let is_unixfs = matches!(request.format, None | Some(Format::Json | Format::Cbor))
         && native_format.is_none()
         && resolved.remainder.is_empty()
         && listing::may_be_unixfs(&resolved.cid);
+
     // Files and listings reserve their memory when they know their size.
     if matching_etag.is_none() && !is_unixfs && !request.is_head {
         let block_bytes = source.size(resolved.cid).await?;
@@ -558,6 +582,7 @@ async fn respond(
         };
         request.reserve(n_bytes).await?;
     }
+
     let mut response = match matching_etag {
         Some(etag) => not_modified(etag, &resolved, request),
         None => match request.format {
@@ -573,33 +598,48 @@ async fn respond(
             _ => serve_unixfs(&source, &resolved, &name, request).await?,
         },
     };
+
     let is_inlined =
         resolved.long_cid.is_some() || resolved.cid.hash().code() == ipld::names::IDENTITY;
     if is_inlined && request.origin == Origin::Shared {
         response.extensions_mut().insert(access::Inlined);
     }
-    let headers = response.headers_mut();
-    if !headers.contains_key(LOCATION) && !headers.contains_key(ETAG) {
-        if let Some(etag) = etags
-            .first()
-            .and_then(|etag| HeaderValue::from_str(etag).ok())
-        {
-            headers.insert(ETAG, etag);
-        }
-        let cache_policy = if request.is_mutable() {
-            headers::cache_control(resolved.max_age, None)
-        } else {
-            Some(IMMUTABLE)
-        };
-        if let Some(cache_policy) = cache_policy {
-            headers.insert(CACHE_CONTROL, cache_policy);
-        }
-    }
+
+    set_cache_headers(response.headers_mut(), &etags, &resolved, request);
+
     let roots: Vec<String> = resolved.roots.iter().map(ToString::to_string).collect();
     if let Ok(roots) = HeaderValue::from_str(&roots.join(",")) {
-        headers.insert(X_IPFS_ROOTS, roots);
+        response.headers_mut().insert(X_IPFS_ROOTS, roots);
     }
     Ok(response)
+}
+
+/// Sets the default `ETag` and `Cache-Control`, unless the response is a redirect or has an `ETag`
+/// of its own.
+fn set_cache_headers(
+    headers: &mut HeaderMap,
+    etags: &[String],
+    resolved: &Resolved,
+    request: &ContentRequest<'_>,
+) {
+    if headers.contains_key(LOCATION) || headers.contains_key(ETAG) {
+        return;
+    }
+
+    if let Some(etag) = etags.first()
+        && let Ok(etag) = HeaderValue::from_str(etag)
+    {
+        headers.insert(ETAG, etag);
+    }
+
+    let cache_policy = if request.is_mutable() {
+        headers::cache_control(resolved.max_age, None)
+    } else {
+        Some(IMMUTABLE)
+    };
+    if let Some(cache_policy) = cache_policy {
+        headers.insert(CACHE_CONTROL, cache_policy);
+    }
 }
 
 /// Serves a UnixFS file, directory or symbolic link.
@@ -612,17 +652,18 @@ async fn serve_unixfs(
     if !listing::may_be_unixfs(&resolved.cid) {
         return block::raw(source, resolved, request).await;
     }
+
     let entry = unixfs::stat(source, resolved.cid).await?;
-    let mtime = entry
-        .mtime
-        .map(|(secs, _)| secs)
-        .filter(|_| !request.is_published);
+    let mtime = match entry.mtime {
+        Some((secs, _)) if !request.is_published => Some(secs),
+        _ => None,
+    };
+
     match &entry.kind {
-        EntryKind::File if ranges::is_unchanged(request.headers, mtime) => Ok(not_modified(
-            &headers::etag(&resolved.cid, None),
-            resolved,
-            request,
-        )),
+        EntryKind::File if ranges::is_unchanged(request.headers, mtime) => {
+            let etag = headers::etag(&resolved.cid, None);
+            Ok(not_modified(&etag, resolved, request))
+        }
         EntryKind::File => {
             let etag = headers::etag(&resolved.cid, None);
             file::serve(source, &entry, request, name, &etag).await
@@ -648,16 +689,13 @@ async fn serve_tar(
     let now = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .unwrap_or_default();
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    let pieces = tar::pack(
-        source.reader(),
-        entry,
-        resolved.cid.to_string().into_bytes(),
-        tar::Times {
-            now,
-            has_fractions: false,
-        },
-    );
+    let times = tar::Times {
+        now: i64::try_from(now.as_secs()).unwrap_or(i64::MAX),
+        has_fractions: false,
+    };
+    let root_name = resolved.cid.to_string().into_bytes();
+    let pieces = tar::pack(source.reader(), entry, root_name, times);
+
     let mut response = Response::new(response::prefetched_body(pieces, 1).await?);
     let name = format!("{}.tar", resolved.cid);
     block::set_content_headers(
@@ -678,18 +716,16 @@ fn is_only_if_cached(headers: &HeaderMap) -> bool {
         .filter_map(|value| value.to_str().ok());
     directives
         .flat_map(|value| value.split(','))
-        .any(|query_value| query_value.trim().eq_ignore_ascii_case("only-if-cached"))
+        .any(|directive| directive.trim().eq_ignore_ascii_case("only-if-cached"))
 }
 
 /// Returns whether the blocks for a response are stored locally. Checks at most [`MAX_CHECKED`]
 /// blocks.
 async fn is_local(source: &Source, resolved: &Resolved, request: &ContentRequest<'_>) -> bool {
-    Export::new(
-        source.unrecorded().reader(),
-        blocks_of(resolved.cid, request),
-    )
-    .is_local(MAX_CHECKED)
-    .await
+    let blocks = blocks_of(resolved.cid, request);
+    Export::new(source.unrecorded().reader(), blocks)
+        .is_local(MAX_CHECKED)
+        .await
 }
 
 /// Returns the blocks that the response for `cid` consists of.

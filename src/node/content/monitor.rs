@@ -65,6 +65,7 @@ impl StoreMonitor {
         let Some(repo) = self.repo.upgrade() else {
             return StoreStatus::default();
         };
+
         let blocks = repo.blocks();
         let health = &repo.blocks().health;
         let damage = &self.damage;
@@ -86,6 +87,7 @@ impl StoreMonitor {
                  add the content again or remove it with \"ipfs files rm\".",
             ),
         ];
+
         let mut faults = blocks.faults();
         faults.extend(repo.write_fault());
         if repo.collector().has_kept_garbage() {
@@ -93,12 +95,12 @@ impl StoreMonitor {
                 gc::describe_obstacles(damage.obstacles.lock().iter().copied()).map(Fault::other),
             );
         }
-        faults.extend(
-            conditions
-                .into_iter()
-                .filter(|(holds, _)| *holds)
-                .map(|(_, text)| Fault::other(text)),
-        );
+        for (holds, text) in conditions {
+            if holds {
+                faults.push(Fault::other(text));
+            }
+        }
+
         let (fault_kinds, faults) = faults
             .into_iter()
             .map(|fault| (fault.kind, fault.text))
@@ -139,6 +141,7 @@ pub fn rebuild_index(
             dir.display()
         )));
     }
+
     let owner = crate::identity(&dir)?.public().to_peer_id();
     let stat = Repo::rebuild_index(&RepoArgs::new(config, blockstore.clone(), folder, owner))?;
     Ok((stat.n_objects, stat.n_bytes))

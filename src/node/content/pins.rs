@@ -101,22 +101,27 @@ pub(crate) async fn walk(
     progress: &Progress,
 ) -> Result<(), Error> {
     source.set_root(root);
+
     let mut seen = Visited::with_limit(MAX_VISITED);
     let mut todo = LinkList::with_limit(MAX_PIN_LINK_BYTES);
     seen.insert(Fingerprint::of(&root), ())?;
     todo.push_cid(&root, ())?;
+
     let mut steps: FuturesUnordered<BoxFuture<'_, Result<Step, Error>>> = FuturesUnordered::new();
     let mut has_lookup = false;
     let mut missing = VecDeque::new();
+
     loop {
         while steps.len() - usize::from(has_lookup) < max_wants
             && let Some(cid) = missing.pop_front()
         {
             steps.push(Box::pin(fetch(source, cid)));
         }
+
         // Only one batch of repository lookups runs at a time, so that unvisited links accumulate
         // into larger batches.
-        if !has_lookup && !todo.is_empty() && steps.len() + missing.len() + CHUNK <= MAX_WANTS {
+        let has_room = steps.len() + missing.len() + CHUNK <= MAX_WANTS;
+        if !has_lookup && !todo.is_empty() && has_room {
             let mut chunk = Vec::new();
             while chunk.len() < CHUNK
                 && let Some((link, ())) = todo.pop()?
@@ -126,6 +131,7 @@ pub(crate) async fn walk(
             steps.push(Box::pin(lookup_local(source, chunk, leaves)));
             has_lookup = true;
         }
+
         let Some(step) = steps.next().await.transpose()? else {
             return Ok(());
         };
@@ -134,6 +140,7 @@ pub(crate) async fn walk(
         } else {
             max_wants = MAX_WANTS;
         }
+
         let mut children = LinkList::with_limit(MAX_PIN_LINK_BYTES);
         for (cid, found) in step.blocks {
             match found {
@@ -173,62 +180,76 @@ async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
 /// collection.
 async fn lookup_local(source: &Source, cids: Vec<Cid>, leaves: Leaves) -> Result<Step, Error> {
     let repo = source.repo().clone();
-    blocking(move || {
-        repo.leases().mark(&cids);
-        let trusted_from = if leaves == Leaves::Verify {
-            stamp_before(TRUST_LEAVES_FOR).max(repo.opened_at())
-        } else {
-            0
+    blocking(move || read_batch(&repo, cids, leaves)).await
+}
+
+/// Performs the blocking I/O of [`lookup_local`].
+fn read_batch(repo: &Repo, cids: Vec<Cid>, leaves: Leaves) -> Result<Step, Error> {
+    repo.leases().mark(&cids);
+    let trusted_from = if leaves == Leaves::Verify {
+        stamp_before(TRUST_LEAVES_FOR).max(repo.opened_at())
+    } else {
+        0
+    };
+
+    let mut blocks = Vec::with_capacity(cids.len());
+    let mut to_write = Vec::new();
+    let mut n_bytes = 0;
+    for cid in cids {
+        let entry = match repo.lookup(&cid)? {
+            Lookup::Present(entry) => Some(entry),
+            Lookup::Lost(entry) if leaves == Leaves::Skip => Some(entry),
+            Lookup::Lost(_) | Lookup::Absent => None,
         };
-        let mut blocks = Vec::with_capacity(cids.len());
-        let mut to_write = Vec::new();
-        let mut n_bytes = 0;
-        for cid in cids {
-            let entry = match repo.lookup(&cid)? {
-                Lookup::Present(entry) => Some(entry),
-                Lookup::Lost(entry) if leaves == Leaves::Skip => Some(entry),
-                Lookup::Lost(_) | Lookup::Absent => None,
+
+        // A new pin must not rely on a pack that may not have reached the disk.
+        let needs_write = leaves == Leaves::Verify
+            && entry.is_some_and(|entry| !repo.blocks().is_durable(&entry));
+        let leaf = entry.filter(|entry| entry.is_leaf(cid.codec()) && !needs_write);
+        let trusted_leaf = leaf.filter(|leaf| leaf.touched >= trusted_from);
+
+        let found = if leaves == Leaves::Skip && cid.codec() == ipld::RAW {
+            BlockLookup::Block(0, LinkList::new())
+        } else if let Some(leaf) = trusted_leaf {
+            BlockLookup::Block(leaf.n_bytes(), LinkList::new())
+        } else if n_bytes > MAX_CHUNK_BYTES {
+            BlockLookup::Postponed
+        } else if let Some(block) = repo.get(&cid)? {
+            n_bytes += block.len();
+            let stored = Block {
+                cid,
+                data: block.clone(),
+                is_spare: false,
             };
-            // A new pin must not rely on a pack that may not have reached the disk.
-            let needs_write = leaves == Leaves::Verify
-                && entry.is_some_and(|entry| !repo.blocks().is_durable(&entry));
-            let leaf = entry.filter(|entry| entry.is_leaf(cid.codec()) && !needs_write);
-            let found = if leaves == Leaves::Skip && cid.codec() == ipld::RAW {
-                BlockLookup::Block(0, LinkList::new())
-            } else if let Some(leaf) = leaf.filter(|leaf| leaf.touched >= trusted_from) {
-                BlockLookup::Block(leaf.n_bytes(), LinkList::new())
-            } else if n_bytes > MAX_CHUNK_BYTES {
-                BlockLookup::Postponed
-            } else if let Some(block) = repo.get(&cid)? {
-                n_bytes += block.len();
-                let stored = Block {
-                    cid,
-                    data: block.clone(),
-                    is_spare: false,
-                };
-                // A DAG node that was uploaded as a raw block came without the blocks that its long
-                // CIDs contain.
-                for inner in ipld::stored_apart(&stored) {
-                    if !matches!(repo.lookup(&inner.cid)?, Lookup::Present(_)) {
-                        to_write.push(inner);
-                    }
-                }
-                to_write.extend(needs_write.then_some(stored));
-                BlockLookup::decode(&cid, &block)?
-            } else {
-                BlockLookup::Missing
-            };
-            blocks.push((cid, found));
-        }
-        if !to_write.is_empty() {
-            repo.put(&to_write)?;
-        }
-        Ok(Step {
-            blocks,
-            was_local: true,
-        })
+            push_missing_inlined(repo, &stored, &mut to_write)?;
+            if needs_write {
+                to_write.push(stored);
+            }
+            BlockLookup::decode(&cid, &block)?
+        } else {
+            BlockLookup::Missing
+        };
+        blocks.push((cid, found));
+    }
+
+    if !to_write.is_empty() {
+        repo.put(&to_write)?;
+    }
+    Ok(Step {
+        blocks,
+        was_local: true,
     })
-    .await
+}
+
+/// Appends the blocks that the long CIDs of `block` contain, unless they are stored. A DAG node
+/// that was uploaded as a raw block came without them.
+fn push_missing_inlined(repo: &Repo, block: &Block, out: &mut Vec<Block>) -> Result<(), Error> {
+    for inner in ipld::stored_apart(block) {
+        if !matches!(repo.lookup(&inner.cid)?, Lookup::Present(_)) {
+            out.push(inner);
+        }
+    }
+    Ok(())
 }
 
 /// Fetches the missing blocks of a pin and then stores the pin. Error messages match boxo's.
@@ -248,9 +269,11 @@ pub(crate) async fn pin(
                 source.block(cid).await?;
             }
         }
+
         let repo = source.repo().clone();
         blocking(move || Ok(repo.pins().set(cid, pin)?)).await
     };
+
     result
         .await
         .map_err(|cause| Error::message(format!("pin: {cause}")))
@@ -260,18 +283,20 @@ pub(crate) async fn pin(
 /// `from`.
 pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) -> Result<(), Error> {
     let repo = source.repo().clone();
-    let (is_from, is_to) =
+    let (from_pin, to_pin) =
         blocking(move || Ok((repo.pins().get(&from)?, repo.pins().get(&to)?))).await?;
+
     let is_recursive = |pin: Option<Pin>| pin.is_some_and(|pin| pin.kind == PinKind::Recursive);
-    if !is_recursive(is_from) {
+    if !is_recursive(from_pin) {
         return Err(Error::UpdateFrom);
     }
     if from == to {
         return Ok(());
     }
-    if is_recursive(is_to) {
+    if is_recursive(to_pin) {
         return Err(Error::UpdateTo);
     }
+
     let _lease = source.repo().leases().acquire(Some(to));
     walk(source, to, Leaves::Trust, MAX_WANTS, &Progress::default()).await?;
     let repo = source.repo().clone();
@@ -328,14 +353,17 @@ impl IndirectPins {
             if let Some(cid) = self.unread.take().filter(|cid| cid.codec() != ipld::RAW) {
                 self.walk.descend(cid).await?;
             }
+
             if let Some(link) = self.walk.next().await? {
                 self.unread = Some(link.cid);
                 return Ok(Some((link, self.root)));
             }
+
             let Some((root, pin)) = self.pins.try_next().await? else {
                 return Ok(None);
             };
-            (self.root, self.unread) = (root, (pin.kind == PinKind::Recursive).then_some(root));
+            self.root = root;
+            self.unread = (pin.kind == PinKind::Recursive).then_some(root);
         }
     }
 
@@ -345,8 +373,11 @@ impl IndirectPins {
         while found.len() < wanted.len()
             && let Some((link, root)) = self.next().await?
         {
-            found.extend(wanted.contains(&link.cid).then_some((link.cid, root)));
+            if wanted.contains(&link.cid) {
+                found.insert(link.cid, root);
+            }
         }
+
         Ok(found)
     }
 }

@@ -160,10 +160,8 @@ impl Source {
         let Path::Mutable { name, segments } = path else {
             return Ok((path, None));
         };
-        let (names, is_offline) = self
-            .names
-            .as_ref()
-            .ok_or_else(|| Error::message("could not resolve name"))?;
+        let (names, is_offline) = self.names.as_ref().ok_or(Error::Unresolved)?;
+
         let check = |name: &str, below: &str| {
             let below = byte_text::from_bytes(below.as_bytes());
             let below = below
@@ -177,6 +175,7 @@ impl Source {
             })?)
         };
         let found = names.resolve_checked(&name, *is_offline, check).await?;
+
         let mut text = byte_text::from_bytes(found.path.as_bytes());
         for segment in &segments {
             text.push('/');
@@ -201,6 +200,7 @@ impl Source {
         let Some(block) = self.inlined(&cid) else {
             return self.blocks.fetch(cid).await;
         };
+
         let repo = self.repo().clone();
         let data = block.data.clone();
         blocking(move || Ok(repo.put(&[block])?)).await?;
@@ -236,10 +236,12 @@ impl BlockSource for Blocks {
         if let Some(scope) = &self.scope {
             Box::pin(scope.check(cid)).await?;
         }
+
         let block = match self.stored(cid).await? {
             Some(block) => block,
             None => Box::pin(self.fetch(cid)).await?,
         };
+
         if let Some(scope) = &self.scope {
             Box::pin(scope.confirm_links(cid, &block)).await?;
         }
@@ -250,6 +252,7 @@ impl BlockSource for Blocks {
         if let Some(scope) = &self.scope {
             Box::pin(scope.check(cid)).await?;
         }
+
         let repo = self.repo.clone();
         match blocking(move || Ok(repo.size(&cid)?)).await? {
             Some(size) => Ok(size),
@@ -268,6 +271,7 @@ impl Blocks {
         let Some(session) = &self.session else {
             return Err(Error::NotFound(cid));
         };
+
         tokio::select! {
             biased;
             fetched = Box::pin(session.block(cid)) => fetched,

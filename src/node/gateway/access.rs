@@ -51,6 +51,7 @@ impl Access {
             hosts.push("*.localhost".to_owned());
             hosts.extend(config.dnslinks.keys().chain(published.hosts()).cloned());
         }
+
         let allowed_origins = network.gateway_allowed_origins.clone();
         Self {
             hosts: hosts.iter().map(|host| host.to_ascii_lowercase()).collect(),
@@ -67,20 +68,19 @@ impl Access {
         if self.hosts.is_empty() && self.origins.allows_all_origins() {
             return handler;
         }
+
         Arc::new(move |request: Request, peer: PeerAddr| {
-            if let Some(host) = self
-                .refused_host(&request)
-                .filter(|_| matches!(peer, PeerAddr::Ip(_)))
+            if let Some(host) = self.refused_host(&request)
+                && matches!(peer, PeerAddr::Ip(_))
             {
                 let message = format!(
                     "forbidden: the host {} is not in gateway_allowed_hosts",
                     quote(&host)
                 );
-                return boxed(std::future::ready(text_response(
-                    StatusCode::FORBIDDEN,
-                    &message,
-                )));
+                let refusal = text_response(StatusCode::FORBIDDEN, &message);
+                return boxed(std::future::ready(refusal));
             }
+
             let origin = request.headers().get(ORIGIN).cloned();
             let access = Arc::clone(&self);
             let pending = handler(request, peer);
@@ -94,6 +94,7 @@ impl Access {
         if self.hosts.is_empty() {
             return None;
         }
+
         let forwarded = request.headers().get("x-forwarded-host");
         let forwarded =
             forwarded.map(|host| String::from_utf8_lossy(host.as_bytes()).to_ascii_lowercase());
@@ -106,12 +107,14 @@ impl Access {
         if self.origins.allows_all_origins() {
             return response;
         }
+
         let is_inlined = response.extensions().get::<Inlined>().is_some();
         let headers = response.headers_mut();
         headers.append(VARY, HeaderValue::from_static("Origin"));
         if is_inlined {
             headers.append(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
         }
+
         if headers.remove(ACCESS_CONTROL_ALLOW_ORIGIN).is_some()
             && let Some(origin) = origin.filter(|origin| self.origins.allows_origin(origin))
         {

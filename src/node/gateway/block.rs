@@ -42,6 +42,7 @@ pub(super) fn document_format(
     if is_native {
         return Ok(wanted);
     }
+
     let has = native_format.map_or("another codec", Format::query_value);
     let message = format!(
         "format {:?} requested but the block has {has}: codec conversion is not supported, fetch \
@@ -75,6 +76,7 @@ pub(super) async fn document(
         );
         return Err(GatewayError::new(StatusCode::NOT_IMPLEMENTED, message));
     }
+
     let native_format = Format::of_codec(resolved.cid.codec());
     let format = document_format(native_format, request)?;
     if !is_previewed(native_format, request) {
@@ -83,12 +85,14 @@ pub(super) async fn document(
     if !request.url_path.ends_with('/') {
         return redirect(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
     }
+
     let cid = resolved.cid;
     let (size, value) = source
         .decode(cid, move |block| {
             Ok((block.len(), ipld::value(&cid, &block)))
         })
         .await?;
+
     let mut response = pages::response(preview::page(&cid, format, size, value, request));
     if let Ok(etag) = HeaderValue::from_str(&preview::etag(&resolved.cid)) {
         response.headers_mut().insert(ETAG, etag);
@@ -107,28 +111,22 @@ async fn serve(
 ) -> Result<Response, GatewayError> {
     let block = source.block(resolved.cid).await?;
     let size = block.len() as u64;
-    let Some(part) = ByteRange::of(
-        request.headers,
-        &headers::etag(&resolved.cid, Some(format)),
-        size,
-    ) else {
+    let etag = headers::etag(&resolved.cid, Some(format));
+    let Some(part) = ByteRange::of(request.headers, &etag, size) else {
         return Ok(ranges::not_satisfiable(size));
     };
+
     // The block is in memory, so its offsets fit in `usize`.
     let piece = block.slice(part.range.start as usize..part.range.end as usize);
     let mut response = part.into_response(Body::whole(piece));
+
     let (extension, disposition) = match format {
         Format::Json | Format::DagJson => ("json", Disposition::of(&request.query)),
         Format::Cbor | Format::DagCbor => ("cbor", Disposition::Attachment),
         _ => ("bin", Disposition::Attachment),
     };
-    set_content_headers(
-        &mut response,
-        format,
-        request,
-        disposition,
-        &format!("{}.{extension}", resolved.cid),
-    );
+    let name = format!("{}.{extension}", resolved.cid);
+    set_content_headers(&mut response, format, request, disposition, &name);
     Ok(response)
 }
 
@@ -142,8 +140,8 @@ pub(super) fn set_content_headers(
     name: &str,
 ) {
     let filename = request.filename();
-    let filename = filename.as_str();
-    let name = if filename.is_empty() { name } else { filename };
+    let name = if filename.is_empty() { name } else { &filename };
+
     let headers = response.headers_mut();
     headers.insert(
         CONTENT_TYPE,

@@ -92,10 +92,12 @@ impl Budget {
         } else {
             memory_limit / LIMIT_DIVISOR
         };
+
         let resource = "the gateway's memory";
         let n_short = n_bytes / SHORT_DIVISOR;
         let n_far_ahead =
             ((n_bytes - n_short) / FAR_AHEAD_DIVISOR / LONG_BYTES).clamp(1, u32::MAX.into());
+
         Self {
             short: Pool::new(resource, n_short),
             long: Pool::new(resource, n_bytes - n_short),
@@ -118,16 +120,13 @@ impl Budget {
         if n_bytes <= SHORT_BYTES {
             return Ok((self.reserve(n_bytes).await?, PREFETCH));
         }
-        Ok(match Arc::clone(&self.far_ahead).try_acquire_owned() {
-            Ok(permit) => (
-                self.take(n_bytes, HELD_BLOCKS, Some(permit)).await?,
-                PREFETCH,
-            ),
-            Err(_) => (
-                self.take(n_bytes, NARROW_HELD_BLOCKS, None).await?,
-                NARROW_PREFETCH,
-            ),
-        })
+
+        let permit = Arc::clone(&self.far_ahead).try_acquire_owned().ok();
+        let (n_blocks, prefetch) = match permit {
+            Some(_) => (HELD_BLOCKS, PREFETCH),
+            None => (NARROW_HELD_BLOCKS, NARROW_PREFETCH),
+        };
+        Ok((self.take(n_bytes, n_blocks, permit).await?, prefetch))
     }
 
     async fn take(
@@ -139,6 +138,7 @@ impl Budget {
         if n_bytes <= FREE_BYTES {
             return Ok(None);
         }
+
         let is_long = n_bytes > SHORT_BYTES;
         let pool = if is_long { &self.long } else { &self.short };
         match tokio::time::timeout(WAIT_TIMEOUT, pool.take(n_bytes.min(n_blocks << 20))).await {
@@ -162,6 +162,7 @@ impl Reservation {
         if let Some(length) = body.size_hint().exact() {
             head.headers.entry(CONTENT_LENGTH).or_insert(length.into());
         }
+
         // The first pieces of an archive may be headers, so they say little about the rest. A file
         // has a length, and only its first piece can be less than a block.
         let sample_bytes = if head.headers.contains_key(CONTENT_LENGTH) {
@@ -169,6 +170,7 @@ impl Reservation {
         } else {
             SHORT_BYTES
         };
+
         let reservation = Arc::new(self);
         let mut n_sent = 0;
         let mut largest = MIN_BLOCK_BYTES;
@@ -184,6 +186,7 @@ impl Reservation {
                     charged = largest;
                     reservation.share.resize(n_blocks * largest);
                 }
+
                 n_sent += data.len() as u64;
                 Bytes::from_owner(Piece {
                     data,
@@ -192,6 +195,7 @@ impl Reservation {
             };
             Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(keep))))
         });
+
         Response::from_parts(head, Body::frames(frames))
     }
 }
@@ -215,25 +219,24 @@ fn client_of(request: &Request, peer: PeerAddr) -> PeerAddr {
     let PeerAddr::Ip(direct) = peer else {
         return peer;
     };
-    let header = request
-        .headers()
-        .get_all("x-forwarded-for")
-        .into_iter()
-        .next_back();
-    let forwarded: Option<IpAddr> =
-        header.and_then(|value| value.to_str().ok()?.rsplit(',').next()?.trim().parse().ok());
-    PeerAddr::Ip(
-        match forwarded
-            .filter(|_| direct.to_canonical().is_loopback())
-            .unwrap_or(direct)
-            .to_canonical()
-        {
-            IpAddr::V6(ip) if !ip.is_loopback() => {
-                Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()
-            }
-            ip => ip,
-        },
-    )
+
+    let proxied = if direct.to_canonical().is_loopback() {
+        forwarded_client(request)
+    } else {
+        None
+    };
+    let client = match proxied.unwrap_or(direct).to_canonical() {
+        IpAddr::V6(ip) if !ip.is_loopback() => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        ip => ip,
+    };
+    PeerAddr::Ip(client)
+}
+
+/// Returns the last address in `X-Forwarded-For`.
+fn forwarded_client(request: &Request) -> Option<IpAddr> {
+    let lines = request.headers().get_all("x-forwarded-for");
+    let last_line = lines.into_iter().next_back()?.to_str().ok()?;
+    last_line.rsplit(',').next()?.trim().parse().ok()
 }
 
 #[cfg(test)]

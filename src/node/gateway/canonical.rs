@@ -22,16 +22,18 @@ pub(super) fn protocol_handler_path(
     if uri.is_empty() || !matches!(url_path, "/ipfs/" | "/ipns/" | "/ipfs" | "/ipns") {
         return Ok(None);
     }
+
     let (scheme, rest) = uri.split_once("://").unwrap_or_default();
     if !matches!(scheme, "ipfs" | "ipns") {
         let message = format!("uri query parameter scheme must be ipfs or ipns: {uri:?}");
         return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
     }
-    let (path, query) = rest
-        .split_once('?')
-        .map_or((rest, None), |(path, query)| (path, Some(query)));
+
+    let (path, query) = match rest.split_once('?') {
+        Some((path, query)) => (path, format!("?{}", headers::escape(query))),
+        None => (rest, String::new()),
+    };
     let path = escape_path(&percent_decode_str(path).collect::<Vec<u8>>());
-    let query = query.map_or_else(String::new, |query| format!("?{}", headers::escape(query)));
     Ok(Some(format!(
         "/{scheme}/{}{query}",
         path.trim_start_matches('/')
@@ -49,36 +51,41 @@ pub(super) fn canonical_redirect(
     let namespace = segments.next().unwrap_or_default();
     let root = segments.next().unwrap_or_default();
     let rest: String = segments.map(|segment| format!("/{segment}")).collect();
-    if rest.is_empty()
-        && head
-            .headers
-            .get("service-worker")
-            .is_some_and(|value| value == "script")
-    {
+
+    let is_service_worker = head
+        .headers
+        .get("service-worker")
+        .is_some_and(|value| value == "script");
+    if rest.is_empty() && is_service_worker {
         let message = "navigator.serviceWorker: registration is not allowed for this scope";
         return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
     }
+
     if *origin != Origin::Shared {
         return Ok(None);
     }
+
     let query = head
         .uri
         .query()
         .map_or_else(String::new, |query| format!("?{query}"));
-    if namespace == "ipfs" && matches!(root, "ipfs" | "ipns") && rest.len() > 1 {
+    let repeats_namespace = namespace == "ipfs" && matches!(root, "ipfs" | "ipns");
+    if repeats_namespace && rest.len() > 1 {
         let location = format!("/{root}{}{query}", headers::escape(&rest));
         return redirect(StatusCode::MOVED_PERMANENTLY, &location).map(Some);
     }
+
     // An IPNS name has one canonical URL, in lower-case base 36, because subdomains are
     // case-insensitive.
-    let peer = names::parse_ipns_name(root).filter(|_| namespace == "ipns");
-    let name =
-        peer.map(|peer| multibase::encode(Base::Base36Lower, ipns::name_cid(&peer).to_bytes()));
-    match name.filter(|name| name != root) {
-        Some(name) => {
+    if namespace == "ipns"
+        && let Some(peer) = names::parse_ipns_name(root)
+    {
+        let name = multibase::encode(Base::Base36Lower, ipns::name_cid(&peer).to_bytes());
+        if name != root {
             let location = format!("/ipns/{name}{}{query}", headers::escape(&rest));
-            redirect(StatusCode::FOUND, &location).map(Some)
+            return redirect(StatusCode::FOUND, &location).map(Some);
         }
-        None => Ok(None),
     }
+
+    Ok(None)
 }

@@ -70,28 +70,8 @@ impl Options {
     /// Parses CAR parameters from the query, falling back to the `Accept` header. The error is a
     /// message for the client.
     pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Self, String> {
-        let accept = headers
-            .get(ACCEPT)
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or_default();
-        let accepted = accept
-            .split(',')
-            .find(|kind| kind.contains("application/vnd.ipld.car"));
-        let parameter = |name: &str| {
-            let of_query = query.get(&format!("car-{name}"));
-            let of_header = accepted
-                .unwrap_or_default()
-                .split(';')
-                .filter_map(|part| part.split_once('='));
-            let mut of_header = of_header.filter(|(key, _)| key.trim() == name);
-            match of_query {
-                "" => of_header
-                    .next()
-                    .map_or("", |(_, value)| value.trim().trim_matches('"'))
-                    .to_owned(),
-                text => text.to_owned(),
-            }
-        };
+        let parameter = |name| parameter(name, query, headers);
+
         if !matches!(parameter("version").as_str(), "" | "1") {
             return Err(
                 "unsupported application/vnd.ipld.car version: only version=1 is supported".into(),
@@ -109,6 +89,7 @@ impl Options {
                 ));
             }
         };
+
         let scope = match query.get("dag-scope") {
             "" if !query.contains("dag-scope") => Scope::All,
             "all" => Scope::All,
@@ -122,6 +103,7 @@ impl Options {
                 format!("invalid application/vnd.ipld.car entity-bytes URL parameter: {text:?}")
             })?,
         };
+
         Ok(Self {
             scope,
             bytes,
@@ -137,6 +119,7 @@ impl Options {
             Scope::Entity => ExportScope::Entity(self.range(size)),
             Scope::Block => ExportScope::Block,
         };
+
         let rest = Some((end, reach));
         ExportSpec {
             root: end,
@@ -187,6 +170,31 @@ impl Options {
     }
 }
 
+/// Returns the query parameter `car-NAME`, or else the parameter `name` of the CAR type in the
+/// `Accept` header. The result is empty if there is neither.
+fn parameter(name: &str, query: &Query, headers: &HeaderMap) -> String {
+    let of_query = query.get(&format!("car-{name}"));
+    if !of_query.is_empty() {
+        return of_query.to_owned();
+    }
+
+    let accept = headers
+        .get(ACCEPT)
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default();
+    let car_type = accept
+        .split(',')
+        .find(|kind| kind.contains("application/vnd.ipld.car"))
+        .unwrap_or_default();
+    for (key, value) in car_type.split(';').filter_map(|part| part.split_once('=')) {
+        if key.trim() == name {
+            return value.trim().trim_matches('"').to_owned();
+        }
+    }
+
+    String::new()
+}
+
 /// Serves a CAR with the blocks of the path, followed by the requested blocks of its target.
 pub(super) async fn serve(
     source: Source,
@@ -200,13 +208,9 @@ pub(super) async fn serve(
         u64::MAX
     };
     let wanted = request.car.wanted(path_blocks, resolved.cid, size);
-    respond(
-        source,
-        wanted,
-        request,
-        resolved.roots.first().unwrap_or(&resolved.cid),
-    )
-    .await
+
+    let root = resolved.roots.first().unwrap_or(&resolved.cid);
+    respond(source, wanted, request, root).await
 }
 
 /// Serves a CAR with the blocks that prove that a path does not exist below `root`.
@@ -223,6 +227,7 @@ pub(super) async fn serve_absence_proof(
         ..request.car.wanted(path_blocks, empty_root, 0)
     };
     let mut response = respond(source, wanted, request, &root).await?;
+
     let headers = response.headers_mut();
     if let Ok(etag) = HeaderValue::from_str(&etag) {
         headers.insert(ETAG, etag);
@@ -233,6 +238,7 @@ pub(super) async fn serve_absence_proof(
     if !request.is_mutable() {
         headers.insert(CACHE_CONTROL, IMMUTABLE);
     }
+
     Ok(response)
 }
 
@@ -247,6 +253,7 @@ async fn respond(
         "" => root.to_string(),
         last => format!("{root}_{last}"),
     };
+
     // The first chunk is only the CAR header, so a second chunk is awaited to detect a missing
     // first block.
     let mut response = Response::new(prefetched_body(write(source.reader(), wanted), 2).await?);
@@ -257,6 +264,7 @@ async fn respond(
         Disposition::Attachment,
         &format!("{name}.car"),
     );
+
     let headers = response.headers_mut();
     headers.insert(
         CONTENT_TYPE,
@@ -275,6 +283,7 @@ fn range(text: &str) -> Option<(i64, Option<i64>)> {
     } else {
         Some(to.parse().ok()?)
     };
+
     // The file size is not known yet, so the offsets can be compared only if both count from the
     // start or both from the end.
     let is_backwards = to.is_some_and(|to| (from >= 0) == (to >= 0) && from > to);

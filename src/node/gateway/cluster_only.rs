@@ -24,6 +24,7 @@ pub(super) fn source(core: &Core, is_offline: bool) -> Source {
     if !core.network.cluster_only_gateway {
         return core.gateway_source(is_offline);
     }
+
     let session = (!is_offline).then(|| {
         let members = core
             .cluster
@@ -46,6 +47,7 @@ pub(super) async fn check_root(source: &Source, path: &Path) -> Result<(), Gatew
     if Scope::is_probe(root) {
         return Ok(());
     }
+
     match scope.enter(*root).await? {
         Ownership::Dag(pin) | Ownership::Block(pin) => {
             source.set_root(pin.cid);

@@ -21,25 +21,20 @@ pub(super) fn etags(
     let cid = &resolved.cid;
     Ok(match request.format {
         Some(Format::Car) => {
-            vec![request.car.etag(
-                &resolved.to_path(Encoder::default()),
-                path_blocks,
-                resolved.cid,
-            )]
+            let path = resolved.to_path(Encoder::default());
+            vec![request.car.etag(&path, path_blocks, resolved.cid)]
         }
         Some(Format::Raw | Format::Tar) => vec![headers::etag(cid, request.format)],
         Some(Format::DagJson | Format::DagCbor) => {
-            vec![headers::etag(
-                cid,
-                Some(block::document_format(native_format, request)?),
-            )]
+            let format = block::document_format(native_format, request)?;
+            vec![headers::etag(cid, Some(format))]
         }
         _ if native_format.is_none() => vec![headers::etag(cid, None), listing::etag(cid)],
         _ if block::is_previewed(native_format, request) => vec![preview::etag(cid)],
-        _ => vec![headers::etag(
-            cid,
-            Some(block::document_format(native_format, request)?),
-        )],
+        _ => {
+            let format = block::document_format(native_format, request)?;
+            vec![headers::etag(cid, Some(format))]
+        }
     })
 }
 
@@ -49,15 +44,18 @@ pub(super) fn not_modified(
     resolved: &Resolved,
     request: &ContentRequest<'_>,
 ) -> Response {
+    let is_page = etag == listing::etag(&resolved.cid) || etag == preview::etag(&resolved.cid);
+    let cache_policy = if is_page {
+        listing::cache_policy(resolved, request)
+    } else if request.is_mutable() {
+        headers::cache_control(resolved.max_age, None)
+    } else {
+        Some(IMMUTABLE)
+    };
+
     let mut response = respond::empty(StatusCode::NOT_MODIFIED);
     let headers = response.headers_mut();
-    let cache_policy = match () {
-        () if etag == listing::etag(&resolved.cid) || etag == preview::etag(&resolved.cid) => {
-            listing::cache_policy(resolved, request)
-        }
-        () if request.is_mutable() => headers::cache_control(resolved.max_age, None),
-        () => Some(IMMUTABLE),
-    };
+
     if let Some(cache_policy) = cache_policy {
         headers.insert(CACHE_CONTROL, cache_policy);
     }

@@ -27,14 +27,16 @@ pub(super) async fn check(
     let Some(filter) = source.filter() else {
         return Ok(());
     };
+
     let source = source.unrecorded();
     source.enter_resolved(path, resolved).await?;
+
+    // The response for a directory is its index page, if it has one.
     let mut target = resolved.cid;
-    if matches!(request.format, None | Some(Format::Json | Format::Cbor))
+    let may_be_directory = matches!(request.format, None | Some(Format::Json | Format::Cbor))
         && target.codec() == ipld::DAG_PB
-        && resolved.remainder.is_empty()
-        && unixfs::stat(&source, target).await?.kind == EntryKind::Directory
-    {
+        && resolved.remainder.is_empty();
+    if may_be_directory && unixfs::stat(&source, target).await?.kind == EntryKind::Directory {
         target = match source.resolve(&below(target, &[INDEX])).await {
             Ok(index) => index.cid,
             Err(Error::NoPath(_)) => return Ok(()),
@@ -42,6 +44,7 @@ pub(super) async fn check(
         };
         filter.check_below(INDEX.as_bytes())?;
     }
+
     let mut walk = Export::new(source.local().reader(), blocks_of(target, request));
     match walk.check_ahead(MAX_CIDS, MAX_READ_BYTES).await {
         Err(cause @ read::Error::Denied) => Err(cause.into()),
@@ -60,6 +63,7 @@ pub(super) fn enter_target(
     let Some(filter) = source.filter() else {
         return Ok(());
     };
+
     if let (Path::Mutable { name, .. }, Path::Immutable { segments, .. }) = (&request.path, target)
     {
         filter.enter(&Path::Mutable {

@@ -25,6 +25,7 @@ pub(super) async fn serve(
     let Some(part) = ByteRange::of(request.headers, etag, entry.size) else {
         return Ok(ranges::not_satisfiable(entry.size));
     };
+
     let filename = request.filename();
     let filename = filename.as_str();
     let name = if filename.is_empty() || request.is_site {
@@ -32,11 +33,13 @@ pub(super) async fn serve(
     } else {
         filename
     };
+
     // The blocks at both ends of a range are read whole.
     let n_bytes = (part.range.end - part.range.start)
         .saturating_add(SHORT_BYTES)
         .min(entry.size);
     let prefetch = request.reserve_file(n_bytes).await?;
+
     let kind = match media_type::by_name(name) {
         Some(kind) => Some(kind),
         // The start of the file is not fetched just to sniff its type, because it may be
@@ -51,6 +54,7 @@ pub(super) async fn serve(
             unixfs::bytes_with_prefetch(source.reader(), entry.cid, part.range.clone(), prefetch);
         prefetched_body(pieces, 1).await?
     };
+
     let mut response = part.into_response(body);
     let headers = response.headers_mut();
     if let Some(Ok(kind)) = kind.map(HeaderValue::try_from) {

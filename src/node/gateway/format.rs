@@ -45,14 +45,13 @@ impl Format {
             let found = ALL
                 .iter()
                 .find(|(_, query_value, _)| *query_value == wanted);
-            let refused = || {
-                GatewayError::new(
-                    StatusCode::BAD_REQUEST,
-                    format!("unsupported format {wanted:?}"),
-                )
+            let Some((format, ..)) = found else {
+                let message = format!("unsupported format {wanted:?}");
+                return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
             };
-            return found.map(|(format, ..)| Some(*format)).ok_or_else(refused);
+            return Ok(Some(*format));
         }
+
         for kind in accepted(headers) {
             if let Some((format, ..)) = ALL.iter().find(|(_, _, known)| *known == kind) {
                 return Ok(Some(*format));
@@ -64,6 +63,7 @@ impl Format {
                 return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
             }
         }
+
         Ok(None)
     }
 

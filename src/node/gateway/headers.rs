@@ -16,17 +16,19 @@ pub(super) fn escape(path: &str) -> String {
 
 /// Returns the entity tag of a block or file in the given response format.
 pub(super) fn etag(cid: &Cid, format: Option<Format>) -> String {
-    let kind = format.map(|format| {
-        format
-            .content_type()
-            .rsplit(['/', '.'])
-            .next()
-            .unwrap_or_default()
-    });
-    match (format, kind) {
-        (Some(Format::Tar), Some(kind)) => format!("W/\"{cid}.{kind}\""),
-        (_, Some(kind)) => format!("\"{cid}.{kind}\""),
-        (_, None) => format!("\"{cid}\""),
+    let Some(format) = format else {
+        return format!("\"{cid}\"");
+    };
+
+    let kind = format
+        .content_type()
+        .rsplit(['/', '.'])
+        .next()
+        .unwrap_or_default();
+    if format == Format::Tar {
+        format!("W/\"{cid}.{kind}\"")
+    } else {
+        format!("\"{cid}.{kind}\"")
     }
 }
 
@@ -39,6 +41,7 @@ pub(super) fn cache_control(
     let secs = max_age
         .map(|max_age| max_age.as_secs())
         .filter(|secs| *secs > 0)?;
+
     let stale = stale.map(|stale| format!(", stale-while-revalidate={}", stale.as_secs()));
     HeaderValue::try_from(format!(
         "public, max-age={secs}{}",
@@ -82,12 +85,14 @@ impl Disposition {
             Self::Inline => "inline",
             Self::Attachment => "attachment",
         };
+
         let plain: String = name
             .chars()
             .map(|char| if char.is_ascii() { char } else { '_' })
             .collect();
         let plain = path_escape(&plain);
         let encoded = path_escape_raw(&byte_text::to_bytes(name));
+
         HeaderValue::try_from(format!(
             "{disposition}; filename=\"{plain}\"; filename*=UTF-8''{encoded}"
         ))

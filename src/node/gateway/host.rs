@@ -94,9 +94,11 @@ impl Hosts {
             origin: Origin::Website(host.to_owned()),
             allows_deserialized,
         };
+
         if links.is_published(without_port(&host)) {
             return Ok(website(&host, true));
         }
+
         if let Some(gateway) = self.find(&host) {
             let allows_deserialized = gateway.deserialized_responses;
             if !serves(gateway, path) {
@@ -107,6 +109,7 @@ impl Hosts {
                     Route::Missing
                 });
             }
+
             if gateway.use_subdomains
                 && let Some(location) =
                     subdomain_url(links, head, &host, path, gateway.inline_dnslink).await?
@@ -119,12 +122,14 @@ impl Hosts {
                 allows_deserialized,
             });
         }
+
         if let Some(subdomain) = self.subdomain(&host) {
             return subdomain.route(links, head, path).await;
         }
         if self.has_websites && links.has(without_port(&host)).await {
             return Ok(website(&host, true));
         }
+
         Ok(Route::Content {
             path: path.to_owned(),
             origin: Origin::Shared,
@@ -149,16 +154,14 @@ impl Hosts {
     fn find(&self, host: &str) -> Option<&PublicGateway> {
         let host = host.to_ascii_lowercase();
         let name = without_port(&host);
-        let exact = self.gateways.get(&host).or_else(|| self.gateways.get(name));
-        exact.or_else(|| {
-            let mut patterns = self
-                .gateways
-                .iter()
-                .filter(|(pattern, _)| pattern.contains('*'));
-            patterns
-                .find(|(pattern, _)| matches(pattern, name))
-                .map(|(_, gateway)| gateway)
-        })
+        if let Some(exact) = self.gateways.get(&host).or_else(|| self.gateways.get(name)) {
+            return Some(exact);
+        }
+
+        self.gateways
+            .iter()
+            .find(|(pattern, _)| pattern.contains('*') && matches(pattern, name))
+            .map(|(_, gateway)| gateway)
     }
 
     /// Splits a host of the form `ROOT.NAMESPACE.GATEWAY` into its parts.
@@ -169,9 +172,11 @@ impl Hosts {
         dots.windows(2).rev().find_map(|pair| {
             let namespace = &host[pair[0] + 1..pair[1]];
             let gateway_host = &host[pair[1] + 1..];
-            let gateway = self
-                .find(gateway_host)
-                .filter(|_| NAMESPACES.contains(&namespace))?;
+            if !NAMESPACES.contains(&namespace) {
+                return None;
+            }
+
+            let gateway = self.find(gateway_host)?;
             Some(Subdomain {
                 root: &host[..pair[0]],
                 namespace,
@@ -207,6 +212,7 @@ impl Subdomain<'_> {
         if !gateway.use_subdomains || !serves(gateway, &format!("/{namespace}/{root}")) {
             return Ok(Route::Missing);
         }
+
         let mut root = root.to_owned();
         if let Ok(cid) = parse_cid(&root) {
             let is_key = matches!(namespace, "ipns" | "p2p");
@@ -226,6 +232,7 @@ impl Subdomain<'_> {
                 root = domain;
             }
         }
+
         Ok(Route::Content {
             path: format!("/{namespace}/{root}{path}"),
             origin: Origin::Subdomain(gateway_host.to_owned()),
@@ -245,6 +252,7 @@ fn without_parents(path: &str) -> Cow<'_, str> {
     if path.split('/').all(|segment| segment != "..") {
         return path.into();
     }
+
     let mut kept = Vec::new();
     for segment in path.split('/') {
         match segment {
@@ -253,6 +261,7 @@ fn without_parents(path: &str) -> Cow<'_, str> {
             name => kept.push(name),
         }
     }
+
     let slash = if path.ends_with('/') && !kept.is_empty() {
         "/"
     } else {
@@ -276,6 +285,7 @@ fn host_of(head: &Parts) -> String {
             .map(ToString::to_string)
             .or_else(|| text(HOST.as_str()))
     };
+
     text("x-forwarded-host")
         .or_else(requested)
         .unwrap_or_default()
@@ -291,9 +301,12 @@ pub(super) fn check_request(head: &Parts) -> Result<(), GatewayError> {
         .uri
         .authority()
         .map(|authority| authority.as_str().as_bytes());
-    let mut hosts = headers.map(|value| value.as_bytes()).chain(target);
-    let checked = hosts.try_for_each(|host| check_host(String::from_utf8_lossy(host).trim_ascii()));
-    checked.map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))
+
+    for host in headers.map(|value| value.as_bytes()).chain(target) {
+        check_host(String::from_utf8_lossy(host).trim_ascii())
+            .map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))?;
+    }
+    Ok(())
 }
 
 /// Rejects a host that is too long or malformed. An HTTP/1.0 client may send none.
@@ -362,17 +375,17 @@ async fn subdomain_url(
     let (Some(namespace), Some(root)) = (parts.next(), parts.next()) else {
         return Ok(None);
     };
-    if !NAMESPACES.contains(&namespace)
-        || root.is_empty()
-        || without_port(host).parse::<IpAddr>().is_ok()
-    {
+    let is_ip_address = without_port(host).parse::<IpAddr>().is_ok();
+    if !NAMESPACES.contains(&namespace) || root.is_empty() || is_ip_address {
         return Ok(None);
     }
+
     let is_key = matches!(namespace, "ipns" | "p2p");
-    let cid = match parse_ipns_name(root).filter(|_| is_key) {
-        Some(peer) => Some(ipns::name_cid(&peer)),
-        None => parse_cid(root).ok(),
+    let cid = match parse_ipns_name(root) {
+        Some(peer) if is_key => Some(ipns::name_cid(&peer)),
+        _ => parse_cid(root).ok(),
     };
+
     let is_https = is_https(&head.headers);
     let root = match cid {
         Some(cid) if is_key => {
@@ -386,24 +399,9 @@ async fn subdomain_url(
         // An invalid CID is not redirected to a subdomain, so that the client gets the path
         // parser's precise error.
         None if namespace != "ipns" => return Ok(None),
-        None => {
-            let domain = if is_inlined(root) {
-                Some(uninline_domain(root))
-            } else {
-                None
-            };
-            let root = match domain {
-                Some(domain) if links.has(&domain).await => domain,
-                _ => root.to_owned(),
-            };
-            let becomes_label = (inlines || is_https) && root.contains('.');
-            if becomes_label && links.has(&root).await {
-                inline_domain(&root)?
-            } else {
-                root
-            }
-        }
+        None => domain_in_subdomain(links, root, inlines || is_https).await?,
     };
+
     let scheme = if is_https { "https" } else { "http" };
     let rest = headers::escape(parts.next().unwrap_or_default());
     let query = head
@@ -416,11 +414,33 @@ async fn subdomain_url(
     )))
 }
 
+/// Returns how a DNSLink domain is written in a subdomain. The domain may be given as one label.
+/// If `wants_label` is set and the domain has a DNSLink record, the result is one label.
+async fn domain_in_subdomain(
+    links: &DnsLinks,
+    name: &str,
+    wants_label: bool,
+) -> Result<String, GatewayError> {
+    let mut domain = name.to_owned();
+    if is_inlined(name) {
+        let decoded = uninline_domain(name);
+        if links.has(&decoded).await {
+            domain = decoded;
+        }
+    }
+
+    if wants_label && domain.contains('.') && links.has(&domain).await {
+        return inline_domain(&domain);
+    }
+    Ok(domain)
+}
+
 /// Returns a CID as a DNS label, re-encoded in base 36 if `text` is too long.
 fn label(text: &str, cid: &Cid) -> Result<String, GatewayError> {
     if text.len() <= MAX_LABEL {
         return Ok(text.to_owned());
     }
+
     let shorter = multibase::encode(
         Base::Base36Lower,
         Cid::new_v1(cid.codec(), *cid.hash()).to_bytes(),
@@ -428,6 +448,7 @@ fn label(text: &str, cid: &Cid) -> Result<String, GatewayError> {
     if shorter.len() <= MAX_LABEL {
         return Ok(shorter);
     }
+
     let message = format!("CID incompatible with DNS label length limit of {MAX_LABEL}: {shorter}");
     Err(GatewayError::new(StatusCode::BAD_REQUEST, message))
 }

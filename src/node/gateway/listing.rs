@@ -58,6 +58,7 @@ pub(super) async fn serve(
     if !request.url_path.ends_with('/') {
         return redirect(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
     }
+
     let segments = vec!["index.html".to_owned()];
     let index = Path::Immutable {
         namespace: Namespace::Ipfs,
@@ -80,20 +81,22 @@ pub(super) async fn serve(
         Err(Error::NoPath(_)) => {}
         Err(cause) => return Err(cause.into()),
     }
+
     let mut response = if request.is_head {
-        respond::empty(StatusCode::OK)
-    } else {
-        request
-            .reserve(source.size(entry.cid).await?.saturating_mul(MARKUP_FACTOR))
-            .await?;
-        pages::response(page(source, entry, request).await?)
-    };
-    if request.is_head {
+        let mut response = respond::empty(StatusCode::OK);
         let html = HeaderValue::from_static("text/html; charset=utf-8");
         response
             .headers_mut()
             .insert(http::header::CONTENT_TYPE, html);
-    }
+        response
+    } else {
+        let block_bytes = source.size(entry.cid).await?;
+        request
+            .reserve(block_bytes.saturating_mul(MARKUP_FACTOR))
+            .await?;
+        pages::response(page(source, entry, request).await?)
+    };
+
     if let Ok(etag) = HeaderValue::from_str(&etag(&entry.cid)) {
         response.headers_mut().insert(ETAG, etag);
     }
@@ -115,6 +118,7 @@ async fn page(
         format!("{directory_url}/")
     };
     let directory_url = pages::escape(&directory_url);
+
     let mut rows = Vec::new();
     let mut n_bytes = 0;
     let mut has_more = false;
@@ -124,6 +128,7 @@ async fn page(
             if has_more {
                 break;
             }
+
             // Names longer than the path limit are truncated, because no request can reach them
             // anyway.
             if link.name.len() > path::MAX_PATH_BYTES {
@@ -134,8 +139,10 @@ async fn page(
             rows.push((link.name, row));
         }
     }
+
     // A sharded directory yields its entries in hash order, so the rows are sorted by name.
     rows.sort_by(|one, other| one.0.cmp(&other.0));
+
     let mut body = format!(
         "<h1>Index of {}</h1>\n<p><code translate=\"no\">{}</code> &middot; {}</p>\n<table>\n\
          <tr><th>Name</th><th>CID</th><th>Size</th></tr>\n",
@@ -150,6 +157,7 @@ async fn page(
         )
         .unwrap_or_default();
     }
+
     body.extend(rows.iter().map(|(_, row)| row.as_str()));
     body.push_str("</table>\n");
     if has_more {
@@ -162,6 +170,7 @@ async fn page(
         )
         .unwrap_or_default();
     }
+
     Ok(pages::page(&request.text, &body))
 }
 
@@ -172,11 +181,13 @@ fn row(link: &PbLink, directory_url: &str, request: &ContentRequest<'_>) -> Stri
         || link.cid.to_string(),
         |long| multibase::encode(multibase::Base::Base32Lower, long),
     );
+
     // The file name is escaped twice, as in Kubo's directory listings.
     let filename = format!(
         "?filename={}",
         query::escape(&query::escape_path(&link.name))
     );
+
     format!(
         "<tr><td><a href=\"{directory_url}{}\">{}</a></td><td>{}</td><td>{}</td></tr>\n",
         pages::escape(&query::path_escape_raw(&link.name)),
@@ -188,15 +199,14 @@ fn row(link: &PbLink, directory_url: &str, request: &ContentRequest<'_>) -> Stri
 
 /// Abbreviates a CID to its first and last characters.
 fn abbreviate(cid: &str) -> String {
-    match (
-        cid.get(..ABBREVIATED_CHARS),
-        cid.len()
-            .checked_sub(ABBREVIATED_CHARS)
-            .and_then(|at| cid.get(at..)),
-    ) {
-        (Some(begin), Some(end)) if cid.len() > 2 * ABBREVIATED_CHARS => {
-            format!("{begin}\u{2026}{end}")
-        }
+    if cid.len() <= 2 * ABBREVIATED_CHARS {
+        return cid.to_owned();
+    }
+
+    let begin = cid.get(..ABBREVIATED_CHARS);
+    let end = cid.get(cid.len() - ABBREVIATED_CHARS..);
+    match (begin, end) {
+        (Some(begin), Some(end)) => format!("{begin}\u{2026}{end}"),
         _ => cid.to_owned(),
     }
 }

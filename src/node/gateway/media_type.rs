@@ -82,10 +82,11 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     let read = |path: &&str| std::fs::read_to_string(path).ok();
     match GLOB_FILES.iter().find_map(read) {
         Some(globs) => table.add_globs(&globs),
-        None => TYPE_FILES
-            .iter()
-            .filter_map(read)
-            .for_each(|types| table.add_types(&types)),
+        None => {
+            for types in TYPE_FILES.iter().filter_map(read) {
+                table.add_types(&types);
+            }
+        }
     }
     table
 });
@@ -141,6 +142,7 @@ impl Table {
             .0
             .get(extension)
             .or_else(|| self.0.get(&extension.to_lowercase()))?;
+
         // An HTML page declares its own encoding.
         let has_charset = kind.starts_with("text/") && kind != "text/html";
         Some(if has_charset {

@@ -105,18 +105,21 @@ pub(super) fn breadcrumbs(request: &ContentRequest<'_>) -> String {
     } else {
         out.clone()
     };
+
     for (at, segment) in segments.enumerate() {
         let label = escape(&byte_text::printable(segment));
         if out.len() > MAX_LINKED_BYTES {
             write!(out, "/{label}").unwrap_or_default();
             continue;
         }
+
         if at > 0 || !request.is_website() {
             write!(href, "/{}", path_escape_raw(&byte_text::to_bytes(segment))).unwrap_or_default();
         }
         let href = if href.is_empty() { "/" } else { &href };
         write!(out, "/<a href=\"{gateway}{}\">{label}</a>", escape(href)).unwrap_or_default();
     }
+
     out
 }
 
@@ -130,6 +133,7 @@ pub(super) fn link(request: &ContentRequest<'_>, cid: &str, query: &str, text: &
              target=\"_blank\" rel=\"noreferrer noopener\">{text}</a>"
         );
     }
+
     let gateway = escape(&request.link_prefix());
     format!(
         "<a class=\"ipfs-hash\" translate=\"no\" href=\"{gateway}/ipfs/{cid}{}\">{text}</a>",

@@ -39,6 +39,7 @@ pub(super) fn page(
         pages::breadcrumbs(request),
         size::bytes(n_bytes as u64)
     );
+
     match value {
         Ok(value) => {
             let mut budget = MAX_SHOWN;
@@ -56,6 +57,7 @@ pub(super) fn page(
             .unwrap_or_default();
         }
     }
+
     pages::page(&request.text, &body)
 }
 
@@ -66,6 +68,7 @@ fn render_value(out: &mut String, value: &Value, budget: &mut usize, request: &C
         return;
     };
     *budget = rest;
+
     match value {
         Value::Map(entries) => {
             out.push_str("<ul class=\"node\">\n");

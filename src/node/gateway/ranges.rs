@@ -20,20 +20,21 @@ pub(super) fn not_satisfiable(size: u64) -> Response {
 /// Fails with 412 if the request has an `If-Match` header that names none of the strong `etags`. A
 /// client that resumes a download sends it, so that it does not join two versions of a file.
 pub(super) fn check_if_match(headers: &HeaderMap, etags: &[String]) -> Result<(), GatewayError> {
+    if !headers.contains_key(IF_MATCH) {
+        return Ok(());
+    }
+
     let lines = headers
         .get_all(IF_MATCH)
         .into_iter()
         .filter_map(|value| value.to_str().ok());
+    let mut client_tags = lines.flat_map(|line| line.split(',')).map(str::trim);
     let is_current =
         |tag: &str| tag == "*" || (!tag.starts_with("W/") && etags.iter().any(|etag| etag == tag));
-    if !headers.contains_key(IF_MATCH)
-        || lines
-            .flat_map(|line| line.split(','))
-            .map(str::trim)
-            .any(is_current)
-    {
+    if client_tags.any(is_current) {
         return Ok(());
     }
+
     let message =
         "If-Match does not name the current ETag; download the content again from its start";
     Err(GatewayError::new(StatusCode::PRECONDITION_FAILED, message))
@@ -41,16 +42,17 @@ pub(super) fn check_if_match(headers: &HeaderMap, etags: &[String]) -> Result<()
 
 /// Returns the entity tag in `etags` that matches the `If-None-Match` header, if any.
 pub(super) fn matching_etag<'a>(headers: &HeaderMap, etags: &'a [String]) -> Option<&'a String> {
-    let client_tags = headers
+    let lines = headers
         .get_all(IF_NONE_MATCH)
         .into_iter()
         .filter_map(|value| value.to_str().ok());
-    let mut client_tags = client_tags.flat_map(|line| line.split(',')).map(str::trim);
+    let mut client_tags = lines.flat_map(|line| line.split(',')).map(str::trim);
+
     let strong = |tag: &str| tag.strip_prefix("W/").unwrap_or(tag).to_owned();
-    client_tags.find_map(|client_tags| {
+    client_tags.find_map(|tag| {
         etags
             .iter()
-            .find(|etag| client_tags == "*" || strong(client_tags) == strong(etag))
+            .find(|etag| tag == "*" || strong(tag) == strong(etag))
     })
 }
 
@@ -61,6 +63,7 @@ pub(super) fn is_unchanged(headers: &HeaderMap, mtime: Option<i64>) -> bool {
         .get(IF_MODIFIED_SINCE)
         .and_then(|value| value.to_str().ok());
     let since = since.and_then(|text| httpdate::parse_http_date(text).ok());
+
     match (time_of(mtime), since) {
         (Some(changed), Some(since)) => !headers.contains_key(IF_NONE_MATCH) && changed <= since,
         _ => false,

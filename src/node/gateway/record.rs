@@ -36,6 +36,7 @@ pub(super) async fn serve(
     };
     let key = names::parse_ipns_name(name);
     let key = key.ok_or_else(|| refused(format!("{name} is no key: only keys have records")))?;
+
     let signed = names.record(&key, is_offline).await?;
     let etag = format!("\"{}\"", hex::encode(&Sha256::digest(&signed.bytes)[..8]));
     let mut response = match ranges::matching_etag(request.headers, std::slice::from_ref(&etag)) {
@@ -53,9 +54,9 @@ pub(super) async fn serve(
             response
         }
     };
-    if let Some(age) =
-        headers::cache_control(Some(signed.record.cache_ttl(SystemTime::now())), None)
-    {
+
+    let ttl = signed.record.cache_ttl(SystemTime::now());
+    if let Some(age) = headers::cache_control(Some(ttl), None) {
         response.headers_mut().insert(CACHE_CONTROL, age);
     }
     if let Ok(etag) = HeaderValue::from_str(&etag) {

@@ -80,6 +80,7 @@ impl GatewayError {
             text_response(status, &message)
         };
         *response.status_mut() = status;
+
         if status == StatusCode::GONE {
             // Caches may keep a 410 indefinitely, but a rule of the denylist can be withdrawn.
             response
@@ -173,6 +174,7 @@ pub(super) async fn prefetched_body(
     {
         first.push(Ok(piece?));
     }
+
     Ok(body(stream::iter(first).chain(pieces).boxed()))
 }
 

@@ -75,39 +75,14 @@ impl Router {
 
     pub(super) async fn respond(&self, head: Parts, body: RequestBody) -> Response {
         let is_head = head.method == Method::HEAD;
-        let late = |_| {
-            Err(GatewayError::new(
-                StatusCode::GATEWAY_TIMEOUT,
-                "the request has timed out",
-            ))
-        };
-        let result = tokio::time::timeout(TIMEOUT, self.handle(head, body))
-            .await
-            .unwrap_or_else(late);
+        let result = tokio::time::timeout(TIMEOUT, self.handle(head, body)).await;
+        let result = result.unwrap_or_else(|_elapsed| {
+            let message = "the request has timed out";
+            Err(GatewayError::new(StatusCode::GATEWAY_TIMEOUT, message))
+        });
+
         let mut response = result.unwrap_or_else(|error| error.into_response(false));
-        let status = response.status();
-        let mut set = |name, value| {
-            response
-                .headers_mut()
-                .insert(name, HeaderValue::from_static(value))
-        };
-        set(ACCESS_CONTROL_ALLOW_ORIGIN, "*");
-        set(ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, PUT, OPTIONS");
-        set(
-            ACCESS_CONTROL_ALLOW_HEADERS,
-            "Accept, Cache-Control, Content-Type, If-None-Match, User-Agent",
-        );
-        set(ACCESS_CONTROL_EXPOSE_HEADERS, "Etag, Retry-After");
-        set(VARY, "Accept");
-        if matches!(
-            status,
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
-        ) {
-            set(RETRY_AFTER, "5");
-        }
-        if status.is_client_error() || status.is_server_error() {
-            set(CACHE_CONTROL, "no-store");
-        }
+        set_common_headers(&mut response);
         if is_head {
             without_body(response)
         } else {
@@ -119,27 +94,28 @@ impl Router {
         if head.method == Method::OPTIONS {
             return Ok(respond::empty(StatusCode::NO_CONTENT));
         }
-        if head
-            .uri
-            .query()
-            .is_some_and(|query| query.len() > MAX_QUERY_BYTES)
-        {
+        let query = head.uri.query().unwrap_or_default();
+        if query.len() > MAX_QUERY_BYTES {
             let message = format!("the query has more than {MAX_QUERY_BYTES} bytes");
             return Err(GatewayError::new(StatusCode::URI_TOO_LONG, message));
         }
+
         let _permit = self.requests.try_acquire().map_err(|_| busy())?;
         let path = head.uri.path().strip_prefix(PREFIX).unwrap_or_default();
         let (endpoint, key) = path.split_once('/').unwrap_or((path, ""));
         let is_get = matches!(head.method, Method::GET | Method::HEAD);
+
         match endpoint {
             "providers" if is_get => {
                 let cid = check_id_length(key).ok().and_then(|()| parse_cid(key).ok());
                 let cid = cid.ok_or_else(|| invalid("a CID"))?;
-                Ok(records::respond("Providers", self.providers(cid).await?, &head).await)
+                let listing = self.providers(cid).await?;
+                Ok(records::respond("Providers", listing, &head).await)
             }
             "peers" if is_get => {
                 let peer = parse_ipns_name(key).ok_or_else(|| invalid("a peer ID"))?;
-                Ok(records::respond("Peers", Listing::Known(self.peer(peer).await?), &head).await)
+                let listing = Listing::Known(self.peer(peer).await?);
+                Ok(records::respond("Peers", listing, &head).await)
             }
             "ipns" if is_get || head.method == Method::PUT => {
                 let name = parse_ipns_name(key).ok_or_else(|| invalid("an IPNS name"))?;
@@ -162,14 +138,12 @@ impl Router {
     }
 
     async fn providers(&self, cid: Cid) -> Result<Listing, GatewayError> {
-        if self
-            .core
-            .denylist
-            .as_ref()
-            .is_some_and(|denylist| denylist.filter().check_block(&cid).is_err())
+        if let Some(denylist) = &self.core.denylist
+            && denylist.filter().check_block(&cid).is_err()
         {
             return Ok(Listing::Known(Vec::new()));
         }
+
         match self.core.content.owner(cid, false).await? {
             Ownership::Dag(pin) | Ownership::Block(pin) => {
                 let holders = self.core.cluster.providers(&pin);
@@ -184,6 +158,7 @@ impl Router {
             Ownership::Unknown if self.is_cluster_only() => return Err(cluster_only::indexing()),
             Ownership::Foreign | Ownership::Unknown => {}
         }
+
         self.search_providers(cid).await.map(Listing::Search)
     }
 
@@ -195,6 +170,7 @@ impl Router {
             .find_providers(&cid)
             .await
             .map_err(|_| crate::error::Error::Stopped)?;
+
         let (records, mut receiver) = tokio::sync::mpsc::channel(records::MAX_RECORDS);
         let cluster = self.core.cluster.clone();
         // The search runs in a task, so that a client that stops reading does not keep its permit.
@@ -204,11 +180,10 @@ impl Router {
                 let _permit = permit;
                 let forward = async {
                     while let Some(contact) = found.recv().await {
-                        let mut contacts = cluster.with_announced_addrs(vec![contact]).into_iter();
-                        if contacts
-                            .any(|contact| records.try_send(Record::of_stranger(contact)).is_err())
-                        {
-                            return;
+                        for contact in cluster.with_announced_addrs(vec![contact]) {
+                            if records.try_send(Record::of_stranger(contact)).is_err() {
+                                return;
+                            }
                         }
                     }
                 };
@@ -217,6 +192,7 @@ impl Router {
                     () = records.closed() => {}
                 }
             });
+
         Ok(stream::poll_fn(move |context| receiver.poll_recv(context)).boxed())
     }
 
@@ -236,9 +212,11 @@ impl Router {
                 .map(Record::of_member)
                 .collect());
         }
+
         if self.is_cluster_only() {
             return Ok(Vec::new());
         }
+
         if !swarm.is_connected(&peer) {
             let _permit = self.start_search().await?;
             // A failed dial is ignored, because the DHT lookup may have found the peer's addresses
@@ -246,14 +224,16 @@ impl Router {
             let addr = Multiaddr::empty().with(Protocol::P2p(peer));
             let _ = tokio::time::timeout(SEARCH_TIMEOUT, swarm.connect(&addr)).await;
         }
+
         let known = swarm
             .known_peers()
             .into_iter()
             .find(|known| known.peer == peer);
-        let found = cluster.with_announced_addrs(vec![known.unwrap_or(Contact {
+        let contact = known.unwrap_or(Contact {
             peer,
             addrs: Vec::new(),
-        })]);
+        });
+        let found = cluster.with_announced_addrs(vec![contact]);
         Ok(found
             .into_iter()
             .filter(|contact| !contact.addrs.is_empty())
@@ -270,6 +250,32 @@ impl Router {
         let permit =
             tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(&self.searches).acquire_owned()).await;
         permit.ok().and_then(Result::ok).ok_or_else(busy)
+    }
+}
+
+/// Sets the CORS headers, and tells clients and caches how to treat an error.
+fn set_common_headers(response: &mut Response) {
+    let status = response.status();
+    let headers = response.headers_mut();
+    let mut set = |name, value| headers.insert(name, HeaderValue::from_static(value));
+
+    set(ACCESS_CONTROL_ALLOW_ORIGIN, "*");
+    set(ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, PUT, OPTIONS");
+    set(
+        ACCESS_CONTROL_ALLOW_HEADERS,
+        "Accept, Cache-Control, Content-Type, If-None-Match, User-Agent",
+    );
+    set(ACCESS_CONTROL_EXPOSE_HEADERS, "Etag, Retry-After");
+    set(VARY, "Accept");
+
+    if matches!(
+        status,
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
+    ) {
+        set(RETRY_AFTER, "5");
+    }
+    if status.is_client_error() || status.is_server_error() {
+        set(CACHE_CONTROL, "no-store");
     }
 }
 
@@ -295,13 +301,13 @@ fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
         .filter_map(|value| value.to_str().ok());
     lines.flat_map(|line| line.split(',')).any(|range| {
         let mut parts = range.split(';').map(str::trim);
-        let is_refusal = |part: &str| {
-            part.strip_prefix("q=")
-                .is_some_and(|weight| weight.parse() == Ok(0.0_f32))
-        };
-        parts
-            .next()
-            .is_some_and(|name| name.eq_ignore_ascii_case(media_type))
-            && !parts.any(is_refusal)
+        let name = parts.next().unwrap_or_default();
+        name.eq_ignore_ascii_case(media_type) && !parts.any(is_zero_weight)
     })
+}
+
+fn is_zero_weight(parameter: &str) -> bool {
+    parameter
+        .strip_prefix("q=")
+        .is_some_and(|weight| weight.parse() == Ok(0.0_f32))
 }

@@ -23,31 +23,29 @@ pub(super) fn open(gateway: &Arc<Gateway>, mut request: Request, peer: PeerAddr)
         let message = format!("there are {MAX_TUNNELS} connections of this kind");
         return text_response(StatusCode::SERVICE_UNAVAILABLE, &message);
     };
+
     let upgrade = hyper::upgrade::on(&mut request);
     let tasks = &gateway.core.tasks;
     let handler = make_handler(Arc::clone(gateway));
     let stop = tasks.token();
+
     tasks.spawn("gateway tunnel", async move {
         let _permit = permit;
         let serve = async {
             match upgrade.await {
                 Ok(stream) => {
-                    conn::serve_stream(
-                        TokioIo::new(stream),
-                        peer,
-                        handler,
-                        ConnOptions::default(),
-                        stop,
-                    )
-                    .await;
+                    let stream = TokioIo::new(stream);
+                    conn::serve_stream(stream, peer, handler, ConnOptions::default(), stop).await;
                 }
                 Err(cause) => debug!(target: "gateway", "no tunnel: {cause}"),
             }
         };
+
         // A panic is caught so that it closes only this tunnel.
         if AssertUnwindSafe(serve).catch_unwind().await.is_err() {
             tracing::error!(target: "gateway", "panic serving a request through a tunnel");
         }
     });
+
     respond::empty(StatusCode::OK)
 }

@@ -33,6 +33,7 @@ pub(super) fn header(path: &Path, has_slash: bool) -> Option<HeaderValue> {
         }
         Path::Mutable { name, segments } => (format!("ipns://{}", canonical_name(name)?), segments),
     };
+
     for segment in segments {
         uri.push('/');
         uri.extend(percent_encode(
@@ -43,6 +44,7 @@ pub(super) fn header(path: &Path, has_slash: bool) -> Option<HeaderValue> {
     if has_slash {
         uri.push('/');
     }
+
     HeaderValue::try_from(uri)
         .ok()
         .filter(|value| value.len() <= MAX_BYTES)
@@ -56,17 +58,14 @@ fn canonical_name(name: &str) -> Option<String> {
             ipns::name_cid(&key).to_bytes(),
         ));
     }
-    if !name
-        .chars()
-        .all(|char| char.is_alphanumeric() || matches!(char, '-' | '.'))
-    {
+
+    let is_domain_char = |char: char| char.is_alphanumeric() || matches!(char, '-' | '.');
+    if !name.chars().all(is_domain_char) {
         return None;
     }
-    let url = Url::parse(&format!(
-        "http://{}",
-        name.strip_suffix('.').unwrap_or(name)
-    ))
-    .ok()?;
+
+    let host = name.strip_suffix('.').unwrap_or(name);
+    let url = Url::parse(&format!("http://{host}")).ok()?;
     let domain = url.domain()?;
     (domain.contains('.') && !domain.split('.').any(str::is_empty)).then(|| domain.to_owned())
 }

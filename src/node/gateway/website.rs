@@ -38,6 +38,7 @@ pub(super) async fn fallback(
     let Path::Immutable { segments, .. } = path else {
         return Ok(None);
     };
+
     let request_path = format!("/{}", segments.join("/"));
     let found = target(source, path, request_path)
         .await
@@ -51,12 +52,14 @@ pub(super) async fn fallback(
     let Some((status, to)) = found else {
         return not_found_page(source, path, request).await;
     };
+
     Ok(Some(match status {
         200 => Fallback::Path(website_path(path, &to)?),
         300..400 => Fallback::Response(redirect_with_query(status, &to, request)?),
-        _ => Fallback::Response(
-            error_page(source, &website_path(path, &to)?, status, request).await?,
-        ),
+        _ => {
+            let page = website_path(path, &to)?;
+            Fallback::Response(error_page(source, &page, status, request).await?)
+        }
     }))
 }
 
@@ -68,6 +71,7 @@ async fn not_found_page(
     if !request.is_site {
         return Ok(None);
     }
+
     let page = website_path(website, "/404.html")?;
     let entry = match source.resolve(&page).await {
         Ok(found) => unixfs::stat(source, found.cid).await?,
@@ -77,9 +81,9 @@ async fn not_found_page(
     if entry.kind != EntryKind::File {
         return Ok(None);
     }
-    Ok(Some(Fallback::Response(
-        error_page(source, &page, 404, request).await?,
-    )))
+
+    let response = error_page(source, &page, 404, request).await?;
+    Ok(Some(Fallback::Response(response)))
 }
 
 /// Returns the status and target of the first `_redirects` rule that matches a path.
@@ -90,10 +94,13 @@ async fn target(
 ) -> Result<Option<(u16, String)>, GatewayError> {
     let rules = rules(source, website).await?;
     let found = blocking(move || {
-        let found = rules
-            .iter()
-            .find_map(|rule| Some(rule.apply(&request_path)?.map(|to| (rule.status, to))));
-        found.transpose().map_err(Error::message)
+        for rule in &rules {
+            if let Some(to) = rule.apply(&request_path) {
+                let to = to.map_err(Error::message)?;
+                return Ok(Some((rule.status, to)));
+            }
+        }
+        Ok(None)
     });
     Ok(found.await?)
 }
@@ -117,11 +124,13 @@ async fn rules(source: &Source, website: &Path) -> Result<Vec<Rule>, GatewayErro
         Err(Error::NoPath(_)) => return Ok(Vec::new()),
         Err(cause) => return Err(cause.into()),
     };
+
     let internal_error =
         |message: &str| GatewayError::new(StatusCode::INTERNAL_SERVER_ERROR, message);
     if file.kind != EntryKind::File {
         return Err(internal_error("_redirects is not a file"));
     }
+
     // One byte beyond the limit is read, so that the parser can detect an oversized file.
     let n_bytes = file.size.min(redirects::MAX_BYTES as u64 + 1);
     let pieces: Vec<_> = unixfs::bytes(source.reader(), file.cid, 0..n_bytes)
@@ -139,20 +148,19 @@ fn redirect_with_query(
 ) -> Result<Response, GatewayError> {
     let mut location = to.to_owned();
     if !request.raw_query.is_empty() {
-        let (url, fragment) = to
-            .split_once('#')
-            .map_or((to, ""), |(url, fragment)| (url, fragment));
+        let (url, fragment) = to.split_once('#').unwrap_or((to, ""));
         let (url, query) = url.split_once('?').unwrap_or((url, ""));
         let mut query = Query::parse(query);
-        request
-            .query
-            .iter()
-            .for_each(|(key, value)| query.add(key, value));
+        for (key, value) in request.query.iter() {
+            query.add(key, value);
+        }
+
         location = format!("{url}?{}", query.encode());
         if !fragment.is_empty() {
             location = format!("{location}#{fragment}");
         }
     }
+
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::MOVED_PERMANENTLY);
     redirect(
         status,
@@ -180,28 +188,35 @@ async fn error_page(
             message,
         ));
     }
+
     request.reserve(entry.size).await?;
     let body = if request.is_head {
         Body::empty()
     } else {
         prefetched_body(unixfs::bytes(source.reader(), entry.cid, 0..entry.size), 1).await?
     };
+
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::NOT_FOUND);
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, entry.size.into());
-    let kind =
-        media_type::by_name(headers::file_name(&path.to_string())).filter(|_| request.is_site);
+    let kind = if request.is_site {
+        media_type::by_name(headers::file_name(&path.to_string()))
+    } else {
+        None
+    };
     let kind = kind.and_then(|kind| HeaderValue::try_from(kind).ok());
     headers.insert(
         CONTENT_TYPE,
         kind.unwrap_or(HeaderValue::from_static("text/html")),
     );
+
     if let Ok(etag) = HeaderValue::from_str(&headers::etag(&entry.cid, None)) {
         headers.insert(ETAG, etag);
     }
     if !request.is_mutable() {
         headers.insert(http::header::CACHE_CONTROL, super::IMMUTABLE);
     }
+
     Ok(response)
 }

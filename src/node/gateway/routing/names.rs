@@ -45,6 +45,7 @@ impl Router {
             let message = format!("send the request with the header `Accept: {MEDIA_TYPE}`");
             return Err(GatewayError::new(StatusCode::NOT_ACCEPTABLE, message));
         }
+
         let found = if self.check_denylist(&name).is_ok() {
             self.find_record(&name).await?
         } else {
@@ -57,46 +58,20 @@ impl Router {
             response.headers_mut().insert(CACHE_CONTROL, CACHE_BRIEFLY);
             return Ok(response);
         };
-        let now = SystemTime::now();
-        let lifetime = signed.record.remaining_lifetime(now).min(MAX_LIFETIME);
-        let ttl = if signed.record.ttl.is_zero() {
-            DEFAULT_TTL
-        } else {
-            signed.record.ttl
-        }
-        .min(lifetime);
-        let etag = format!("\"{}\"", hex::encode(&Sha256::digest(&signed.bytes)[..8]));
-        let mut response = match ranges::matching_etag(&head.headers, std::slice::from_ref(&etag)) {
-            Some(_) => respond::empty(StatusCode::NOT_MODIFIED),
-            None => Response::new(Body::whole(signed.bytes)),
-        };
-        let max_age = ttl.as_secs();
-        let stale = lifetime.saturating_sub(ttl).as_secs();
-        for (header, value) in [
-            (CONTENT_TYPE, MEDIA_TYPE.to_owned()),
-            (
-                CACHE_CONTROL,
-                format!("public, max-age={max_age}, stale-if-error={stale}"),
-            ),
-            (EXPIRES, httpdate::fmt_http_date(now + lifetime)),
-            (ETAG, etag),
-        ] {
-            response
-                .headers_mut()
-                .extend(HeaderValue::try_from(value).map(|value| (header, value)));
-        }
-        Ok(response)
+
+        Ok(record_response(signed, head))
     }
 
     fn check_denylist(&self, name: &PeerId) -> Result<(), Error> {
+        let Some(denylist) = &self.core.denylist else {
+            return Ok(());
+        };
+
         let path = Path::Mutable {
             name: name.to_base58(),
             segments: Vec::new(),
         };
-        self.core
-            .denylist
-            .as_ref()
-            .map_or(Ok(()), |denylist| Ok(denylist.filter().enter(&path)?))
+        Ok(denylist.filter().enter(&path)?)
     }
 
     async fn find_record(&self, name: &PeerId) -> Result<Option<SignedRecord>, GatewayError> {
@@ -104,6 +79,7 @@ impl Router {
         if self.is_cluster_only() {
             return found(names.within_cluster().record(name, false).await);
         }
+
         // A name of the cluster resolves without waiting for the DHTs, so it does not queue behind
         // searches.
         let is_known = found(names.within_cluster().record(name, true).await)?.is_some();
@@ -112,9 +88,11 @@ impl Router {
         } else {
             Some(self.start_search().await?)
         };
-        tokio::time::timeout(SEARCH_TIMEOUT, names.record(name, false))
-            .await
-            .map_or(Ok(None), found)
+
+        match tokio::time::timeout(SEARCH_TIMEOUT, names.record(name, false)).await {
+            Ok(result) => found(result),
+            Err(_elapsed) => Ok(None),
+        }
     }
 
     pub(super) async fn put_name(
@@ -124,6 +102,7 @@ impl Router {
         body: RequestBody,
     ) -> Result<Response, GatewayError> {
         self.check_denylist(&name)?;
+
         let kind = head
             .headers
             .get(CONTENT_TYPE)
@@ -132,23 +111,22 @@ impl Router {
             let message = format!("send the request with the header `Content-Type: {MEDIA_TYPE}`");
             return Err(GatewayError::new(StatusCode::NOT_ACCEPTABLE, message));
         }
-        let late = |_| {
-            GatewayError::new(
-                StatusCode::REQUEST_TIMEOUT,
-                "the record did not arrive in time",
-            )
+
+        let Ok(bytes) = tokio::time::timeout(BODY_TIMEOUT, read_record(body)).await else {
+            let message = "the record did not arrive in time";
+            return Err(GatewayError::new(StatusCode::REQUEST_TIMEOUT, message));
         };
-        let bytes = tokio::time::timeout(BODY_TIMEOUT, read_record(body))
-            .await
-            .map_err(late)??;
+        let bytes = bytes?;
         let signed = SignedRecord::read(&name, bytes, SystemTime::now()).map_err(|cause| {
             GatewayError::new(StatusCode::BAD_REQUEST, format!("invalid record: {cause}"))
         })?;
+
         if self.is_cluster_only() && !self.concerns_cluster(&name, &signed).await? {
             let message = "this router accepts a new name only if it points to the router's own \
                 pinned content";
             return Err(GatewayError::new(StatusCode::FORBIDDEN, message));
         }
+
         let permit = if self.is_cluster_only() {
             None
         } else {
@@ -161,6 +139,7 @@ impl Router {
                 "a newer record of this name is known; publish with a higher sequence number";
             return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
         }
+
         if let Some(permit) = permit {
             self.core
                 .tasks
@@ -171,6 +150,7 @@ impl Router {
                             .await;
                 });
         }
+
         Ok(respond::empty(StatusCode::OK))
     }
 
@@ -184,15 +164,51 @@ impl Router {
         if self.find_record(name).await?.is_some() {
             return Ok(true);
         }
+
         let Ok(Path::Immutable { root, .. }) = path::parse(&signed.record.value) else {
             return Ok(false);
         };
+
         match self.core.content.owner(root, false).await? {
             Ownership::Dag(_) | Ownership::Block(_) => Ok(true),
             Ownership::Foreign => Ok(false),
             Ownership::Unknown => Err(super::cluster_only::indexing()),
         }
     }
+}
+
+/// Builds the response with a record, which caches may keep for the record's TTL.
+fn record_response(signed: SignedRecord, head: &Parts) -> Response {
+    let now = SystemTime::now();
+    let lifetime = signed.record.remaining_lifetime(now).min(MAX_LIFETIME);
+    let ttl = if signed.record.ttl.is_zero() {
+        DEFAULT_TTL
+    } else {
+        signed.record.ttl
+    };
+    let ttl = ttl.min(lifetime);
+
+    let etag = format!("\"{}\"", hex::encode(&Sha256::digest(&signed.bytes)[..8]));
+    let mut response = match ranges::matching_etag(&head.headers, std::slice::from_ref(&etag)) {
+        Some(_) => respond::empty(StatusCode::NOT_MODIFIED),
+        None => Response::new(Body::whole(signed.bytes)),
+    };
+
+    let max_age = ttl.as_secs();
+    let stale = lifetime.saturating_sub(ttl).as_secs();
+    let cache_policy = format!("public, max-age={max_age}, stale-if-error={stale}");
+    for (header, value) in [
+        (CONTENT_TYPE, MEDIA_TYPE.to_owned()),
+        (CACHE_CONTROL, cache_policy),
+        (EXPIRES, httpdate::fmt_http_date(now + lifetime)),
+        (ETAG, etag),
+    ] {
+        if let Ok(value) = HeaderValue::try_from(value) {
+            response.headers_mut().append(header, value);
+        }
+    }
+
+    response
 }
 
 /// Separates a name without a record from a failure of the node.
@@ -212,6 +228,7 @@ async fn read_record(mut body: RequestBody) -> Result<Vec<u8>, GatewayError> {
         let frame =
             frame.map_err(|cause| GatewayError::new(StatusCode::BAD_REQUEST, cause.to_string()))?;
         let data = frame.into_data().unwrap_or_default();
+
         if bytes.len() + data.len() > ipns::MAX_BYTES {
             let message = format!("an IPNS record has at most {} bytes", ipns::MAX_BYTES);
             return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));

@@ -73,6 +73,7 @@ impl Record {
             }
             !addr.is_empty() && seen.insert(addr.clone())
         });
+
         // A node appends the few addresses that browsers can use, so they must survive the limit.
         addrs.sort_by_key(|addr| {
             !["http", "https", "ws", "wss"]
@@ -80,6 +81,7 @@ impl Record {
                 .any(|name| has_protocol(addr, name))
         });
         addrs.truncate(MAX_ADDRS);
+
         let has_http = addrs
             .iter()
             .any(|addr| has_protocol(addr, "http") || has_protocol(addr, "https"));
@@ -96,7 +98,12 @@ impl Record {
 
     fn to_json(&self) -> Value {
         let addrs: Vec<String> = self.addrs.iter().map(ToString::to_string).collect();
-        json!({"Schema": "peer", "ID": self.peer.to_base58(), "Addrs": addrs, "Protocols": self.protocols})
+        json!({
+            "Schema": "peer",
+            "ID": self.peer.to_base58(),
+            "Addrs": addrs,
+            "Protocols": self.protocols,
+        })
     }
 }
 
@@ -129,6 +136,7 @@ impl Filter {
                 .map(str::to_ascii_lowercase)
                 .collect()
         };
+
         let mut required_addrs = Vec::new();
         let mut excluded_addrs = Vec::new();
         for name in list("filter-addrs") {
@@ -137,6 +145,7 @@ impl Filter {
                 None => required_addrs.push(name),
             }
         }
+
         Self {
             required_addrs,
             excluded_addrs,
@@ -156,12 +165,14 @@ impl Filter {
         if !self.protocols.is_empty() && !self.protocols.iter().any(speaks) {
             return None;
         }
+
         let is_unfiltered = self.required_addrs.is_empty() && self.excluded_addrs.is_empty();
-        if is_unfiltered
-            || (record.addrs.is_empty() && self.required_addrs.iter().any(|name| name == UNKNOWN))
-        {
+        let is_wanted_without_addrs =
+            record.addrs.is_empty() && self.required_addrs.iter().any(|name| name == UNKNOWN);
+        if is_unfiltered || is_wanted_without_addrs {
             return Some(record);
         }
+
         record.addrs.retain(|addr| {
             let has_any = |names: &[String]| names.iter().any(|name| has_protocol(addr, name));
             !has_any(&self.excluded_addrs)
@@ -182,16 +193,16 @@ pub(super) async fn respond(field: &'static str, listing: Listing, head: &Parts)
     let mut records = records
         .filter_map(move |record| ready(filter.apply(record).map(|record| record.to_json())))
         .boxed();
+
     // The headers wait for the first record, because the cache policy depends on whether there is
     // one.
     let first = records.next().await;
-    let cache_policy = if first.is_some() {
-        CACHE_RECORDS
-    } else {
-        CACHE_BRIEFLY
+    let (cache_policy, n_more) = match first {
+        Some(_) => (CACHE_RECORDS, MAX_RECORDS - 1),
+        None => (CACHE_BRIEFLY, 0),
     };
-    let n_more = if first.is_some() { MAX_RECORDS - 1 } else { 0 };
     let records = stream::iter(first).chain(records.take(n_more));
+
     let mut response = if accepts(&head.headers, NDJSON) {
         let lines = records
             .map(|record| Ok::<_, BodyError>(Frame::data(Bytes::from(format!("{record}\n")))));

@@ -347,6 +347,7 @@ pub(super) fn media_type(sample: &[u8]) -> Option<&'static str> {
 fn by_header_fields(sample: &[u8]) -> Option<&'static str> {
     let has = |offset, pattern: &[u8]| is_match(tail(sample, offset), pattern);
     let is_binary = !text::is_text(sample);
+
     Some(match sample {
         [0xd0, 0xcf, 0x11, 0xe0, 0xa1, 0xb1, 0x1a, 0xe1, ..] => ole(sample),
         [b'B', b'M', ..]
@@ -452,11 +453,13 @@ fn is_tar(sample: &[u8]) -> bool {
     let Some(header) = sample.first_chunk::<512>() else {
         return false;
     };
+
     let field = &header[148..156];
     let sum = |bytes: &[u8]| bytes.iter().copied().map(u32::from).sum::<u32>();
     let stated = str::from_utf8(field).ok();
     let stated =
         stated.and_then(|digits| u32::from_str_radix(digits.trim_matches([' ', '\0']), 8).ok());
+
     stated == Some(sum(header) - sum(field) + sum(&[b' '; 8]))
 }
 
@@ -482,6 +485,7 @@ fn ole(sample: &[u8]) -> &'static str {
             .saturating_mul(512)
             .saturating_add(512 + 80)
     });
+
     class
         .and_then(|offset| first_match(OLE_CLASSES, tail(sample, offset)))
         .or_else(|| first_match(OLE_SECTORS, tail(sample, 512)))
@@ -490,18 +494,9 @@ fn ole(sample: &[u8]) -> &'static str {
 
 /// Recognises the formats that are ZIP archives by the names of their first entries.
 fn zip(sample: &[u8]) -> &'static str {
-    let names = || {
-        (0..sample.len()).filter_map(|at| {
-            match sample[at..].strip_prefix(b"PK\x03\x04")?.get(22..)? {
-                [low, high, _, _, rest @ ..] => {
-                    rest.get(..usize::from(u16::from_le_bytes([*low, *high])))
-                }
-                _ => None,
-            }
-        })
-    };
-    let has = |wanted: &[&[u8]]| names().any(|name| wanted.contains(&name));
-    let first = names().next().unwrap_or_default();
+    let has = |wanted: &[&[u8]]| zip_names(sample).any(|name| wanted.contains(&name));
+    let first = zip_names(sample).next().unwrap_or_default();
+
     let office_parts: [&[u8]; 5] = [
         b"[Content_Types].xml",
         b"_rels/",
@@ -510,10 +505,11 @@ fn zip(sample: &[u8]) -> &'static str {
         b"[trash]/",
     ];
     let office = if office_parts.iter().any(|part| first.starts_with(part)) {
-        names().find_map(|name| first_match(OFFICE_DIRECTORIES, name))
+        zip_names(sample).find_map(|name| first_match(OFFICE_DIRECTORIES, name))
     } else {
         first_match(OFFICE_DIRECTORIES, first)
     };
+
     let content = tail(sample, 30)
         .strip_prefix(b"mimetype")
         .unwrap_or_default();
@@ -521,6 +517,7 @@ fn zip(sample: &[u8]) -> &'static str {
         .iter()
         .copied()
         .find(|kind| content.starts_with(kind.as_bytes()));
+
     let android_metadata = b"META-INF/com/android/build/gradle/app-metadata.properties";
     if let Some(kind) = office.or(declared) {
         kind
@@ -541,4 +538,17 @@ fn zip(sample: &[u8]) -> &'static str {
     } else {
         "application/zip"
     }
+}
+
+/// Returns the names in the local file headers of a ZIP archive.
+fn zip_names(sample: &[u8]) -> impl Iterator<Item = &[u8]> {
+    (0..sample.len()).filter_map(move |at| {
+        let header = sample[at..].strip_prefix(b"PK\x03\x04")?;
+        let [low, high, _, _, rest @ ..] = header.get(22..)? else {
+            return None;
+        };
+
+        let name_len = u16::from_le_bytes([*low, *high]);
+        rest.get(..usize::from(name_len))
+    })
 }

@@ -26,9 +26,12 @@ pub(super) fn media_type(sample: &[u8]) -> Option<&'static str> {
     {
         return Some(document.kind);
     }
+
     let lines = || text::lines(sample);
-    (lines().count() > 1 && lines().any(is_container) && lines().all(|line| scan(line).is_some()))
-        .then_some("application/x-ndjson")
+    let is_ndjson = lines().count() > 1
+        && lines().any(is_container)
+        && lines().all(|line| scan(line).is_some());
+    is_ndjson.then_some("application/x-ndjson")
 }
 
 /// A JSON value, or the start of one.
@@ -53,6 +56,7 @@ fn scan(bytes: &[u8]) -> Option<Document> {
     let mut rest = bytes.trim_ascii_start();
     let mut expected = Expected::Value;
     let mut kind = "application/json";
+
     while let [first, after @ ..] = rest {
         (expected, rest) = match (expected, first, path.last()) {
             (Expected::Value, b'{', _) => {
@@ -79,6 +83,7 @@ fn scan(bytes: &[u8]) -> Option<Document> {
                         is_complete: false,
                     });
                 };
+
                 match path.as_mut_slice() {
                     [.., key] if expected == Expected::Key => *key = Some(string),
                     [Some(b"type")] if GEOJSON_TYPES.contains(&string) => {
@@ -89,20 +94,19 @@ fn scan(bytes: &[u8]) -> Option<Document> {
                     }
                     _ => {}
                 }
-                (
-                    if expected == Expected::Key {
-                        Expected::Colon
-                    } else {
-                        Expected::Comma
-                    },
-                    after,
-                )
+
+                if expected == Expected::Key {
+                    (Expected::Colon, after)
+                } else {
+                    (Expected::Comma, after)
+                }
             }
             (Expected::Value, ..) => (Expected::Comma, skip_literal(rest)?),
             _ => return None,
         };
         rest = rest.trim_ascii_start();
     }
+
     Some(Document {
         kind,
         is_complete: path.is_empty(),
@@ -129,14 +133,19 @@ fn skip_literal(bytes: &[u8]) -> Option<&[u8]> {
         .count();
     let (literal, rest) = bytes.split_at(n_bytes);
     let literal = str::from_utf8(literal).ok()?;
-    let is_keyword =
-        |word: &&str| *word == literal || (rest.is_empty() && word.starts_with(literal));
-    let number = if rest.is_empty() {
+
+    let is_at_end = rest.is_empty();
+    let is_keyword = ["true", "false", "null"]
+        .iter()
+        .any(|word| *word == literal || (is_at_end && word.starts_with(literal)));
+
+    let number = if is_at_end {
         literal.trim_end_matches(['e', 'E', '+', '-'])
     } else {
         literal
     };
-    let is_number = (rest.is_empty() && literal == "-")
-        || (number.contains(|char: char| char.is_ascii_digit()) && number.parse::<f64>().is_ok());
-    (is_number || ["true", "false", "null"].iter().any(is_keyword)).then_some(rest)
+    let has_digit = number.contains(|char: char| char.is_ascii_digit());
+    let is_number = (is_at_end && literal == "-") || (has_digit && number.parse::<f64>().is_ok());
+
+    (is_number || is_keyword).then_some(rest)
 }

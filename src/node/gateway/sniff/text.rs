@@ -135,6 +135,7 @@ pub(super) fn media_type(sample: &[u8]) -> String {
         .strip_prefix(UTF8_BOM)
         .unwrap_or(sample)
         .trim_ascii_start();
+
     let (kind, charset) = if is_svg(sample.trim_ascii_start()) {
         ("image/svg+xml", None)
     } else if HTML_TAGS.iter().any(|tag| starts_with_tag(markup, tag)) {
@@ -156,10 +157,11 @@ pub(super) fn media_type(sample: &[u8]) -> String {
             None => ("text/plain", charset(sample)),
         }
     };
-    charset.map_or_else(
-        || kind.to_owned(),
-        |charset| format!("{kind}; charset={charset}"),
-    )
+
+    match charset {
+        Some(charset) => format!("{kind}; charset={charset}"),
+        None => kind.to_owned(),
+    }
 }
 
 /// Splits a text into lines without their line endings.
@@ -195,6 +197,7 @@ fn attribute<'a>(bytes: &'a [u8], name: &str) -> Option<&'a [u8]> {
             .trim_ascii_end()
             .rsplit(u8::is_ascii_whitespace)
             .next()?;
+
         let (value, after) = match rest[equals + 1..].trim_ascii_start() {
             [quote @ (b'"' | b'\''), quoted @ ..] => {
                 let end = quoted.iter().position(|byte| byte == quote)?;
@@ -205,6 +208,7 @@ fn attribute<'a>(bytes: &'a [u8], name: &str) -> Option<&'a [u8]> {
                     .position(|byte| byte.is_ascii_whitespace() || *byte == b'>')?,
             ),
         };
+
         if key == name.as_bytes() {
             return Some(value);
         }
@@ -216,6 +220,7 @@ fn is_svg(mut text: &[u8]) -> bool {
     if text.starts_with(b"<?xml") {
         return attribute(text, "version").is_some() && find(text, b"<svg").is_some();
     }
+
     while text.starts_with(b"<!--")
         && let Some(end) = find(text, b"-->")
     {
@@ -230,18 +235,21 @@ fn xml_format(text: &[u8]) -> Option<&'static str> {
         find(start, root.as_bytes())
             .is_some_and(|at| find(&start[at..], namespace.as_bytes()).is_some())
     });
+    if let Some((kind, ..)) = known {
+        return Some(kind);
+    }
+
     let start = head(text, 1024);
-    let has_words = |first, second| {
-        let mut ends =
-            (0..start.len()).filter_map(|at| strip_prefix_ignoring_case(&start[at..], first));
-        ends.any(|rest| {
-            rest.first().is_some_and(u8::is_ascii_whitespace)
-                && strip_prefix_ignoring_case(rest.trim_ascii_start(), second).is_some()
-        })
-    };
-    known.map(|(kind, ..)| *kind).or_else(|| {
-        (has_words("<!doctype", "html") || has_words("<html", "xmlns="))
-            .then_some("application/xhtml+xml")
+    let is_xhtml = has_words(start, "<!doctype", "html") || has_words(start, "<html", "xmlns=");
+    is_xhtml.then_some("application/xhtml+xml")
+}
+
+/// Returns whether a text has two words in any case, with only white space between them.
+fn has_words(text: &[u8], first: &str, second: &str) -> bool {
+    let mut rests = (0..text.len()).filter_map(|at| strip_prefix_ignoring_case(&text[at..], first));
+    rests.any(|rest| {
+        rest.first().is_some_and(u8::is_ascii_whitespace)
+            && strip_prefix_ignoring_case(rest.trim_ascii_start(), second).is_some()
     })
 }
 
@@ -253,7 +261,11 @@ fn declared_charset(text: &[u8]) -> Option<&str> {
         && name
             .iter()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte));
-    str::from_utf8(name).ok().filter(|_| is_word)
+    if is_word {
+        str::from_utf8(name).ok()
+    } else {
+        None
+    }
 }
 
 /// Guesses the encoding of a text.
@@ -261,24 +273,24 @@ fn charset(sample: &[u8]) -> Option<&'static str> {
     if let Some((_, name)) = BOMS.iter().find(|(mark, _)| sample.starts_with(mark)) {
         return Some(name);
     }
+
     let start = head(sample, CHARSET_BYTES);
     let n_valid = str::from_utf8(sample).map_or_else(|cause| cause.valid_up_to(), str::len);
     // U+0085 is a line break in Latin-1. The other bytes of this range are control characters.
     let has_controls = start
         .iter()
         .any(|byte| matches!(byte, 0x7f..=0x84 | 0x86..=0x9f));
+
     if sample.is_empty() {
         None
     } else if n_valid >= start.len() {
         (!start.is_ascii() || !has_controls).then_some("utf-8")
     } else if has_controls {
         None
+    } else if start.contains(&0x85) {
+        Some("windows-1252")
     } else {
-        Some(if start.contains(&0x85) {
-            "windows-1252"
-        } else {
-            "iso-8859-1"
-        })
+        Some("iso-8859-1")
     }
 }
 
@@ -291,12 +303,14 @@ fn script(sample: &[u8]) -> Option<&'static str> {
     {
         return Some("text/x-php");
     }
+
     let line = lines(sample).next()?.strip_prefix(b"#!")?;
     let mut words = str::from_utf8(line).ok()?.split_ascii_whitespace();
     let (directory, program) = match words.next()? {
         "/usr/bin/env" => ("env", words.find(|word| *word != "-S")?),
         path => path.rsplit_once('/')?,
     };
+
     let is_one_of = |names: &[&str]| names.iter().any(|name| program.starts_with(name));
     Some(match (directory, program) {
         ("env" | "/bin" | "/usr/bin", _) if is_one_of(&["node"]) => "text/javascript",
@@ -318,19 +332,11 @@ fn script(sample: &[u8]) -> Option<&'static str> {
 /// Recognises the formats that their first lines identify.
 fn line_format(sample: &[u8]) -> Option<&'static str> {
     let first = lines(sample).next()?;
-    let is_mail_header = |line: &[u8]| {
-        MAIL_HEADERS.iter().any(|name| {
-            if name.contains(char::is_lowercase) {
-                line.starts_with(name.as_bytes())
-            } else {
-                strip_prefix_ignoring_case(line, name).is_some()
-            }
-        })
-    };
     let after_webvtt = first
         .strip_prefix(UTF8_BOM)
         .unwrap_or(first)
         .strip_prefix(b"WEBVTT");
+
     Some(match first {
         _ if first.starts_with(b"{\\rtf") => "text/rtf",
         b"1" if lines(sample).nth(1).is_some_and(is_subrip_timing) => "application/x-subrip",
@@ -348,6 +354,16 @@ fn line_format(sample: &[u8]) -> Option<&'static str> {
             "message/rfc822"
         }
         _ => return None,
+    })
+}
+
+fn is_mail_header(line: &[u8]) -> bool {
+    MAIL_HEADERS.iter().any(|name| {
+        if name.contains(char::is_lowercase) {
+            line.starts_with(name.as_bytes())
+        } else {
+            strip_prefix_ignoring_case(line, name).is_some()
+        }
     })
 }
 
@@ -379,41 +395,45 @@ fn has_image_size(sample: &[u8]) -> bool {
 /// needed.
 fn is_table(sample: &[u8], separator: u8) -> bool {
     // The last line of a sample may be incomplete.
-    let end = sample
-        .iter()
-        .rposition(|byte| *byte == b'\n')
-        .filter(|_| sample.len() >= SAMPLE_BYTES);
-    let mut lines = lines(head(sample, end.unwrap_or(sample.len())));
-    let records = std::iter::from_fn(|| {
-        let mut line = lines.find(|line| !matches!(line, [] | [b'#', ..]))?;
-        let mut n_fields = 1;
-        let mut is_quoted = false;
-        let mut starts_field = true;
-        loop {
-            let was_at_start = std::mem::take(&mut starts_field);
-            line = match (is_quoted, line) {
-                (false, []) | (true, [b'"']) => return Some(n_fields),
-                (true, []) => match lines.next() {
-                    Some(next) => next,
-                    None => return Some(n_fields),
-                },
-                (false, [b'"', rest @ ..]) if was_at_start => {
-                    is_quoted = true;
-                    rest
-                }
-                (true, [b'"', b'"', rest @ ..]) => rest,
-                (false, [next, rest @ ..]) | (true, [b'"', next, rest @ ..])
-                    if *next == separator =>
-                {
-                    n_fields = n_fields + 1;
-                    is_quoted = false;
-                    starts_field = true;
-                    rest
-                }
-                (_, [_, rest @ ..]) => rest,
-            };
-        }
-    });
+    let complete = match sample.iter().rposition(|byte| *byte == b'\n') {
+        Some(end) if sample.len() >= SAMPLE_BYTES => head(sample, end),
+        _ => sample,
+    };
+
+    let mut lines = lines(complete);
+    let records = std::iter::from_fn(|| count_fields(&mut lines, separator));
     let widths: Vec<usize> = records.take(10).collect();
     widths.len() >= 2 && widths[0] >= 2 && widths.iter().all(|width| *width == widths[0])
+}
+
+/// Reads the next record of a table, and returns its number of fields. A quoted field may span
+/// several lines. Empty lines and comments before the record are skipped.
+fn count_fields(mut lines: &mut dyn Iterator<Item = &[u8]>, separator: u8) -> Option<usize> {
+    let mut line = (&mut lines).find(|line| !matches!(line, [] | [b'#', ..]))?;
+    let mut n_fields = 1;
+    let mut is_quoted = false;
+    let mut starts_field = true;
+
+    loop {
+        let was_at_start = std::mem::take(&mut starts_field);
+        line = match (is_quoted, line) {
+            (false, []) | (true, [b'"']) => return Some(n_fields),
+            (true, []) => match lines.next() {
+                Some(next) => next,
+                None => return Some(n_fields),
+            },
+            (false, [b'"', rest @ ..]) if was_at_start => {
+                is_quoted = true;
+                rest
+            }
+            (true, [b'"', b'"', rest @ ..]) => rest,
+            (false, [next, rest @ ..]) | (true, [b'"', next, rest @ ..]) if *next == separator => {
+                n_fields += 1;
+                is_quoted = false;
+                starts_field = true;
+                rest
+            }
+            (_, [_, rest @ ..]) => rest,
+        };
+    }
 }
