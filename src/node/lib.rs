@@ -238,6 +238,7 @@ impl Core {
                 "this node stops with the cluster peer it belongs to",
             ));
         }
+
         self.stop_requested.cancel();
         Ok(())
     }
@@ -282,27 +283,23 @@ impl Node {
             keypair,
             is_alone,
         } = args;
+
         let node_dir = config.path(&dir);
         cluster_compat::config::make_folder(&node_dir).map_err(error::Error::Start)?;
-        let marker = node_dir.join(UNFINISHED_ADOPTION);
-        if marker.exists() {
-            return Err(error::Error::Start(format!(
-                "the adoption of a Kubo repository is unfinished; repeat `ipfs-cluster-service \
-                 adopt`. To give it up, and to lose the blocks that --delete-blocks has moved, \
-                 delete {}",
-                marker.display()
-            )));
-        }
+        check_adoption_finished(&node_dir)?;
+
         let keypair = match keypair {
             Some(keypair) => keypair,
             None => identity(&node_dir)?,
         };
         let secret = swarm_key::load(&[&node_dir, &dir])?;
         let denylist = Denylist::open(&dir, &network.denylists).await?;
+
         let scrub_interval = blockstore.scrub_interval.to_std();
         let repo_args = RepoArgs::new(&config, blockstore, &dir, keypair.public().to_peer_id());
         let repo = blocking(move || open(&repo_args)).await?;
         let peer_lists = Arc::new(PeerLists::open(&config.path(&dir), &config.bootstrap)?);
+
         config.swarm_listen_multiaddress = listen::swarm(&config.swarm_listen_multiaddress);
         let api_listeners = listen::exactly(&config.api_listen_multiaddress).await?;
         let site_listeners = listen::exactly(&site_listeners).await?;
@@ -312,8 +309,9 @@ impl Node {
         // The `config` RPC reports the addresses that were actually bound.
         config.api_listen_multiaddress.clone_from(&apis);
         config.gateway_listen_multiaddress.clone_from(&gateways);
+
         let tasks = Tasks::new();
-        let swarm = Swarm::start(SwarmArgs {
+        let swarm_args = SwarmArgs {
             keypair: keypair.clone(),
             secret,
             listen: config.swarm_listen_multiaddress.clone(),
@@ -331,10 +329,11 @@ impl Node {
                 keypair.public().to_peer_id(),
             ),
             tasks: tasks.clone(),
-        });
-        let swarm = swarm
+        };
+        let swarm = Swarm::start(swarm_args)
             .await
             .map_err(|cause| error::Error::Start(cause.to_string()))?;
+
         let effective = Embedded {
             bootstrap: peer_lists.get().bootstrap,
             ..config.clone()
@@ -342,6 +341,7 @@ impl Node {
         let searcher = Searcher::new(swarm.clone(), &effective, secret.is_some())
             .map_err(error::Error::Start)?;
         let fetcher = Fetcher::start(swarm.clone(), searcher, &repo, &tasks);
+
         let links =
             DnsLinks::new(&config.dnslinks).with_published(PublishedHosts::new(&published_hosts));
         let cluster = Cluster::new(swarm.clone(), is_alone);
@@ -361,6 +361,7 @@ impl Node {
         );
         tasks.spawn("names", names.clone().republish(tasks.token()));
         let peering = Peering::start(swarm.clone(), &peer_lists.get().peering, tasks.clone())?;
+
         let core = Arc::new(Core {
             config,
             network,
@@ -380,53 +381,20 @@ impl Node {
             stop_requested: CancellationToken::new(),
             is_alone,
         });
+
         cluster::start(&core)?;
         let connectivity = connectivity::start(&core, &node_dir, secret.is_some(), &tasks);
+
         let serving = Tasks::new();
-        let (socket, listener) = bind_socket(&dir).await?;
-        let options = ConnOptions {
-            max_header_bytes: MAX_HEADER_BYTES,
-            large_bodies: true,
-            ..ConnOptions::default()
+        let (socket, socket_listener) = bind_socket(&dir).await?;
+        let listeners = Listeners {
+            socket: socket_listener,
+            apis: api_listeners,
+            gateways: gateway_listeners,
+            sites: site_listeners,
         };
-        let trusted = Access {
-            token: String::new(),
-            origins: Vec::new(),
-        };
-        let handler = connectivity.layer(rpc::handler(Arc::clone(&core), trusted));
-        serving.spawn(
-            "node rpc",
-            conn::serve(listener, handler, options, serving.token()),
-        );
-        for listener in api_listeners {
-            let addr = listener.local_addr();
-            info!(target: "node", "IPFS RPC: {addr}");
-            let access = Access {
-                token: core.config.api_token.clone(),
-                origins: origins(&addr),
-            };
-            let handler = rpc::handler(Arc::clone(&core), access);
-            serving.spawn(
-                "node rpc",
-                conn::serve(listener, handler, options, serving.token()),
-            );
-        }
-        for listener in gateway_listeners {
-            info!(target: "node", "IPFS gateway: {}", listener.local_addr());
-            let handler = gateway::handler(Arc::clone(&core), gateway::Audience::Everything);
-            serving.spawn(
-                "node gateway",
-                conn::serve(listener, handler, options, serving.token()),
-            );
-        }
-        for listener in site_listeners {
-            info!(target: "node", "Published sites: {}", listener.local_addr());
-            let handler = gateway::handler(Arc::clone(&core), gateway::Audience::Sites);
-            serving.spawn(
-                "node sites",
-                conn::serve(listener, handler, options, serving.token()),
-            );
-        }
+        listeners.serve(&core, &connectivity, &serving);
+
         let store = StoreMonitor {
             repo: core.repo.downgrade(),
             damage: Arc::default(),
@@ -439,6 +407,7 @@ impl Node {
             denylist.watch(&tasks);
         }
         upkeep::start(&core.repo, scrub_interval, &tasks);
+
         Ok(Self {
             core,
             socket,
@@ -562,12 +531,80 @@ impl Node {
         self.serving.stop();
         self.serving.join(GRACE).await;
         self.core.tasks.stop();
+
         let repo = self.core.repo.clone();
         if let Err(cause) = blocking(move || Ok(repo.stop()?)).await {
             warn!(target: "node", "{cause}");
         }
+
         self.core.tasks.join(GRACE).await;
     }
+}
+
+/// The bound sockets of the node's HTTP servers.
+struct Listeners {
+    /// The Unix socket of the RPC, which needs no token.
+    socket: Listener,
+    apis: Vec<Listener>,
+    gateways: Vec<Listener>,
+    sites: Vec<Listener>,
+}
+
+impl Listeners {
+    /// Starts one server in `tasks` for each socket.
+    fn serve(self, core: &Arc<Core>, connectivity: &ConnectivityMonitor, tasks: &Tasks) {
+        let options = ConnOptions {
+            max_header_bytes: MAX_HEADER_BYTES,
+            large_bodies: true,
+            ..ConnOptions::default()
+        };
+        let spawn = |name, listener, handler| {
+            tasks.spawn(name, conn::serve(listener, handler, options, tasks.token()));
+        };
+
+        let trusted = Access {
+            token: String::new(),
+            origins: Vec::new(),
+        };
+        let handler = connectivity.layer(rpc::handler(Arc::clone(core), trusted));
+        spawn("node rpc", self.socket, handler);
+
+        for listener in self.apis {
+            let addr = listener.local_addr();
+            info!(target: "node", "IPFS RPC: {addr}");
+            let access = Access {
+                token: core.config.api_token.clone(),
+                origins: origins(&addr),
+            };
+            spawn("node rpc", listener, rpc::handler(Arc::clone(core), access));
+        }
+
+        for listener in self.gateways {
+            info!(target: "node", "IPFS gateway: {}", listener.local_addr());
+            let handler = gateway::handler(Arc::clone(core), gateway::Audience::Everything);
+            spawn("node gateway", listener, handler);
+        }
+
+        for listener in self.sites {
+            info!(target: "node", "Published sites: {}", listener.local_addr());
+            let handler = gateway::handler(Arc::clone(core), gateway::Audience::Sites);
+            spawn("node sites", listener, handler);
+        }
+    }
+}
+
+/// Fails if `ipfs-cluster-service adopt` was interrupted in the node's directory.
+fn check_adoption_finished(node_dir: &Path) -> Result<(), error::Error> {
+    let marker = node_dir.join(UNFINISHED_ADOPTION);
+    if marker.exists() {
+        return Err(error::Error::Start(format!(
+            "the adoption of a Kubo repository is unfinished; repeat `ipfs-cluster-service \
+             adopt`. To give it up, and to lose the blocks that --delete-blocks has moved, \
+             delete {}",
+            marker.display()
+        )));
+    }
+    Ok(())
 }
 
 /// Opens the repository. Like Kubo, it stores and pins the empty directory in a new repository.
@@ -576,12 +613,14 @@ fn open(args: &RepoArgs) -> Result<Repo, error::Error> {
     repo.blocks()
         .health
         .wait_for_within(Coverage::Complete, INDEX_START_TIMEOUT);
+
     if repo.is_new() {
         let block = empty_directory_block();
         let pin = Pin {
             kind: PinKind::Recursive,
             name: String::new(),
         };
+
         // A node without free space must still start, so that space can be freed.
         if let Err(cause) = repo
             .put(std::slice::from_ref(&block))
@@ -590,6 +629,7 @@ fn open(args: &RepoArgs) -> Result<Repo, error::Error> {
             warn!(target: "node", "the empty directory is not stored: {cause}");
         }
     }
+
     Ok(repo)
 }
 
@@ -608,11 +648,13 @@ fn empty_directory_block() -> Block {
 fn identity(dir: &Path) -> Result<Keypair, error::Error> {
     let path = dir.join(IDENTITY);
     let failed = |cause: cluster_compat::config::Error| error::Error::Start(cause.to_string());
+
     if !path.exists() {
         Identity::generate()
             .and_then(|identity| identity.save(&path))
             .map_err(failed)?;
     }
+
     // Environment variables are ignored, because they override the cluster peer's identity and not
     // the node's.
     let (identity, _) = Identity::load(&path, &path, &Env::default()).map_err(failed)?;
@@ -636,6 +678,7 @@ async fn bind_socket(dir: &Path) -> Result<(Multiaddr, Listener), error::Error> 
     let listener = Listener::bind(&addr)
         .await
         .map_err(|cause| error::Error::Start(cause.to_string()))?;
+
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))
         .map_err(|cause| error::Error::Start(format!("{}: {cause}", path.display())))?;
     Ok((addr, listener))

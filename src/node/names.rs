@@ -143,25 +143,18 @@ impl Names {
         replicas: Replicas,
         tasks: &Tasks,
     ) -> Self {
-        let published = Arc::default();
-        let imported = Arc::default();
-        let changed = Arc::default();
-        let keystore = Keystore::new(dir);
-        let search = Search::default();
-        let cache = RecordCache::default();
-        let tasks = tasks.clone();
         Self {
-            keystore,
+            keystore: Keystore::new(dir),
             keypair,
             repo,
             swarm,
             links,
-            cache,
-            tasks,
-            published,
-            imported,
-            changed,
-            search,
+            cache: RecordCache::default(),
+            tasks: tasks.clone(),
+            published: Arc::default(),
+            imported: Arc::default(),
+            changed: Arc::default(),
+            search: Search::default(),
             replicas,
             is_within_cluster: false,
         }
@@ -191,11 +184,11 @@ impl Names {
         if name == SELF {
             return Ok(Some(self.keypair.clone()));
         }
+
         let keystore = self.keystore.clone();
         let name = name.to_owned();
-        Ok(blocking(move || keystore.get(&name))
-            .await?
-            .map(|key| key.keypair))
+        let key = blocking(move || keystore.get(&name)).await?;
+        Ok(key.map(|key| key.keypair))
     }
 
     /// Loads a key by its name or by its peer ID. Go: Kubo `keylookup`.
@@ -203,6 +196,7 @@ impl Names {
         if let Some(key) = self.key(text).await? {
             return Ok(key);
         }
+
         if let Some(peer) = parse_ipns_name(text) {
             for (_, key) in self.all().await? {
                 if key.public().to_peer_id() == peer {
@@ -210,19 +204,18 @@ impl Names {
                 }
             }
         }
+
         Err(Error::message("no key by the given name was found"))
     }
 
     /// Lists all keys: `self` first, and then the others sorted by name.
     pub(super) async fn all(&self) -> Result<Vec<(String, Keypair)>, Error> {
         let keystore = self.keystore.clone();
-        let others = blocking(move || keystore.list())
-            .await?
-            .into_iter()
-            .map(|(name, key)| (name, key.keypair));
-        Ok(std::iter::once((SELF.to_owned(), self.keypair.clone()))
-            .chain(others)
-            .collect())
+        let others = blocking(move || keystore.list()).await?;
+
+        let mut keys = vec![(SELF.to_owned(), self.keypair.clone())];
+        keys.extend(others.into_iter().map(|(name, key)| (name, key.keypair)));
+        Ok(keys)
     }
 
     /// Stores a key durably under a name that is not in use.
@@ -245,16 +238,19 @@ impl Names {
         if to == SELF {
             return Err(Error::message("cannot overwrite key with name 'self'"));
         }
+
         let none = || Error::message(format!("no key named {from} was found"));
         let key = self.key(from).await?.ok_or_else(none)?;
         if from == to {
             return Ok((key, false));
         }
+
         if to.is_empty() || to.len() > MAX_KEY_NAME {
             return Err(Error::message(format!(
                 "key name must have 1 to {MAX_KEY_NAME} bytes"
             )));
         }
+
         let keystore = self.keystore.clone();
         let from = from.to_owned();
         let to = to.to_owned();
@@ -274,6 +270,7 @@ impl Names {
                 key.ok_or_else(|| Error::message(format!("no key named {name} was found")))?;
             keys.push((name.clone(), key));
         }
+
         let keystore = self.keystore.clone();
         let names = names.to_vec();
         blocking(move || names.iter().try_for_each(|name| keystore.remove(name))).await?;
@@ -290,6 +287,7 @@ impl Names {
             allow_offline,
             is_offline,
         } = args;
+
         let name = key.public().to_peer_id();
         let before = self.latest(&name, is_offline).await?;
         let sequence = match (sequence, &before) {
@@ -307,6 +305,7 @@ impl Names {
                 .sequence
                 .saturating_add(u64::from(before.value != value)),
         };
+
         let content = RecordContent {
             value,
             sequence,
@@ -316,6 +315,7 @@ impl Names {
         if is_offline {
             return self.sign_and_store(key, content).await.map(drop);
         }
+
         let published = self.sign_and_publish(key, content).await?;
         self.changed.notify_one();
         match published {
@@ -337,6 +337,7 @@ impl Names {
         if published.is_ok() {
             self.published.lock().insert(name, Instant::now());
         }
+
         Ok(published)
     }
 
@@ -369,6 +370,7 @@ impl Names {
             i64::try_from(end.as_secs()).unwrap_or(i64::MAX),
             end.subsec_nanos(),
         );
+
         let record = Record {
             value,
             sequence,
@@ -376,15 +378,12 @@ impl Names {
             ttl,
         };
         let bytes = ipns::sign(&record, key).map_err(Error::message)?;
-        self.store_record(
-            name,
-            SignedRecord {
-                record,
-                bytes: bytes.clone(),
-            },
-            lifetime,
-        )
-        .await?;
+
+        let signed = SignedRecord {
+            record,
+            bytes: bytes.clone(),
+        };
+        self.store_record(name, signed, lifetime).await?;
         Ok(bytes)
     }
 
@@ -402,21 +401,21 @@ impl Names {
             replicas,
             ..
         } = self.clone();
+
         // Both happen in the blocking task, which completes even if the request is dropped.
         blocking(move || {
             // A republication must not overwrite a record that was published since it read the old
             // one.
             let _writing = replicas.writing.lock();
             let row = name.to_bytes();
-            let stored = repo
-                .name_record(&row)?
-                .map(|bytes| ipns::verify(&name, &bytes, SystemTime::now()));
-            if stored
-                .and_then(Result::ok)
-                .is_some_and(|stored| stored.sequence > signed.record.sequence)
+            let stored = repo.name_record(&row)?;
+            if let Some(bytes) = stored
+                && let Ok(stored) = ipns::verify(&name, &bytes, SystemTime::now())
+                && stored.sequence > signed.record.sequence
             {
                 return Ok(());
             }
+
             repo.set_name_record(&row, signed.bytes.clone(), lifetime)?;
             cache.insert(name, signed);
             Ok(())
@@ -444,6 +443,7 @@ impl Names {
         } else {
             None
         };
+
         let others = found
             .into_iter()
             .chain(self.cache.last_known(name))
@@ -457,18 +457,17 @@ impl Names {
         name: &str,
         is_offline: bool,
     ) -> Result<Resolution, Error> {
-        match parse_ipns_name(name) {
-            Some(peer) => self.lookup(&peer, is_offline).await,
-            None => {
-                if self.search.skips_cache {
-                    self.links.forget(name);
-                }
-                self.links.resolve(name).await.map_err(|cause| match cause {
-                    Error::Message(message) if self.is_within_cluster => Error::NoPath(message),
-                    cause => cause,
-                })
-            }
+        if let Some(peer) = parse_ipns_name(name) {
+            return self.lookup(&peer, is_offline).await;
         }
+
+        if self.search.skips_cache {
+            self.links.forget(name);
+        }
+        self.links.resolve(name).await.map_err(|cause| match cause {
+            Error::Message(message) if self.is_within_cluster => Error::NoPath(message),
+            cause => cause,
+        })
     }
 
     /// Resolves a name recursively, through at most [`MAX_DEPTH`] names. The result has the
@@ -488,24 +487,23 @@ impl Names {
         let mut name = name.to_owned();
         let mut rest = String::new();
         let mut max_age = Duration::MAX;
+
         for _ in 0..MAX_DEPTH {
             check(&name, &rest)?;
             let step = self.resolve_once(&name, is_offline).await?;
             max_age = max_age.min(step.max_age);
+
             let Some(next) = step.path.strip_prefix("/ipns/") else {
                 return Ok(Resolution {
                     path: step.path + &rest,
                     max_age,
                 });
             };
-            let (next, below) = next
-                .split_once('/')
-                .map_or((next, String::new()), |(next, below)| {
-                    (next, format!("/{below}"))
-                });
+            let (next, below) = next.split_at(next.find('/').unwrap_or(next.len()));
             name = next.to_owned();
-            rest = below + &rest;
+            rest.insert_str(0, below);
         }
+
         Err(Error::message(
             "could not resolve name (recursion limit exceeded)",
         ))
@@ -519,6 +517,7 @@ impl Names {
                 found.value
             )));
         }
+
         Ok(Resolution {
             max_age: found.cache_ttl(SystemTime::now()),
             path: found.value,
@@ -540,12 +539,14 @@ impl Names {
         {
             return Ok(cached);
         }
+
         if is_offline {
             return self
                 .valid_local_record(name)
                 .await?
                 .ok_or(Error::Unresolved);
         }
+
         if self.search == Search::default() {
             let start = |outcome| {
                 self.tasks.spawn_until_stopped(
@@ -555,11 +556,9 @@ impl Names {
             };
             return self.cache.share_lookup(*name, start).await;
         }
-        let found = self
-            .start_lookup(name, SystemTime::now())
-            .await?
-            .finish()
-            .await;
+
+        let lookup = self.start_lookup(name, SystemTime::now()).await?;
+        let found = lookup.finish().await;
         self.conclude_lookup(name, found).await
     }
 
@@ -573,19 +572,23 @@ impl Names {
             }
             return;
         }
-        match self.start_lookup(&name, SystemTime::now()).await {
-            Ok(mut lookup) => {
-                let provisional = lookup.provisional().await;
-                outcome.send_replace(Some(self.conclude_lookup(&name, provisional.clone()).await));
-                if let Some(newer) = lookup
-                    .finish()
-                    .await
-                    .filter(|last| Some(last) != provisional.as_ref())
-                {
-                    self.cache.insert(name, newer);
-                }
+
+        let mut lookup = match self.start_lookup(&name, SystemTime::now()).await {
+            Ok(lookup) => lookup,
+            Err(cause) => {
+                outcome.send_replace(Some(Err(cause)));
+                return;
             }
-            Err(cause) => drop(outcome.send_replace(Some(Err(cause)))),
+        };
+
+        let provisional = lookup.provisional().await;
+        let result = self.conclude_lookup(&name, provisional.clone()).await;
+        outcome.send_replace(Some(result));
+
+        if let Some(last) = lookup.finish().await
+            && provisional.as_ref() != Some(&last)
+        {
+            self.cache.insert(name, last);
         }
     }
 
@@ -609,6 +612,7 @@ impl Names {
             (None, Some(local)) if !self.swarm.connections().is_empty() => local,
             (None, _) => return Err(Error::Unresolved),
         };
+
         Ok(if self.search.skips_cache {
             best
         } else {
@@ -637,20 +641,19 @@ impl Names {
     ) -> Result<(), Error> {
         let now = SystemTime::now();
         let signed = SignedRecord::read(name, bytes, now).map_err(Error::message)?;
-        if self
-            .valid_local_record(name)
-            .await?
-            .is_some_and(|stored| stored.supersedes(&signed))
-        {
+        let stored = self.valid_local_record(name).await?;
+        if stored.is_some_and(|stored| stored.supersedes(&signed)) {
             return Err(Error::message(
                 "can't replace a newer value with an older value",
             ));
         }
+
         self.store_record(*name, signed.clone(), signed.record.remaining_lifetime(now))
             .await?;
         if is_offline {
             return Ok(());
         }
+
         match self.distribute(*name, signed.bytes).await {
             Err(net::Error::NoDhtPeers) if allow_offline => Ok(()),
             published => published.map_err(|cause| Error::message(cause.to_string())),
@@ -681,6 +684,7 @@ impl Names {
             let Some(record) = self.local_record(&name).await? else {
                 continue;
             };
+
             let repo = self.repo.clone();
             let row = name.to_bytes();
             let remaining = record.remaining_lifetime(SystemTime::now());
@@ -691,37 +695,28 @@ impl Names {
             let every = REPUBLISH_EVERY
                 .min(lifetime / 3)
                 .max(MIN_REPUBLISH_INTERVAL);
+
             let published = self.published.lock().get(&name).copied();
             let due = published.map_or(Duration::ZERO, |at| every.saturating_sub(at.elapsed()));
+
             // Without connected peers, a record is renewed only after half of its lifetime has
             // passed.
-            let can_defer = self.swarm.connections().is_empty() && remaining > lifetime / 2;
-            if can_defer || !due.is_zero() {
-                next = next.min(if can_defer {
-                    RETRY_EVERY.min(every)
-                } else {
-                    due
-                });
+            if self.swarm.connections().is_empty() && remaining > lifetime / 2 {
+                next = next.min(RETRY_EVERY).min(every);
                 continue;
             }
-            let Record {
-                value,
-                sequence,
-                ttl,
-                ..
-            } = record;
-            match self
-                .sign_and_publish(
-                    &key,
-                    RecordContent {
-                        value,
-                        sequence,
-                        ttl,
-                        lifetime,
-                    },
-                )
-                .await?
-            {
+            if !due.is_zero() {
+                next = next.min(due);
+                continue;
+            }
+
+            let content = RecordContent {
+                value: record.value,
+                sequence: record.sequence,
+                ttl: record.ttl,
+                lifetime,
+            };
+            match self.sign_and_publish(&key, content).await? {
                 Ok(()) => info!(target: "namesys", key = key_name, "published again"),
                 Err(cause) => {
                     debug!(target: "namesys", key = key_name, "nobody took the record: {cause}");
@@ -730,6 +725,7 @@ impl Names {
             }
             next = next.min(every);
         }
+
         Ok(next)
     }
 }

@@ -259,24 +259,30 @@ pub(crate) async fn pin(
     pin: Pin,
     progress: Arc<Progress>,
 ) -> Result<(), Error> {
-    let _lease = source.repo().leases().acquire(Some(cid));
-    let result = async {
-        match pin.kind {
-            PinKind::Recursive => walk(source, cid, Leaves::Verify, MAX_WANTS, &progress).await?,
-            PinKind::Direct => {
-                let repo = source.repo().clone();
-                blocking(move || Ok(gc::protect(&repo, cid)?)).await?;
-                source.block(cid).await?;
-            }
-        }
-
-        let repo = source.repo().clone();
-        blocking(move || Ok(repo.pins().set(cid, pin)?)).await
-    };
-
-    result
+    fetch_and_pin(source, cid, pin, &progress)
         .await
         .map_err(|cause| Error::message(format!("pin: {cause}")))
+}
+
+/// Like [`pin`], but returns the cause of a failure as it is.
+pub(crate) async fn fetch_and_pin(
+    source: &Source,
+    cid: Cid,
+    pin: Pin,
+    progress: &Progress,
+) -> Result<(), Error> {
+    let _lease = source.repo().leases().acquire(Some(cid));
+    match pin.kind {
+        PinKind::Recursive => walk(source, cid, Leaves::Verify, MAX_WANTS, progress).await?,
+        PinKind::Direct => {
+            let repo = source.repo().clone();
+            blocking(move || Ok(gc::protect(&repo, cid)?)).await?;
+            source.block(cid).await?;
+        }
+    }
+
+    let repo = source.repo().clone();
+    blocking(move || Ok(repo.pins().set(cid, pin)?)).await
 }
 
 /// Pins `to` recursively, using the same pin name as `from`. If `unpins` is set, also unpins

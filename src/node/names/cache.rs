@@ -63,6 +63,7 @@ impl RecordCache {
             }
             _ => signed,
         };
+
         if records.len() >= MAX_CACHED
             && let Some(unused) = records
                 .iter()
@@ -71,14 +72,13 @@ impl RecordCache {
         {
             records.remove(&unused);
         }
-        records.insert(
-            name,
-            Entry {
-                signed: signed.clone(),
-                stored_at: now,
-                used_at: now,
-            },
-        );
+
+        let entry = Entry {
+            signed: signed.clone(),
+            stored_at: now,
+            used_at: now,
+        };
+        records.insert(name, entry);
         signed
     }
 
@@ -90,6 +90,7 @@ impl RecordCache {
         start: impl FnOnce(watch::Sender<Outcome>),
     ) -> Result<SignedRecord, Error> {
         let (sender, new) = watch::channel(None);
+
         let (mut outcome, is_first) = {
             let mut lookups = self.lookups.lock();
             lookups
@@ -97,9 +98,11 @@ impl RecordCache {
             let is_first = !lookups.contains_key(&name);
             (lookups.entry(name).or_insert(new).clone(), is_first)
         };
+
         if is_first {
             start(sender);
         }
+
         let result = outcome
             .wait_for(Option::is_some)
             .await

@@ -91,6 +91,7 @@ impl DnsLinks {
                 max_age: Duration::ZERO,
             });
         }
+
         let domain = normalize(domain);
         if let Some(path) = self.configured.get(&domain) {
             // A configured path may change at the next restart, so clients must not cache it.
@@ -99,9 +100,11 @@ impl DnsLinks {
                 max_age: Duration::ZERO,
             });
         }
-        if let Some(cache) = self.cached(&domain) {
-            return cache;
+
+        if let Some(cached) = self.cached(&domain) {
+            return cached;
         }
+
         let link = query_dns(&domain).await;
         self.cache_result(domain, link.clone());
         link
@@ -121,6 +124,7 @@ impl DnsLinks {
         if !may_be_public(&domain) {
             return false;
         }
+
         match tokio::time::timeout(HOST_CHECK_TIMEOUT, self.resolve(&domain)).await {
             Ok(link) => link.is_ok(),
             Err(_) => {
@@ -133,12 +137,13 @@ impl DnsLinks {
 
     fn cached(&self, domain: &str) -> Option<Result<Resolution, Error>> {
         let cache = self.cache.lock();
-        let cache = cache.get(domain)?;
-        let remaining = cache
+        let entry = cache.get(domain)?;
+        let remaining = entry
             .expires_at
             .checked_duration_since(Instant::now())
             .filter(|remaining| !remaining.is_zero())?;
-        Some(cache.link.clone().map(|link| Resolution {
+
+        Some(entry.link.clone().map(|link| Resolution {
             max_age: remaining,
             ..link
         }))
@@ -148,19 +153,15 @@ impl DnsLinks {
         let now = Instant::now();
         let mut cache = self.cache.lock();
         if cache.len() >= MAX_CACHED {
-            cache.retain(|_, cache| cache.expires_at > now);
+            cache.retain(|_, entry| entry.expires_at > now);
         }
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }
+
         let age = link.as_ref().map_or(NEGATIVE_TTL, |link| link.max_age);
-        cache.insert(
-            domain,
-            CacheEntry {
-                link,
-                expires_at: now + age,
-            },
-        );
+        let expires_at = now + age;
+        cache.insert(domain, CacheEntry { link, expires_at });
     }
 }
 
@@ -195,37 +196,24 @@ async fn query_dns(domain: &str) -> Result<Resolution, Error> {
     };
     let missing =
         "DNSLink lookup could not find a TXT record (https://docs.ipfs.tech/concepts/dnslink/)";
+
     let resolver =
         TokioResolver::builder_tokio().and_then(hickory_resolver::ResolverBuilder::build);
     let Ok(resolver) = resolver else {
         return Err(failed(missing));
     };
+
     for query_name in [format!("_dnslink.{fqdn}"), fqdn.clone()] {
         let response = tokio::time::timeout(DNS_TIMEOUT, resolver.txt_lookup(query_name)).await;
         let Ok(Ok(response)) = response else { continue };
-        let max_age = response
-            .answers()
+
+        let records = response.answers();
+        let min_ttl = records.iter().map(|record| record.ttl).min();
+        let max_age = Duration::from_secs(min_ttl.unwrap_or_default().into());
+
+        let mut paths = records
             .iter()
-            .map(|record| record.ttl)
-            .min()
-            .unwrap_or_default();
-        let max_age = Duration::from_secs(max_age.into());
-        let texts = response
-            .answers()
-            .iter()
-            .filter_map(|record| match &record.data {
-                RData::TXT(text) => {
-                    let joined: Vec<u8> = text
-                        .txt_data
-                        .iter()
-                        .flat_map(|part| part.iter().copied())
-                        .collect();
-                    String::from_utf8(joined).ok()
-                }
-                _ => None,
-            });
-        let mut paths = texts.filter_map(|text| text.strip_prefix("dnslink=").map(str::to_owned));
-        let mut paths = paths.by_ref().filter(|text| parse(text).is_ok());
+            .filter_map(|record| linked_path(&record.data));
         match (paths.next(), paths.next()) {
             (Some(path), None) => return Ok(Resolution { path, max_age }),
             (Some(_), Some(_)) => {
@@ -237,7 +225,19 @@ async fn query_dns(domain: &str) -> Result<Resolution, Error> {
             _ => {}
         }
     }
+
     Err(failed(missing))
+}
+
+/// Returns the content path of a TXT record of the form `dnslink=PATH`, if the path is valid.
+fn linked_path(record: &RData) -> Option<String> {
+    let RData::TXT(text) = record else {
+        return None;
+    };
+
+    let text = String::from_utf8(text.txt_data.concat()).ok()?;
+    let path = text.strip_prefix("dnslink=")?;
+    parse(path).is_ok().then(|| path.to_owned())
 }
 
 #[cfg(test)]

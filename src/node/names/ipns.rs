@@ -112,11 +112,13 @@ pub(crate) fn is_better(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool
         .strip_prefix(DHT_KEY_PREFIX)
         .and_then(|name| PeerId::from_bytes(name).ok());
     let read = |bytes: &[u8]| SignedRecord::read(&name?, bytes.to_vec(), SystemTime::now()).ok();
-    read(value).is_some_and(|new| {
-        stored
-            .and_then(read)
-            .is_none_or(|stored| new.supersedes(&stored))
-    })
+
+    let Some(new) = read(value) else {
+        return false;
+    };
+    stored
+        .and_then(read)
+        .is_none_or(|stored| new.supersedes(&stored))
 }
 
 /// Encodes and signs an IPNS record.
@@ -124,6 +126,7 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
     let ttl = i64::try_from(record.ttl.as_nanos())
         .unwrap_or(i64::MAX)
         .cast_unsigned();
+
     let data = ipld::encode_cbor(&Value::Map(vec![
         (
             b"Value".to_vec(),
@@ -140,20 +143,22 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
         ),
         (b"TTL".to_vec(), Value::Int(i128::from(ttl))),
     ]));
+
     let failed = |cause: libp2p::identity::SigningError| cause.to_string();
     // Like Kubo, the node also writes a V1 signature for clients from before 2021. It covers the
     // name of the validity type, not its number.
-    let old = [
+    let v1_data = [
         record.value.as_bytes(),
         record.expires_at.as_bytes(),
         b"EOL",
     ]
     .concat();
+
     let public = key.public();
     let is_inline = public.to_peer_id().as_ref().code() == IDENTITY;
     let entry = Entry {
         value: Some(record.value.clone().into_bytes()),
-        signature_v1: Some(key.sign(&old).map_err(failed)?),
+        signature_v1: Some(key.sign(&v1_data).map_err(failed)?),
         validity_type: Some(0),
         validity: Some(record.expires_at.clone().into_bytes()),
         sequence: Some(record.sequence),
@@ -165,8 +170,10 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
         ),
         data: Some(data),
     };
+
     let bytes = entry.encode_to_vec();
-    check_size(&bytes).map(|()| bytes)
+    check_size(&bytes)?;
+    Ok(bytes)
 }
 
 fn check_size(bytes: &[u8]) -> Result<(), String> {
@@ -184,6 +191,7 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
     check_size(bytes)?;
     let entry = Entry::decode(bytes).map_err(|cause| format!("record is malformed: {cause}"))?;
     let key = public_key(name, entry.public_key())?;
+
     let data = entry
         .data
         .as_deref()
@@ -195,6 +203,7 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
     if !key.verify(&[SIGNATURE_PREFIX, data].concat(), signature) {
         return Err("the record's signature is not that of its name".into());
     }
+
     let data = ipld::decode_cbor(data, true)?;
     let bytes_of = |name: &str| match data.step(name) {
         Some(Value::Bytes(bytes)) => Some(bytes.as_slice()),
@@ -205,11 +214,13 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
         Some(Value::Int(number)) => i64::try_from(*number).ok(),
         _ => None,
     };
+
     let value = bytes_of("Value");
     let validity = bytes_of("Validity");
     let sequence = number_of("Sequence");
     let ttl = number_of("TTL");
     let validity_type = number_of("ValidityType");
+
     // The V1 fields are not covered by the V2 signature. If the record has a V1 part, it must match
     // the signed data.
     let has_v1 = !entry.signature_v1().is_empty() || !entry.value().is_empty();
@@ -221,22 +232,21 @@ pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Rec
     if has_v1 && !is_consistent {
         return Err("the record's unsigned fields differ from its signed data".into());
     }
+
     if validity_type != Some(0) {
         return Err("the record's validity is of an unknown type".into());
     }
-    let expires_at =
-        String::from_utf8_lossy(validity.ok_or("the record's data has no Validity")?).into_owned();
+
+    let validity = validity.ok_or("the record's data has no Validity")?;
+    let expires_at = String::from_utf8_lossy(validity).into_owned();
     let end = Time::parse_rfc3339(&expires_at)
         .map_err(|cause| format!("the record's end {expires_at:?}: {cause}"))?;
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    if end
-        <= Time::from_unix(
-            i64::try_from(now.as_secs()).unwrap_or(i64::MAX),
-            now.subsec_nanos(),
-        )
-    {
+    let now_secs = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    if end <= Time::from_unix(now_secs, now.subsec_nanos()) {
         return Err(format!("the record ended at {expires_at}"));
     }
+
     Ok(Record {
         value: value.map(value_text).unwrap_or_default(),
         sequence: sequence.unwrap_or(0).cast_unsigned(),
@@ -265,6 +275,7 @@ fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
         (_, []) => return Err("the record does not have its public key".into()),
         (_, embedded) => embedded,
     };
+
     let key = PublicKey::try_decode_protobuf(bytes).map_err(|cause| cause.to_string())?;
     if key.to_peer_id() == *name {
         Ok(key)
@@ -277,12 +288,14 @@ fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, String> {
 /// a later one. Performs blocking I/O.
 pub fn adopt_record(repo: &blockstore::Repo, name: &PeerId, bytes: &[u8]) -> Result<(), String> {
     let record = verify(name, bytes, SystemTime::UNIX_EPOCH)?;
+
     let row = name.to_bytes();
     let stored = repo.name_record(&row).map_err(|cause| cause.to_string())?;
     let stored = stored.and_then(|stored| verify(name, &stored, SystemTime::UNIX_EPOCH).ok());
     if stored.is_some_and(|stored| stored.sequence >= record.sequence) {
         return Ok(());
     }
+
     let lifetime = super::LIFETIME.max(record.remaining_lifetime(SystemTime::now()));
     repo.set_name_record(&row, bytes.to_vec(), lifetime)
         .map_err(|cause| cause.to_string())

@@ -92,6 +92,7 @@ impl PrivateKey {
                 format.name()
             ))
         };
+
         let protobuf = match format {
             KeyFormat::Protobuf if bytes.trim_ascii_start().starts_with(b"-----BEGIN ") => {
                 return Err(Error::message(format!(
@@ -107,6 +108,7 @@ impl PrivateKey {
                 )
             })?,
         };
+
         let keypair =
             Keypair::from_protobuf_encoding(&protobuf).map_err(|cause| invalid(&cause))?;
         Ok(Self { keypair, protobuf })
@@ -321,6 +323,7 @@ impl Keystore {
             Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(keys),
             Err(cause) => return Err(failed(&self.dir, cause)),
         };
+
         for file in files {
             let file = file.map_err(|cause| failed(&self.dir, cause))?.file_name();
             let name = file
@@ -330,8 +333,12 @@ impl Keystore {
             let Some(Ok(name)) = name.map(String::from_utf8) else {
                 continue;
             };
-            keys.extend(self.get(&name)?.map(|key| (name, key)));
+
+            if let Some(key) = self.get(&name)? {
+                keys.push((name, key));
+            }
         }
+
         keys.sort_by(|one, other| one.0.cmp(&other.0));
         Ok(keys)
     }
@@ -346,12 +353,14 @@ impl Keystore {
                 "the name of a key has at most {MAX_KEY_NAME} bytes: {name}"
             )));
         }
+
         let _lock = self.lock().map_err(|cause| failed(&self.dir, cause))?;
         if name == SELF || self.get(name)?.is_some() {
             return Err(Error::message(format!(
                 "key with name '{name}' already exists"
             )));
         }
+
         self.write(name, &key.protobuf)
             .map_err(|cause| failed(&self.dir, cause))
     }
@@ -365,6 +374,7 @@ impl Keystore {
                 "key by that name already exists, refusing to overwrite",
             ));
         }
+
         let path = self.path(to);
         std::fs::rename(self.path(from), &path)
             .and_then(|()| sync_parent(&path))
@@ -388,6 +398,7 @@ impl Keystore {
             .mode(0o700)
             .create(&self.dir)?;
         sync_parent(&self.dir)?;
+
         let directory = std::fs::File::open(&self.dir)?;
         // Some network file systems cannot lock a directory.
         if let Err(cause) = directory.lock() {
@@ -396,6 +407,7 @@ impl Keystore {
                 self.dir.display()
             );
         }
+
         Ok(directory)
     }
 
@@ -410,6 +422,7 @@ impl Keystore {
             .open(&part)?;
         out.write_all(bytes)?;
         out.sync_all()?;
+
         std::fs::rename(part, self.path(name))?;
         std::fs::File::open(&self.dir)?.sync_all()
     }

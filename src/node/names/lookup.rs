@@ -53,11 +53,15 @@ impl Lookup {
     /// Returns the newest record as soon as a quorum of servers has returned it, or else when the
     /// lookup ends.
     pub(super) async fn provisional(&mut self) -> Option<SignedRecord> {
-        let mut confirmed_at = None;
-        while self.read(confirmed_at.unwrap_or(self.deadline)).await {
-            confirmed_at = (self.n_copies >= QUORUM)
-                .then(|| confirmed_at.unwrap_or(Instant::now() + QUORUM_WAIT));
+        let mut decided_at = None;
+        while self.read(decided_at.unwrap_or(self.deadline)).await {
+            if self.n_copies < QUORUM {
+                decided_at = None;
+            } else if decided_at.is_none() {
+                decided_at = Some(Instant::now() + QUORUM_WAIT);
+            }
         }
+
         self.best.clone()
     }
 
@@ -75,6 +79,7 @@ impl Lookup {
         let Ok(Some(bytes)) = timeout_at(until.min(self.deadline), self.found.recv()).await else {
             return false;
         };
+
         match SignedRecord::read(&self.name, bytes, self.valid_at) {
             Ok(found) => {
                 self.n_remaining -= 1;
@@ -82,13 +87,17 @@ impl Lookup {
                 match &self.best {
                     Some(best) if *best == found => self.n_copies += 1,
                     Some(best) if best.supersedes(&found) => {}
-                    _ => (self.best, self.n_copies) = (Some(found), 1),
+                    _ => {
+                        self.best = Some(found);
+                        self.n_copies = 1;
+                    }
                 }
             }
             Err(cause) => {
                 debug!(target: "namesys", name = %self.name, "ignoring an invalid record: {cause}")
             }
         }
+
         true
     }
 }

@@ -60,6 +60,7 @@ impl PublishedHosts {
             Some(versions) => versions.current(name).await,
             None => Err("the cluster peer is not running".to_owned()),
         };
+
         current.map_err(Error::VersionUnknown)?.ok_or_else(|| {
             Error::NoPath(format!(
                 "the published name {name:?} has no current version"

@@ -80,14 +80,13 @@ struct Guests(HashMap<PeerId, (SignedRecord, Instant)>);
 impl Guests {
     fn get(&mut self, name: &PeerId) -> Option<SignedRecord> {
         let (signed, used_at) = self.0.get_mut(name)?;
-        (!signed
-            .record
-            .remaining_lifetime(SystemTime::now())
-            .is_zero())
-        .then(|| {
-            *used_at = Instant::now();
-            signed.clone()
-        })
+        let remaining = signed.record.remaining_lifetime(SystemTime::now());
+        if remaining.is_zero() {
+            return None;
+        }
+
+        *used_at = Instant::now();
+        Some(signed.clone())
     }
 
     fn insert(&mut self, name: PeerId, signed: SignedRecord) {
@@ -122,9 +121,12 @@ impl Names {
     ) -> Result<SignedRecord, Error> {
         let local = self.valid_local_record(name).await?;
         // The cache also has names that the operator has resolved, which are not the cluster's.
-        if let Some(cached) = local.as_ref().and_then(|_| self.cache.get(name)) {
+        if local.is_some()
+            && let Some(cached) = self.cache.get(name)
+        {
             return Ok(cached);
         }
+
         let found = if is_offline {
             local
         } else {
@@ -147,6 +149,7 @@ impl Names {
         if !self.replicas.is_enabled {
             return Ok(None);
         }
+
         let mut responses = self.replicas.cluster.ask_members(Message::GetRecord(*name));
         while let Some(response) = responses.next().await {
             if let Message::Record {
@@ -157,10 +160,9 @@ impl Names {
                 debug!(target: "namesys", %name, "ignoring a member's record: {cause}");
             }
         }
-        Ok(self
-            .valid_local_record(name)
-            .await?
-            .map(|local| self.cache.insert(*name, local)))
+
+        let local = self.valid_local_record(name).await?;
+        Ok(local.map(|local| self.cache.insert(*name, local)))
     }
 
     /// Caches a newer record of a name if the DHTs have one. Does nothing if too many such lookups
@@ -172,12 +174,11 @@ impl Names {
         let Ok(lookup) = self.start_lookup(&name, SystemTime::now()).await else {
             return;
         };
-        if let Some(newer) = lookup
-            .finish()
-            .await
-            .filter(|found| found.supersedes(known))
+
+        if let Some(found) = lookup.finish().await
+            && found.supersedes(known)
         {
-            self.cache.insert(name, newer);
+            self.cache.insert(name, found);
         }
     }
 
@@ -207,6 +208,7 @@ impl Names {
         if !self.store_if_newest(name, signed.clone(), true).await? {
             return Ok(false);
         }
+
         self.replicas.send(name, signed.bytes, true).await;
         Ok(true)
     }
@@ -233,6 +235,7 @@ impl Names {
             replicas,
             ..
         } = self.clone();
+
         blocking(move || {
             let _writing = replicas.writing.lock();
             let now = SystemTime::now();
@@ -240,14 +243,16 @@ impl Names {
             let stored = repo.name_record(&row)?;
             let is_durable = !is_guest || stored.is_some();
             let stored = stored.and_then(|bytes| SignedRecord::read(&name, bytes, now).ok());
-            let known = stored
+
+            let mut known = stored
                 .iter()
                 .cloned()
                 .chain(replicas.guest(&name))
                 .chain(cache.get(&name));
-            if known.into_iter().any(|known| known.supersedes(&signed)) {
+            if known.any(|known| known.supersedes(&signed)) {
                 return Ok(false);
             }
+
             if !is_durable {
                 replicas.guests.lock().insert(name, signed.clone());
             } else if stored.as_ref() != Some(&signed) {
@@ -257,6 +262,7 @@ impl Names {
                     .unwrap_or_else(|| signed.record.remaining_lifetime(now));
                 repo.set_name_record(&row, signed.bytes.clone(), lifetime)?;
             }
+
             cache.insert(name, signed);
             Ok(true)
         })
@@ -268,6 +274,7 @@ impl Names {
         let Some(signed) = self.valid_local_record(name).await? else {
             return Ok(None);
         };
+
         let is_guest = self.local_record(name).await?.is_none();
         Ok(Some(Message::Record {
             name: *name,

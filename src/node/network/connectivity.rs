@@ -86,10 +86,12 @@ pub(crate) fn start(
         backoff: REJOIN_BACKOFF.start(),
         next_attempt: Instant::now(),
     };
+
     supervisor.observe();
     if !has_swarm_key {
         exchange::serve(&core.swarm, monitor.clone(), tasks);
     }
+
     let stop = tasks.token();
     tasks.spawn("connectivity", async move {
         stop.run_until_cancelled(supervisor.run()).await;
@@ -127,6 +129,7 @@ impl Supervisor {
                 _ = ticks.tick() => {}
                 Some(()) = OptionFuture::from(attempt.as_mut()) => attempt = None,
             }
+
             let lacks_servers = self.observe();
             if self.bootstrap.is_empty() {
                 attempt = None;
@@ -138,6 +141,7 @@ impl Supervisor {
                 self.next_attempt = Instant::now() + delay;
                 attempt = Some(self.attempt().run().boxed());
             }
+
             self.saved.write_if_due().await;
         }
     }
@@ -151,6 +155,7 @@ impl Supervisor {
         let own_suffix =
             Multiaddr::empty().with(libp2p::multiaddr::Protocol::P2p(swarm.local_peer()));
         bootstrap.retain(|addr| !addr.ends_with(&own_suffix));
+
         let online = swarm.members();
         let connections = swarm.connections();
         let mut members = self.members.lock();
@@ -165,19 +170,15 @@ impl Supervisor {
         }
         let has_news = members.len() != n_known || bootstrap != self.bootstrap;
         drop(members);
+
         let now = Instant::now();
         if has_news || !seen.servers.is_empty() {
             self.backoff.reset();
             self.next_attempt = now;
         }
-        let is_alone = seen.private_reason.is_none() && seen.servers.is_empty();
-        self.alone_since = is_alone.then(|| self.alone_since.unwrap_or(now));
-        let state = match self.alone_since {
-            Some(since) if now - since >= GRACE => DhtState::CutOff,
-            Some(_) => DhtState::Connecting,
-            None if seen.private_reason.is_some() => DhtState::Private,
-            None => DhtState::Connected,
-        };
+
+        let state = self.update_state(&seen, now);
+
         let saved = if seen.may_join {
             self.saved.usable_with(&bootstrap)
         } else {
@@ -191,9 +192,29 @@ impl Supervisor {
             bootstrap: bootstrap.clone(),
             saved,
         };
+
         self.publish(status);
         self.bootstrap = bootstrap;
         seen.may_join && seen.servers.is_empty()
+    }
+
+    /// Records since when the node has lacked a DHT server, and returns the resulting state.
+    fn update_state(&mut self, seen: &Observation, now: Instant) -> DhtState {
+        if seen.private_reason.is_some() {
+            self.alone_since = None;
+            return DhtState::Private;
+        }
+        if !seen.servers.is_empty() {
+            self.alone_since = None;
+            return DhtState::Connected;
+        }
+
+        let alone_since = *self.alone_since.get_or_insert(now);
+        if now - alone_since >= GRACE {
+            DhtState::CutOff
+        } else {
+            DhtState::Connecting
+        }
     }
 
     /// Publishes the status, and logs each outage and its end once.
@@ -203,7 +224,10 @@ impl Supervisor {
         match (self.monitor.state(), state) {
             (DhtState::CutOff, DhtState::CutOff) => {}
             (_, DhtState::CutOff) => {
-                warn!(target: "node", "the IPFS node is cut off from the IPFS network. {explanation}");
+                warn!(
+                    target: "node",
+                    "the IPFS node is cut off from the IPFS network. {explanation}"
+                );
             }
             (DhtState::CutOff, DhtState::Connected) => {
                 info!(target: "node", "the IPFS node is connected to the public DHT again");
@@ -243,6 +267,7 @@ impl Attempt {
             }
         };
         tokio::join!(self.dial(contacts(&self.bootstrap)), others);
+
         // A server enters the routing table only after it has identified itself.
         sleep(CHECK_EVERY).await;
         if self.has_server() {
@@ -281,11 +306,13 @@ impl Attempt {
         if !self.bootstrap.iter().any(may_be_public) {
             return;
         }
+
         let swarm = &self.core.swarm;
         let mut members = swarm.members();
         members.shuffle(&mut rand::rng());
         members.sort_by_cached_key(|member| !swarm.is_connected(&member.peer));
         members.truncate(MAX_ASKED_MEMBERS);
+
         let asked = stream::iter(members).for_each_concurrent(None, |member| async move {
             match exchange::ask(swarm, &member).await {
                 Ok(servers) => self.dial(servers).await,

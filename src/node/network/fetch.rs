@@ -171,6 +171,7 @@ impl Fetcher {
 impl SessionState {
     fn record_block(&mut self, from: Sender, n_bytes: usize) {
         self.active_at = Instant::now();
+
         let kib = u32::try_from(n_bytes.div_ceil(1024)).unwrap_or(MAX_ESTIMATE_KIB);
         let old = self.expected_kib;
         // The block size estimate limits the number of concurrent requests. It rises immediately
@@ -181,6 +182,7 @@ impl SessionState {
             old - (old - kib).div_ceil(8)
         };
         self.expected_kib = new.clamp(MIN_ESTIMATE_KIB, MAX_ESTIMATE_KIB);
+
         match from {
             Sender::Gateway(gateway) => self.gateway = Some(gateway),
             Sender::Peer(peer) => {
@@ -209,6 +211,7 @@ impl Session {
             .swarm
             .check_verifiable(&cid)
             .map_err(|cause| Error::message(cause.to_string()))?;
+
         let expected_kib = self.state.lock().expected_kib;
         let _own_budget = self
             .byte_budget
@@ -238,6 +241,7 @@ impl Session {
             let mut state = self.state.lock();
             (*state.root.get_or_insert(cid), state.gateway.clone())
         };
+
         // The transport that is tried first notifies this if it does not find the block.
         let missing = Arc::new(Notify::new());
         let search = async {
@@ -252,27 +256,36 @@ impl Session {
         let (data, from) = tokio::select! {
             biased;
             fetched = self.over_bitswap(cid, &root, gateway.is_some(), &missing) => fetched?,
-            (data, gateway) = self.over_http(cid, gateway.as_ref(), &missing), if self.only.is_none() => {
+            (data, gateway) = self.over_http(cid, gateway.as_ref(), &missing),
+                if self.only.is_none() =>
+            {
                 (data, Sender::Gateway(gateway))
             }
             (data, gateway) = search => (data, Sender::Gateway(gateway)),
         };
         self.state.lock().record_block(from, data.len());
+
+        self.store(cid, data).await
+    }
+
+    /// Stores a fetched block and returns it. A session for reading gets it even if the write is
+    /// refused.
+    async fn store(&self, cid: Cid, data: Bytes) -> Result<Bytes, Error> {
         let writes = if self.uses_reserve {
             &self.fetcher.reserve_writes
         } else {
             &self.fetcher.writes
         };
-        match writes
-            .store(Block {
-                cid,
-                data: data.clone(),
-                is_spare: false,
-            })
-            .await
-        {
+
+        let block = Block {
+            cid,
+            data: data.clone(),
+            is_spare: false,
+        };
+        match writes.store(block).await {
+            Ok(()) => Ok(data),
             Err(Error::Write(_)) if self.is_for_reading => Ok(data),
-            stored => stored.map(|()| data),
+            Err(cause) => Err(cause),
         }
     }
 
@@ -319,29 +332,23 @@ impl Session {
         if is_second {
             missing.notified().await;
         }
+
         let mut likely: Vec<PeerId> = self.state.lock().recent_senders.iter().copied().collect();
-        if let (true, Some(holders)) = (likely.is_empty(), self.fetcher.holders.get()) {
+        if likely.is_empty()
+            && let Some(holders) = self.fetcher.holders.get()
+        {
             likely = holders(root);
         }
+
+        let swarm = &self.fetcher.swarm;
         let fetched = match &self.only {
-            Some(only) => {
-                self.fetcher
-                    .swarm
-                    .fetch_only_from(cid, &likely, Arc::clone(only))
-                    .await
-            }
-            None => {
-                self.fetcher
-                    .swarm
-                    .fetch(cid, &likely, Arc::clone(missing))
-                    .await
-            }
+            Some(only) => swarm.fetch_only_from(cid, &likely, Arc::clone(only)).await,
+            None => swarm.fetch(cid, &likely, Arc::clone(missing)).await,
         };
         let fetched = fetched.map_err(|cause| Error::message(cause.to_string()))?;
-        Ok((
-            fetched.block,
-            Sender::Peer(fetched.from.ok_or(Error::Stopped)?),
-        ))
+
+        let sender = fetched.from.ok_or(Error::Stopped)?;
+        Ok((fetched.block, Sender::Peer(sender)))
     }
 
     /// Asks the session's HTTP provider if it has one, and then all that have recently sent blocks.
@@ -364,6 +371,7 @@ impl Session {
                 missing.notify_one();
             }
         }
+
         gateways.ask_recent(cid, own).await
     }
 
@@ -377,14 +385,12 @@ impl Session {
             if self.state.lock().active_at.elapsed() < STALL_AFTER {
                 self.stall().await;
             }
-            if let Some(fetched) = self
-                .fetcher
-                .searcher
-                .search(cid, root, self.is_for_gateway)
-                .await
-            {
+
+            let searcher = &self.fetcher.searcher;
+            if let Some(fetched) = searcher.search(cid, root, self.is_for_gateway).await {
                 return fetched;
             }
+
             // During the backoff, Bitswap asks the newly connected providers for the block.
             tokio::time::sleep(backoff.next_delay()).await;
         }

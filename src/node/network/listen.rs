@@ -57,6 +57,7 @@ async fn gateway(configured: &Multiaddr) -> Result<Listener, Error> {
             }
         }
     }
+
     Err(Error::Start(format!("{configured}: there is no free port")))
 }
 
@@ -64,11 +65,8 @@ async fn gateway(configured: &Multiaddr) -> Result<Listener, Error> {
 pub(crate) async fn exactly(configured: &[Multiaddr]) -> Result<Vec<Listener>, Error> {
     let mut listeners = Vec::new();
     for addr in configured {
-        listeners.push(
-            Listener::bind(addr)
-                .await
-                .map_err(|cause| Error::Start(cause.to_string()))?,
-        );
+        let listener = Listener::bind(addr).await;
+        listeners.push(listener.map_err(|cause| Error::Start(cause.to_string()))?);
     }
     Ok(listeners)
 }

@@ -57,20 +57,29 @@ impl PeerLists {
                 lists: Mutex::new(unedited(Vec::new())),
             });
         }
+
         let name = path.display().to_string();
-        let mut lists: Lists = serde_json::from_str(&read_text(&path).map_err(Error::Start)?)
-            .map_err(|cause| {
-                Error::Start(format!(
-                    "cannot read {name}: {cause}; correct or delete the file"
-                ))
-            })?;
+        let text = read_text(&path).map_err(Error::Start)?;
+        let mut lists: Lists = serde_json::from_str(&text).map_err(|cause| {
+            Error::Start(format!(
+                "cannot read {name}: {cause}; correct or delete the file"
+            ))
+        })?;
+
         if lists.configured_bootstrap != configured {
-            info!(target: "node", "the configured bootstrap list has changed and replaces the one in {name}");
+            info!(
+                target: "node",
+                "the configured bootstrap list has changed and replaces the one in {name}"
+            );
             lists = unedited(lists.peering);
             save(&path, &lists).map_err(Error::Start)?;
         } else if lists.bootstrap != configured {
-            info!(target: "node", "the bootstrap list was changed through the RPC API and is read from {name}");
+            info!(
+                target: "node",
+                "the bootstrap list was changed through the RPC API and is read from {name}"
+            );
         }
+
         Ok(Self {
             path,
             lists: Mutex::new(lists),
@@ -91,6 +100,7 @@ impl PeerLists {
         let mut current = self.lists.lock();
         let mut edited = current.clone();
         let result = change(&mut edited)?;
+
         for (what, count, limit) in [
             (
                 "bootstrap addresses",
@@ -106,6 +116,7 @@ impl PeerLists {
                 )));
             }
         }
+
         if edited != *current {
             save(&self.path, &edited).map_err(Error::Message)?;
             swarm.replace_bootstrap(&current.bootstrap, &edited.bootstrap);
@@ -114,6 +125,7 @@ impl PeerLists {
                 .select_routers(&current.bootstrap)
                 .map_err(Error::Message)?;
         }
+
         Ok(result)
     }
 }

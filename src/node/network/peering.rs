@@ -42,9 +42,9 @@ impl Peering {
             tasks,
             peers: Mutex::default(),
         };
-        contacts(addrs)
-            .into_iter()
-            .try_for_each(|contact| peering.add(contact))?;
+        for contact in contacts(addrs) {
+            peering.add(contact)?;
+        }
         Ok(peering)
     }
 
@@ -57,11 +57,13 @@ impl Peering {
                 "cannot peer with {peer}: the limit is {MAX_PEERS} peers"
             )));
         }
+
         let stop = self.tasks.token().child_token();
         peers.insert(
             contact.peer,
             (contact.addrs.clone(), stop.clone().drop_guard()),
         );
+
         let swarm = self.swarm.clone();
         self.tasks.spawn("peering", async move {
             stop.run_until_cancelled(stay_connected(swarm, contact))
@@ -98,10 +100,15 @@ async fn stay_connected(swarm: Swarm, contact: Contact) {
             next_dial = Instant::now();
         } else if Instant::now() >= next_dial {
             if let Err(cause) = swarm.dial(&contact).await {
-                debug!(target: "node", "cannot connect to the peering peer {}: {cause}", contact.peer);
+                debug!(
+                    target: "node",
+                    "cannot connect to the peering peer {}: {cause}",
+                    contact.peer
+                );
             }
             next_dial = Instant::now() + backoff.next_delay();
         }
+
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }

@@ -32,6 +32,7 @@ pub(crate) fn content(repo: &Repo, strategy: ProvideStrategy, peer: PeerId) -> C
         };
         Box::new(pages.flatten())
     };
+
     Content {
         list: Arc::new(list),
         dir,
@@ -53,9 +54,10 @@ fn roots(repo: &Repo, strategy: ProvideStrategy) -> Pages {
 
 /// Returns the root of the mutable file system, if it is provided.
 fn files_root(repo: &Repo, strategy: ProvideStrategy) -> Option<Cid> {
-    (strategy.has_all || strategy.has_files)
-        .then(|| repo.mfs_root().ok().flatten())
-        .flatten()
+    if !strategy.has_all && !strategy.has_files {
+        return None;
+    }
+    repo.mfs_root().ok().flatten()
 }
 
 /// Lists the blocks to announce after the roots.
@@ -66,6 +68,7 @@ fn blocks(repo: &Repo, strategy: ProvideStrategy) -> Pages {
             after: None,
         });
     }
+
     let files = files_root(repo, strategy).map(|root| vec![(root, PinKind::Recursive)]);
     let pins = Pins {
         repo: repo.clone(),
@@ -80,17 +83,18 @@ fn descendants(repo: &Repo, strategy: ProvideStrategy, roots: Vec<Cid>) -> Pages
     if !strategy.has_all && !strategy.has_pinned {
         return Box::new(std::iter::empty());
     }
+
     let announced: HashSet<Cid> = roots.iter().copied().collect();
     let roots = roots
         .into_iter()
         .map(|root| (root, PinKind::Recursive))
         .collect();
-    Box::new(
-        stored_below(repo, strategy, [roots].into_iter()).map(move |mut page| {
-            page.retain(|cid| !announced.contains(cid));
-            page
-        }),
-    )
+
+    let pages = stored_below(repo, strategy, [roots].into_iter());
+    Box::new(pages.map(move |mut page| {
+        page.retain(|cid| !announced.contains(cid));
+        page
+    }))
 }
 
 /// Iterator over pages of the repository's pins.
@@ -147,23 +151,28 @@ fn stored_below(
     mut pins: impl Iterator<Item = Vec<(Cid, PinKind)>> + 'static,
 ) -> Pages {
     let page = Rc::new(RefCell::new(Vec::new()));
-    // These are the 64-bit suffixes of multihashes. A collision skips an announcement.
     let found = Rc::clone(&page);
+    // These are the 64-bit suffixes of multihashes. A collision skips an announcement.
     let mut seen = HashSet::new();
     let visit = move |cid: &Cid, (): &(), state| {
         // The blocks in the mutable file system may be missing.
-        if state == Found::Present
-            && seen.insert(key(cid).last_chunk::<8>().copied().unwrap_or_default())
-        {
+        if state != Found::Present {
+            return;
+        }
+
+        let suffix = key(cid).last_chunk::<8>().copied().unwrap_or_default();
+        if seen.insert(suffix) {
             found.borrow_mut().push(*cid);
         }
     };
+
     let mut walk = LocalWalk::new(repo, true, visit);
     if strategy.is_by_entity {
         walk = walk.following(|cid, block, ()| {
             (cid.codec() != ipld::DAG_PB || !is_file(block)).then_some(())
         });
     }
+
     let mut next_page = move || {
         if !walk.step()? {
             let Some(roots) = pins.next() else {
@@ -178,6 +187,7 @@ fn stored_below(
         }
         Ok(Some(page.take()))
     };
+
     Box::new(std::iter::from_fn(move || readable(next_page())))
 }
 

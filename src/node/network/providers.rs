@@ -58,6 +58,7 @@ impl Announcer {
             tasks.spawn("provider records", async move { running.run(stop).await });
             provider
         };
+
         Self {
             wan: start("wan", Scope::Wan),
             lan: start("lan", Scope::Lan),
@@ -124,9 +125,14 @@ impl Dht for NetworkDht {
         {
             return true;
         }
+
         let sent = self.network.add_provider(self.scope, server, keys).await;
         if let Err(cause) = &sent {
-            debug!(target: "provider", peer = %server.peer, "provider records not confirmed: {cause}");
+            debug!(
+                target: "provider",
+                peer = %server.peer,
+                "provider records not confirmed: {cause}"
+            );
         }
         sent.is_ok()
     }

@@ -100,6 +100,7 @@ impl Swarm {
             tasks,
         } = args;
         let bootstrap = peer_lists.get().bootstrap;
+
         let filter = options.filter.clone();
         let members = Arc::<OnceLock<Members>>::default();
         let of_filter = Arc::clone(&members);
@@ -112,6 +113,7 @@ impl Swarm {
                 .chain(lists.peering)
                 .collect()
         }));
+
         let args = OpenArgs {
             keypair,
             secret,
@@ -124,6 +126,7 @@ impl Swarm {
             tasks: tasks.clone(),
         };
         let network = Network::start_open_with(args, options).await?;
+
         let announcer = Announcer::start(
             &network,
             &announced,
@@ -216,6 +219,7 @@ impl Swarm {
         {
             self.network.forget(&peer);
         }
+
         for addr in new {
             // An address without a peer ID is refused here, and is used from the next start.
             let _ = self.network.add_addr(addr);
@@ -372,6 +376,7 @@ impl Pinger {
     pub(crate) async fn ping(&mut self) -> std::io::Result<Duration> {
         let mut sent = [0; PING_BYTES];
         rand::rng().fill_bytes(&mut sent);
+
         let began = Instant::now();
         let echoed = async {
             self.stream.write_all(&sent).await?;
@@ -382,6 +387,7 @@ impl Pinger {
         };
         let echo = tokio::time::timeout(PING_TIMEOUT, echoed).await;
         let echo: [u8; PING_BYTES] = echo.map_err(|_| std::io::ErrorKind::TimedOut)??;
+
         if echo != sent {
             return Err(std::io::Error::other("ping packet was incorrect"));
         }

@@ -71,6 +71,7 @@ fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
                 path.display()
             ))
         };
+
         let bytes = match std::fs::read(&path) {
             Ok(bytes) => text::to_utf8(bytes),
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => continue,
@@ -78,6 +79,7 @@ fn read(dirs: &[&Path]) -> Result<Option<[u8; 32]>, Error> {
         };
         return parse(&bytes).map(Some).map_err(|cause| failed(&cause));
     }
+
     match dirs
         .iter()
         .map(|dir| dir.join(MARKER))
@@ -109,6 +111,7 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
             bytes.len()
         ));
     }
+
     // The header decides how lines end, because a binary key may contain both CR and LF.
     let before_lf = bytes
         .split(|byte| *byte == b'\n')
@@ -119,6 +122,7 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
     } else {
         b'\n'
     };
+
     let (header, rest) = split_line(bytes, terminator)?;
     if header != HEADER.as_bytes() {
         return Err(format!(
@@ -126,6 +130,7 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
             String::from_utf8_lossy(header)
         ));
     }
+
     let (encoding, rest) = split_line(rest, terminator)?;
     let key = match encoding {
         b"/bin/" => rest.to_vec(),
@@ -148,6 +153,7 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
             ));
         }
     };
+
     key.first_chunk::<32>()
         .copied()
         .ok_or_else(|| format!("the key has {} bytes instead of 32", key.len()))

@@ -30,6 +30,7 @@ pub(crate) async fn load(
         }
     }
     options.filter = AddressFilter::new(network.filtered_ranges().map_err(Error::Start)?);
+
     if let Some((chain, key)) = network.tls_paths(dir) {
         let is_secure = |addr: &Multiaddr| {
             addr.iter()
@@ -42,10 +43,12 @@ pub(crate) async fn load(
                     .to_owned(),
             ));
         }
+
         let certificate = Certificate::watch(chain, key, tasks).await;
         options.certificate = Some(
             certificate.map_err(|cause| Error::Start(format!("network.ssl_cert_file: {cause}")))?,
         );
     }
+
     Ok(options)
 }

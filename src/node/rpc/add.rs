@@ -28,6 +28,7 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let waits = announcement.waits && !import.only_hash;
     let host = NodeHost::new(Arc::clone(&core), pin_name.unwrap_or_default());
     let target = to_files.map(|path| (core.source(call.is_offline()), path));
+
     // The names and CIDs of the roots, for `to-files` and `fast-provide-wait`. The lock is never
     // held across an await.
     let roots = Arc::new(Mutex::new(Vec::new()));
@@ -44,17 +45,21 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
             Err(cause) => Some(Err(output.failure(&cause.into()))),
         })
     });
+
     let end = stream::once(async move {
         let roots = std::mem::take(&mut *roots.lock());
         if let Some((source, path)) = target {
             let linked = mfs::put_added(&core, source, &path, roots.clone()).await;
             linked.map_err(|cause| Failure::new(format!("to-files: {cause}")))?;
         }
-        for (_, root) in roots.into_iter().filter(|_| waits) {
-            announcement.announce(&core, root).await?;
+        if waits {
+            for (_, root) in roots {
+                announcement.announce(&core, root).await?;
+            }
         }
         Ok::<_, Failure>(())
     });
+
     // An error of these last steps is reported after the events of the added files.
     let end = end.filter_map(|done| future::ready(done.err().map(Err)));
     Ok(Reply::many(events.chain(end)))

@@ -54,6 +54,7 @@ pub(super) async fn stat(core: Arc<Core>, _call: Call) -> Result<Reply, Failure>
         .bitswap_stat()
         .await
         .map_err(|e| Failure::new(e.to_string()))?;
+
     Ok(Reply::one(&Stat {
         wantlist: links(&stat.wantlist),
         peers: stat.peers.iter().map(|peer| peer.to_base58()).collect(),
@@ -75,11 +76,13 @@ struct Keys {
 
 /// Handles the `bitswap/wantlist` endpoint.
 pub(super) async fn wantlist(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
-    let keys = match call
-        .has("peer")
-        .then(|| peer_id(call.text("peer")))
-        .transpose()?
-    {
+    let peer = if call.has("peer") {
+        Some(peer_id(call.text("peer"))?)
+    } else {
+        None
+    };
+
+    let keys = match peer {
         Some(peer) if peer != core.swarm.local_peer() => {
             let wanted = core.swarm.wantlist_of(&peer);
             (!wanted.is_empty()).then(|| links(&wanted))
@@ -93,6 +96,7 @@ pub(super) async fn wantlist(core: Arc<Core>, call: Call) -> Result<Reply, Failu
             Some(links(&stat.wantlist))
         }
     };
+
     Ok(Reply::one(&Keys { keys }))
 }
 
@@ -115,6 +119,7 @@ fn rates(swarm: &Swarm, protocol: Option<&str>) -> Rates {
         rate_in: 0.0,
         rate_out: 0.0,
     };
+
     let bandwidths = swarm.bandwidth();
     let selected = bandwidths
         .iter()
@@ -139,11 +144,12 @@ pub(super) async fn bandwidth(core: Arc<Core>, call: Call) -> Result<Reply, Fail
             "the embedded node counts its traffic by protocol, not by peer",
         ));
     }
+
     let protocol = call.has("proto").then(|| call.text("proto").to_owned());
-    let interval = call.text("interval");
-    let interval = GoDuration::parse(interval);
-    let interval = interval.map_err(Failure::new)?.to_std().max(MIN_INTERVAL);
+    let interval = GoDuration::parse(call.text("interval")).map_err(Failure::new)?;
+    let interval = interval.to_std().max(MIN_INTERVAL);
     let n_lines = if call.flag("poll") { usize::MAX } else { 1 };
+
     let swarm = core.swarm.clone();
     let lines = stream::unfold(true, move |is_first| {
         let swarm = swarm.clone();

@@ -14,6 +14,7 @@ use futures::{StreamExt as _, stream};
 use ipld::names;
 use serde::Serialize;
 
+use super::options::first_arg;
 use super::pin::root_of;
 use crate::content::pins::{self, Progress};
 use crate::content::source::{Source, compute};
@@ -44,18 +45,14 @@ struct Stat {
 /// Handles the `block/get` endpoint.
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let arg = call
-        .take_args()
-        .await?
-        .into_iter()
-        .next()
-        .unwrap_or_default();
+    let arg = first_arg(&mut call).await?;
+
     let cid = root_of(&source, &arg).await?;
     let block = source.block(cid).await?;
-    let length = None;
+
     Ok(Reply::Bytes(
         "application/vnd.ipld.raw",
-        length,
+        None,
         stream::iter([Ok(block)]).boxed(),
     ))
 }
@@ -65,12 +62,8 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
 pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
-    let arg = call
-        .take_args()
-        .await?
-        .into_iter()
-        .next()
-        .unwrap_or_default();
+    let arg = first_arg(&mut call).await?;
+
     let cid = root_of(&source, &arg).await?;
     let size = source.block(cid).await?.len() as u64;
     Ok(Reply::one(&Stat {
@@ -99,6 +92,7 @@ impl CidOptions {
             .ok_or_else(|| Failure::new(format!("unrecognized multihash function: {hash_name}")))?;
         let length = call.number("mhlen").filter(|length| *length >= 0);
         let length = length.map(|length| u8::try_from(length).unwrap_or(u8::MAX));
+
         let format = call.text("format");
         let codec = call.text("cid-codec");
         if !format.is_empty() && !codec.is_empty() && codec != "raw" {
@@ -106,6 +100,7 @@ impl CidOptions {
                 "unable to use \"format\" (deprecated) and a custom \"cid-codec\" at the same time",
             ));
         }
+
         let name = match format {
             "" => codec,
             "v0" => {
@@ -123,6 +118,7 @@ impl CidOptions {
             "cbor" => "dag-cbor",
             other => other,
         };
+
         let codec = names::codec_code(name)
             .ok_or_else(|| Failure::new(format!("unknown multicodec: {name:?}")))?;
         Ok(Self {
@@ -134,7 +130,6 @@ impl CidOptions {
     }
 
     fn cid_of(self, data: &[u8]) -> Result<Cid, Error> {
-        let full_digest = ipld::hash::digest(self.hash, u8::MAX, data);
         let natural = names::natural_length(self.hash, data)
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
         let length = self.length.unwrap_or(natural);
@@ -143,17 +138,25 @@ impl CidOptions {
                 "invalid cid: requested length was too large for digest",
             ));
         }
-        if length < names::MIN_DIGEST_BYTES && self.hash != 0 {
+        let is_identity = self.hash == names::IDENTITY;
+        if length < names::MIN_DIGEST_BYTES && !is_identity {
             return Err(Error::message(format!(
                 "digest too small: {} digest got {length} bytes, minimum {}",
                 names::hash_label(self.hash),
                 names::MIN_DIGEST_BYTES
             )));
         }
-        let hash = full_digest
-            .filter(|_| self.hash == 0)
+
+        // An identity hash is never shortened.
+        let whole = if is_identity {
+            ipld::hash::digest(self.hash, u8::MAX, data)
+        } else {
+            None
+        };
+        let hash = whole
             .or_else(|| ipld::hash::digest(self.hash, length, data))
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
+
         if self.is_v0 {
             return Cid::new_v0(hash).map_err(|cause| Error::message(cause.to_string()));
         }
@@ -185,18 +188,17 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         source: core.source(true),
         core: Arc::clone(&core),
     });
+
     let limit = if call.flag("allow-big-block") {
         HARD_LIMIT
     } else {
         SOFT_LIMIT
     };
     let blocks = stream::try_unfold(call.files()?, move |mut files| async move {
-        Ok::<_, Failure>(
-            next_file(&mut files, limit)
-                .await?
-                .map(|data| (data, files)),
-        )
+        let data = next_file(&mut files, limit).await?;
+        Ok::<_, Failure>(data.map(|data| (data, files)))
     });
+
     let written = blocks.map(move |data| {
         let put = Arc::clone(&put);
         async move { put.write(data?).await }
@@ -219,6 +221,7 @@ impl Put {
         let hashed = data.clone();
         let cid = compute(data.len(), move || cid_options.cid_of(&hashed)).await?;
         let size = data.len() as u64;
+
         let repo = self.source.repo().clone();
         let block = Block {
             cid,
@@ -226,6 +229,7 @@ impl Put {
             is_spare: false,
         };
         blocking(move || Ok(repo.put(&[block])?)).await?;
+
         if self.pins {
             let pin = Pin {
                 kind: PinKind::Recursive,
@@ -233,6 +237,7 @@ impl Put {
             };
             pins::pin(&self.source, cid, pin, Arc::new(Progress::default())).await?;
         }
+
         self.core.stored(&[cid]);
         Ok(Stat {
             key: self.encoder.text(&cid),
@@ -249,6 +254,7 @@ pub(super) async fn next_file(files: &mut Files, limit: usize) -> Result<Option<
     if entry.kind != EntryKind::File {
         return Err(Failure::new("expected a file"));
     }
+
     let error_message = || {
         if limit == SOFT_LIMIT {
             TOO_BIG.to_owned()
@@ -274,19 +280,23 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let force = call.flag("force");
     let quiet = call.flag("quiet");
     let args = call.args;
+
     let rows = stream::iter(args).then(move |arg| {
         let source = source.clone();
         async move {
             let cid = root_of(&source, &arg).await?;
-            let error = remove(source, cid, force)
-                .await
-                .err()
-                .map(|cause| cause.to_string());
-            let row = Removed {
-                hash: encoder.text(&cid),
-                error: error.unwrap_or_default(),
+            let error = match remove(source, cid, force).await {
+                Ok(()) => String::new(),
+                Err(cause) => cause.to_string(),
             };
-            Ok::<_, Failure>((!quiet || !row.error.is_empty()).then_some(row))
+            if quiet && error.is_empty() {
+                return Ok::<_, Failure>(None);
+            }
+
+            Ok(Some(Removed {
+                hash: encoder.text(&cid),
+                error,
+            }))
         }
     });
     Ok(Reply::many(
@@ -304,13 +314,12 @@ async fn remove(source: Source, cid: Cid, force: bool) -> Result<(), Error> {
         };
         return Err(Error::message(format!("pinned: {kind}")));
     }
-    if let Some(root) = pins::IndirectPins::new(&source)
-        .find(&[cid].into())
-        .await?
-        .get(&cid)
-    {
+
+    let roots = pins::IndirectPins::new(&source).find(&[cid].into()).await?;
+    if let Some(root) = roots.get(&cid) {
         return Err(Error::message(format!("pinned via {root}")));
     }
+
     let repo = source.repo().clone();
     blocking(move || {
         if repo.size(&cid)?.is_none() && !force {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use blockstore::{Pin, PinKind};
 use bytes::Bytes;
 use cluster_compat::api::{EntryKind, Upload as _};
-use cluster_compat::rpc::call::{Call, failed};
+use cluster_compat::rpc::call::{Call, Files, failed};
 use cluster_compat::rpc::reply::{Failure, Reply};
 use cluster_compat::types::kubo::Link;
 use cluster_compat::types::{Block, Cid};
@@ -48,6 +48,7 @@ pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure
              drop one of them",
         ));
     }
+
     let source = core.reading_source(call.is_offline() || is_local);
     let root = root_of(&source, &call.args[0]).await?;
     let spec = ExportSpec {
@@ -59,6 +60,7 @@ pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         allows_duplicates: false,
         max_blocks: MAX_VISITED,
     };
+
     let pieces = car::write(source.reader(), spec).map(|piece| piece.map_err(Failure::from));
     Ok(Reply::Bytes(
         "application/vnd.ipld.car",
@@ -101,10 +103,12 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
              --pin-roots=true; please drop one of them",
         ));
     }
+
     let pins_roots = pins_roots.unwrap_or(true) && !is_local;
     let shows_stats = call.flag("stats");
     let allows_big = call.flag("allow-big-block");
     let announcement = Announcement::of(&call)?;
+
     // A cluster peer takes Kubo's GC lock with an import whose body it sends later.
     let lease = if pins_roots && call.expects_continue() {
         core.repo.leases().lock_gc()
@@ -113,71 +117,85 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     };
     let source = core.source(true);
     let mut files = call.files()?;
+
     let rows = async_rows(move |rows| async move {
         let _lease = lease;
-        let mut roots = Vec::new();
-        let mut distinct = HashSet::new();
-        let mut stats = Stats::default();
-        while let Some(entry) = files.next_entry().await.map_err(failed)? {
-            if entry.kind != EntryKind::File {
-                return Err(Failure::new("expected a file handle"));
-            }
-            let sections = Sections::of_upload(&mut files, MAX_SECTION_BYTES);
-            let found = import_car(sections, &source, allows_big, &mut stats).await?;
-            roots.extend(found.into_iter().filter(|root| distinct.insert(*root)));
-            if roots.len() > MAX_ROOTS {
-                return Err(Failure::new(format!(
-                    "the import exceeds the limit of {MAX_ROOTS} roots"
-                )));
-            }
-        }
+        let (roots, stats) = import_files(&mut files, &source, allows_big).await?;
+
         if pins_roots {
             for cid in roots {
-                let pin = Pin {
-                    kind: PinKind::Recursive,
-                    name: String::new(),
-                };
-                let done = pins::pin(&source, cid, pin, Arc::new(Progress::default())).await;
-                let pin_error = done
-                    .err()
-                    .map(|cause| cause.to_string())
-                    .unwrap_or_default();
-                let pin_error = pin_error
-                    .strip_prefix("pin: ")
-                    .unwrap_or(&pin_error)
-                    .to_owned();
-                if pin_error.is_empty() {
+                let root = pin_root(&source, cid).await;
+                if root.pin_error.is_empty() {
                     announcement.announce(&core, cid).await?;
                 }
-                let root = Root {
-                    cid: Link {
-                        cid: cid.to_string(),
-                    },
-                    pin_error,
+
+                let row = Imported {
+                    root: Some(root),
+                    stats: None,
                 };
-                if rows
-                    .send(Ok(Imported {
-                        root: Some(root),
-                        stats: None,
-                    }))
-                    .await
-                    .is_err()
-                {
+                if rows.send(Ok(row)).await.is_err() {
                     return Ok(());
                 }
             }
         }
+
         if shows_stats {
-            let _ = rows
-                .send(Ok(Imported {
-                    root: None,
-                    stats: Some(stats),
-                }))
-                .await;
+            let row = Imported {
+                root: None,
+                stats: Some(stats),
+            };
+            let _ = rows.send(Ok(row)).await;
         }
         Ok(())
     });
     Ok(Reply::many(rows))
+}
+
+/// Imports the CAR files of a request, and returns their distinct roots in order.
+async fn import_files(
+    files: &mut Files,
+    source: &Source,
+    allows_big: bool,
+) -> Result<(Vec<Cid>, Stats), Failure> {
+    let mut roots = Vec::new();
+    let mut distinct = HashSet::new();
+    let mut stats = Stats::default();
+
+    while let Some(entry) = files.next_entry().await.map_err(failed)? {
+        if entry.kind != EntryKind::File {
+            return Err(Failure::new("expected a file handle"));
+        }
+
+        let sections = Sections::of_upload(&mut *files, MAX_SECTION_BYTES);
+        let found = import_car(sections, source, allows_big, &mut stats).await?;
+        roots.extend(found.into_iter().filter(|root| distinct.insert(*root)));
+        if roots.len() > MAX_ROOTS {
+            return Err(Failure::new(format!(
+                "the import exceeds the limit of {MAX_ROOTS} roots"
+            )));
+        }
+    }
+
+    Ok((roots, stats))
+}
+
+/// Pins an imported root recursively, and returns the outcome as the client sees it.
+async fn pin_root(source: &Source, cid: Cid) -> Root {
+    let pin = Pin {
+        kind: PinKind::Recursive,
+        name: String::new(),
+    };
+    let pin_error = match pins::fetch_and_pin(source, cid, pin, &Progress::default()).await {
+        Ok(()) => String::new(),
+        Err(cause) => cause.to_string(),
+    };
+
+    Root {
+        cid: Link {
+            cid: cid.to_string(),
+        },
+        pin_error,
+    }
 }
 
 /// Imports one CAR file and returns its roots.
@@ -191,6 +209,7 @@ async fn import_car(
         .roots()
         .await
         .map_err(|cause| Failure::new(cause.to_string()))?;
+
     let mut previous: Option<Cid> = None;
     let mut batch: Vec<Block> = Vec::new();
     let mut n_bytes = 0;
@@ -201,6 +220,7 @@ async fn import_car(
                 Some(cid) => Failure::new(format!("import failed after block \"{cid}\": {cause}")),
                 None => Failure::new(format!("import failed: {cause}")),
             })?;
+
         let is_end = next.is_none();
         if let Some(block) = next {
             let checked = compute(block.data.len(), move || {
@@ -213,6 +233,7 @@ async fn import_car(
             previous = Some(block.cid);
             batch.push(block);
         }
+
         if is_end || n_bytes >= BATCH_BYTES {
             let repo = source.repo().clone();
             let blocks = std::mem::take(&mut batch);
@@ -238,13 +259,12 @@ fn check(block: &Block, previous: Option<Cid>, allows_big: bool) -> Result<(), E
         };
         return Err(Error::message(format!("import failed{context}: {message}")));
     }
-    check_size(allows_big, block.data.len())
-        .and_then(|()| {
-            ipld::check(&block.cid, &block.data, &mut |_| Ok(())).map_err(Error::message)
-        })
-        .map_err(|cause| {
-            Error::message(format!("import failed at block \"{}\": {cause}", block.cid))
-        })
+
+    let failed =
+        |cause: Error| Error::message(format!("import failed at block \"{}\": {cause}", block.cid));
+    check_size(allows_big, block.data.len()).map_err(failed)?;
+    ipld::check(&block.cid, &block.data, &mut |_| Ok(()))
+        .map_err(|cause| failed(Error::message(cause)))
 }
 
 /// Reads the next block of a CAR file. Returns `None` after the last block.
@@ -255,6 +275,7 @@ async fn next_block(sections: &mut Sections<'_>) -> Result<Option<Block>, String
         }
         cause => cause.to_string(),
     };
+
     while let Some(mut section) = sections.next().await.map_err(message)? {
         if section.len() <= MAX_COPIED_BYTES {
             section = Bytes::copy_from_slice(&section);

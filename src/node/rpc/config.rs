@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use cluster_compat::config::Embedded;
 use cluster_compat::go::quote::quote;
 use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::reply::{Failure, Reply};
@@ -73,23 +74,13 @@ fn configuration(core: &Core, lists: &Lists) -> Value {
         [addr] => json!(addr.to_string()),
         addrs => json!(texts(addrs)),
     };
+
     let config = &core.config;
     let peering: Vec<AddrInfo> = contacts(&lists.peering)
         .into_iter()
         .map(AddrInfo::from)
         .collect();
-    let mut gateways = Value::Null;
-    for (host, gateway) in &config.public_gateways {
-        gateways[host.as_str()] = gateway.as_ref().map_or(Value::Null, |gateway| {
-            json!({
-                "DeserializedResponses": gateway.deserialized_responses,
-                "InlineDNSLink": gateway.inline_dnslink,
-                "NoDNSLink": gateway.no_dnslink,
-                "Paths": gateway.paths,
-                "UseSubdomains": gateway.use_subdomains,
-            })
-        });
-    }
+
     let settings = [
         ("Addresses.API", one(&config.api_listen_multiaddress)),
         (
@@ -115,7 +106,7 @@ fn configuration(core: &Core, lists: &Lists) -> Value {
         ("Discovery.MDNS.Enabled", json!(config.mdns)),
         ("Gateway.NoDNSLink", json!(config.no_dnslink)),
         ("Gateway.NoFetch", json!(config.no_fetch)),
-        ("Gateway.PublicGateways", gateways),
+        ("Gateway.PublicGateways", public_gateways(config)),
         (
             "HTTPRetrieval.Enabled",
             json!(core.fetcher.searcher.uses_gateways),
@@ -142,18 +133,40 @@ fn configuration(core: &Core, lists: &Lists) -> Value {
         ),
         ("Routing.Type", json!("auto")),
     ];
+
     let unset = UNSET.into_iter().flat_map(|(text, keys)| {
         keys.split(' ')
             .map(move |key| (key, serde_json::from_str::<Value>(text).unwrap_or_default()))
     });
+
     let mut all = Value::Null;
     for (key, value) in unset.chain(settings) {
         // Indexing creates the sections. No key in these tables leads through a value that is not a
         // section.
-        *key.split('.')
-            .fold(&mut all, |section, name| &mut section[name]) = value;
+        let slot = key
+            .split('.')
+            .fold(&mut all, |section, name| &mut section[name]);
+        *slot = value;
     }
     all
+}
+
+/// Returns the value of `Gateway.PublicGateways`, which is null if none is configured.
+fn public_gateways(config: &Embedded) -> Value {
+    let mut gateways = Value::Null;
+    for (host, gateway) in &config.public_gateways {
+        gateways[host.as_str()] = match gateway {
+            Some(gateway) => json!({
+                "DeserializedResponses": gateway.deserialized_responses,
+                "InlineDNSLink": gateway.inline_dnslink,
+                "NoDNSLink": gateway.no_dnslink,
+                "Paths": gateway.paths,
+                "UseSubdomains": gateway.use_subdomains,
+            }),
+            None => Value::Null,
+        };
+    }
+    gateways
 }
 
 /// Formats a size for Kubo's `StorageMax` setting, in the largest decimal unit that divides it
@@ -175,12 +188,13 @@ fn refuse_secret(key: &str) -> Result<(), Failure> {
             "cannot show or change private key through API",
         ));
     }
+
     let pattern = ["pinning", "remoteservices", "*", "api", "key"];
-    if key
+    let may_lead_to_credentials = key
         .split('.')
         .zip(pattern)
-        .all(|(name, wanted)| wanted == "*" || name == wanted)
-    {
+        .all(|(name, wanted)| wanted == "*" || name == wanted);
+    if may_lead_to_credentials {
         return Err(Failure::new(
             "cannot show or change pinning services credentials",
         ));
@@ -207,6 +221,7 @@ fn lookup<'a>(all: &'a mut Value, key: &str) -> Result<&'a mut Value, String> {
 pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let key = call.args[0].clone();
     refuse_secret(&key)?;
+
     if let Some(text) = call.args.get(1) {
         let value: Value = if call.flag("json") {
             serde_json::from_str(text)
@@ -216,6 +231,7 @@ pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         } else {
             Value::String(text.clone())
         };
+
         let key = key.clone();
         let set = update(Arc::clone(&core), move |all| {
             *lookup(all, &key).map_err(|_| read_only(&key))? = value;
@@ -223,6 +239,7 @@ pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Reply, Failure
         });
         set.await?;
     }
+
     let mut all = configuration(&core, &core.peer_lists.get());
     let value = lookup(&mut all, &key)
         .map_err(|cause| Failure::new(format!("failed to get config value: {}", quote(&cause))))?
@@ -242,6 +259,7 @@ pub(super) async fn replace(core: Arc<Core>, call: Call) -> Result<Reply, Failur
         .ok()
         .filter(Value::is_object);
     let wanted = wanted.ok_or_else(|| Failure::new("failed to decode file as config"))?;
+
     let replaced = update(core, move |all| {
         *all = wanted;
         Ok(())
@@ -259,11 +277,14 @@ async fn update(
         let mut current = configuration(&core, lists);
         let mut wanted = current.clone();
         change(&mut wanted)?;
+
         lists.bootstrap = take::<String>(&mut wanted, "Bootstrap")?
             .iter()
             .map(|text| parse_multiaddr(text).map_err(Error::Message))
             .collect::<Result<_, _>>()?;
         lists.peering = peering_addrs(take(&mut wanted, "Peering.Peers")?)?;
+
+        // Apart from these two lists, nothing may differ.
         current["Bootstrap"] = Value::Null;
         current["Peering"]["Peers"] = Value::Null;
         match first_difference(&current, &wanted) {
@@ -291,16 +312,14 @@ fn peering_addrs(peers: Vec<AddrInfo>) -> Result<Vec<Multiaddr>, Error> {
     for AddrInfo { id, addrs } in peers {
         let peer = peer_id(&id)
             .map_err(|cause| Error::message(format!("Peering.Peers: {id:?}: {cause}")))?;
+
         let addrs = addrs.unwrap_or_default();
         if addrs.is_empty() {
             all.push(Multiaddr::from(Protocol::P2p(peer)));
         }
         for text in addrs {
-            all.push(
-                parse_multiaddr(&text)
-                    .map_err(Error::Message)?
-                    .with(Protocol::P2p(peer)),
-            );
+            let addr = parse_multiaddr(&text).map_err(Error::Message)?;
+            all.push(addr.with(Protocol::P2p(peer)));
         }
     }
     Ok(all)
@@ -311,6 +330,7 @@ fn first_difference<'a>(current: &'a Value, wanted: &'a Value) -> Option<Vec<&'a
     let (Value::Object(own), Value::Object(other)) = (current, wanted) else {
         return (current != wanted).then(Vec::new);
     };
+
     own.keys().chain(other.keys()).find_map(|name| {
         let mut names = first_difference(&current[name.as_str()], &wanted[name.as_str()])?;
         names.insert(0, name.as_str());

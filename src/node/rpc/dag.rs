@@ -16,6 +16,7 @@ use ipld::read::{self, path};
 use serde::Serialize;
 
 use super::block::{HARD_LIMIT, check_size, next_file};
+use super::options::first_arg;
 use super::refs::async_rows;
 use crate::content::pins::{self, Progress};
 use crate::content::source::compute;
@@ -41,12 +42,8 @@ fn codec(text: &str) -> Result<u64, Failure> {
 pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let codec = codec(call.text("output-codec"))?;
     let source = core.source(call.is_offline());
-    let arg = call
-        .take_args()
-        .await?
-        .into_iter()
-        .next()
-        .unwrap_or_default();
+    let arg = first_arg(&mut call).await?;
+
     let resolved = source.resolve(&path::parse_arg(&arg)?).await?;
     let encoded = source.decode(resolved.cid, move |block| {
         let mut value = ipld::value(&resolved.cid, &block).map_err(read::Error::Message)?;
@@ -57,6 +54,7 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
             .map_err(read::Error::Message)
     });
     let encoded = encoded.await?;
+
     Ok(Reply::Bytes(
         "text/plain",
         None,
@@ -70,6 +68,33 @@ struct Put {
     cid: Link,
 }
 
+/// How `dag/put` turns a document into a block.
+#[derive(Clone, Copy)]
+struct Conversion {
+    /// The codecs of the document and of the block.
+    input: u64,
+    store: u64,
+    hash: u64,
+    allows_big: bool,
+}
+
+impl Conversion {
+    fn apply(self, document: &[u8]) -> Result<Block, Error> {
+        let value = decode(self.input, document)?;
+        let data = ipld::encode_block(self.store, &value).map_err(Error::message)?;
+        check_size(self.allows_big, data.len())?;
+
+        let digest = names::natural_length(self.hash, &data)
+            .and_then(|length| ipld::hash::digest(self.hash, length, &data))
+            .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
+        Ok(Block {
+            cid: Cid::new_v1(self.store, digest),
+            data: data.into(),
+            is_spare: false,
+        })
+    }
+}
+
 /// Handles the `dag/put` endpoint.
 pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let input = codec(call.text("input-codec"))?;
@@ -79,31 +104,26 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         name => name,
     };
     let hash = multicodec(hash_name, names::hash_code)?;
-    let allows_big = call.flag("allow-big-block");
+    let conversion = Conversion {
+        input,
+        store,
+        hash,
+        allows_big: call.flag("allow-big-block"),
+    };
     let pins = call.flag("pin");
+
     let lease = core.repo.leases().acquire(None);
     let source = core.source(true);
     let mut files = call.files()?;
+
     let rows = async_rows(move |rows| async move {
         let _lease = lease;
         while let Some(data) = next_file(&mut files, HARD_LIMIT).await? {
-            let block = compute(data.len(), move || {
-                let block =
-                    ipld::encode_block(store, &decode(input, &data)?).map_err(Error::message)?;
-                check_size(allows_big, block.len())?;
-                let digest = names::natural_length(hash, &block)
-                    .and_then(|length| ipld::hash::digest(hash, length, &block))
-                    .ok_or_else(|| Error::message(names::no_such_hash(hash)))?;
-                Ok(Block {
-                    cid: Cid::new_v1(store, digest),
-                    data: block.into(),
-                    is_spare: false,
-                })
-            });
-            let block = block.await?;
+            let block = compute(data.len(), move || conversion.apply(&data)).await?;
             let repo = source.repo().clone();
             let cid = block.cid;
             blocking(move || Ok(repo.put(&[block])?)).await?;
+
             if pins {
                 let pin = Pin {
                     kind: PinKind::Recursive,
@@ -111,16 +131,15 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
                 };
                 pins::pin(&source, cid, pin, Arc::new(Progress::default())).await?;
             }
+
             core.stored(&[cid]);
-            if rows
-                .send(Ok(Put {
-                    cid: Link {
-                        cid: cid.to_string(),
-                    },
-                }))
-                .await
-                .is_err()
-            {
+
+            let row = Put {
+                cid: Link {
+                    cid: cid.to_string(),
+                },
+            };
+            if rows.send(Ok(row)).await.is_err() {
                 break;
             }
         }
@@ -148,12 +167,8 @@ struct Resolved {
 /// Handles the `dag/resolve` endpoint.
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let arg = call
-        .take_args()
-        .await?
-        .into_iter()
-        .next()
-        .unwrap_or_default();
+    let arg = first_arg(&mut call).await?;
+
     let resolved = source.resolve(&path::parse_arg(&arg)?).await?;
     let rem_path = resolved
         .remainder
@@ -223,9 +238,11 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
     let encoder = call.encoder()?;
     let shows_progress = call.flag("progress");
     let args = call.take_args().await?;
+
     let rows = async_rows(move |rows| async move {
         let mut summary = Summary::default();
-        let mut redundant = 0u64;
+        // Unlike the summary's total, this counts a block once for each DAG that has it.
+        let mut size_with_repeats = 0u64;
         let mut all = Visited::with_limit(MAX_VISITED);
         for arg in &args {
             let resolved = source.resolve(&path::parse_arg(arg)?).await?;
@@ -238,6 +255,7 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
                 cid: encoder.text(&root),
                 ..DagStat::default()
             });
+
             let mut walk = Distinct::new(source.reader(), MAX_LINK_BYTES);
             let mut next = Some(root);
             let mut n_blocks = 0;
@@ -248,10 +266,11 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
                     dag.size += size;
                     dag.num_blocks += 1;
                 }
-                redundant += size;
+                size_with_repeats += size;
                 if all.insert(Fingerprint::of(&cid), ())? {
                     summary.total_size += size;
                 }
+
                 let is_due = n_blocks % PROGRESS_BLOCKS == 1;
                 if shows_progress && is_due && rows.send(Ok(summary.clone())).await.is_err() {
                     return Ok(());
@@ -259,12 +278,13 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
                 next = walk.next().await?.map(|link| link.cid);
             }
         }
+
         summary.unique_blocks = all.n_blocks() as u64;
-        summary.shared_size = redundant - summary.total_size;
+        summary.shared_size = size_with_repeats - summary.total_size;
         summary.ratio = if summary.total_size == 0 {
             0.0
         } else {
-            redundant as f32 / summary.total_size as f32
+            size_with_repeats as f32 / summary.total_size as f32
         };
         let _ = rows.send(Ok(summary)).await;
         Ok(())

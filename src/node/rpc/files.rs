@@ -1,6 +1,7 @@
 //! The `cat`, `get` and `ls` endpoints, which read UnixFS files and directories.
 
 use std::io::Write as _;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -26,6 +27,7 @@ use ipld::read::{Error, compute, path, tar};
 use ipld::{DAG_PB, RAW};
 use serde::Serialize;
 
+use super::options::first_arg;
 use crate::Core;
 use crate::content::source::Source;
 
@@ -51,6 +53,7 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     if call.number("length").is_some_and(|length| length < 0) {
         return Err(Failure::new("cannot specify negative length"));
     }
+
     let mut offset = offset.unsigned_abs();
     let mut left = call.number("length").map_or(u64::MAX, i64::unsigned_abs);
     let mut files = Vec::new();
@@ -59,6 +62,7 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         if left == 0 {
             break;
         }
+
         let entry = entry(&source, &arg).await?;
         match entry.kind {
             EntryKind::File => {}
@@ -66,10 +70,12 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
             // The content of a symbolic link is its target path.
             EntryKind::Symlink(_) => {}
         }
+
         if offset > entry.size {
             offset -= entry.size;
             continue;
         }
+
         let start = std::mem::take(&mut offset);
         let len = (entry.size - start).min(left);
         left -= len;
@@ -78,25 +84,24 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         // instead of kept in memory.
         files.push((entry.cid, entry.kind == EntryKind::File, start..start + len));
     }
+
     let pieces = stream::iter(files)
         .flat_map(move |(cid, is_file, range)| {
-            let source = source.clone();
             source.record_progress();
             if is_file {
-                return unixfs::bytes(source.reader(), cid, range).boxed();
+                unixfs::bytes(source.reader(), cid, range).boxed()
+            } else {
+                stream::once(link_target(source.clone(), cid, range)).boxed()
             }
-            let target = async move {
-                let target = source
-                    .decode(cid, |block| unixfs::decode(&block))
-                    .await?
-                    .data;
-                Ok(Bytes::from(target).slice(range.start as usize..range.end as usize))
-            };
-            stream::once(target).boxed()
         })
         .map(|piece| piece.map_err(Failure::from));
-    let pieces = pieces.chain(stream::iter([]));
     Ok(Reply::Bytes("text/plain", Some(length), pieces.boxed()))
+}
+
+/// Reads a range of the target path of a symbolic link.
+async fn link_target(source: Source, cid: Cid, range: Range<u64>) -> Result<Bytes, Error> {
+    let link = source.decode(cid, |block| unixfs::decode(&block)).await?;
+    Ok(Bytes::from(link.data).slice(range.start as usize..range.end as usize))
 }
 
 /// Handles `get`, which returns a tar archive, a gzipped tar archive, or a single gzipped file.
@@ -110,13 +115,8 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     if compresses && !(1..=9).contains(&level) {
         return Err(Failure::new("compression level must be between 1 and 9"));
     }
-    let is_gzipped = compresses;
-    let arg = call
-        .take_args()
-        .await?
-        .into_iter()
-        .next()
-        .unwrap_or_default();
+
+    let arg = first_arg(&mut call).await?;
     let entry = entry(&source, &arg).await?;
     let name = byte_text::to_bytes(
         from_uri(&arg)
@@ -126,7 +126,8 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
             .unwrap_or_default(),
     );
     let size = entry.total;
-    let pieces = if is_gzipped && !archives {
+
+    let pieces = if compresses && !archives {
         if entry.kind != EntryKind::File {
             return Err(Failure::new("file is not regular"));
         }
@@ -135,25 +136,22 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .map_or(0, |now| now.as_secs() as i64);
-        tar::pack(
-            source.reader(),
-            entry,
-            name,
-            tar::Times {
-                now,
-                has_fractions: !archives,
-            },
-        )
-        .boxed()
+        let times = tar::Times {
+            now,
+            has_fractions: !archives,
+        };
+        tar::pack(source.reader(), entry, name, times).boxed()
     };
+
     let pieces = pieces.map(|piece| piece.map_err(Failure::from));
-    if !is_gzipped {
+    if !compresses {
         return Ok(Reply::Bytes(
             "application/x-tar",
             Some(size),
             pieces.boxed(),
         ));
     }
+
     let level = Compression::new(u32::try_from(level).unwrap_or(6));
     Ok(Reply::Bytes(
         "application/gzip",
@@ -173,6 +171,7 @@ fn gzip(
         let Some(mut encoder) = encoder else {
             return Ok(None);
         };
+
         while let Some(piece) = pieces.try_next().await? {
             let written = compute(piece.len(), move || {
                 encoder.write_all(&piece).map(|()| encoder).map_err(failed)
@@ -183,6 +182,7 @@ fn gzip(
                 return Ok(Some((Bytes::from(compressed), (pieces, Some(encoder)))));
             }
         }
+
         Ok(Some((
             Bytes::from(encoder.finish().map_err(failed)?),
             (pieces, None),
@@ -230,6 +230,7 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
     let encoder = call.encoder()?;
     let streams = call.flag("stream");
     let args = call.take_args().await?;
+
     if streams {
         let listings = stream::iter(args).flat_map(move |arg| {
             let hash = byte_text::printable(&arg);
@@ -243,6 +244,7 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
         });
         return Ok(Reply::many(listings));
     }
+
     let objects = stream::iter(args).enumerate().flat_map(move |(at, arg)| {
         let separator = if at > 0 { "," } else { "" };
         let opening = format!(
@@ -252,6 +254,7 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
         let rows = rows_of(source.clone(), arg, true, resolves, encoder);
         enclosed(opening, rows.map_ok(|row| json::to_vec(&row)), "]}")
     });
+
     let text = |text: &'static str| stream::iter([Ok(Bytes::from(text))]);
     Reply::document(
         text(r#"{"Objects":["#)
@@ -294,6 +297,7 @@ async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Err
     } else {
         None
     };
+
     Ok(match directory {
         Some(entries) if sorts => stream::iter(entries.sorted().await?).boxed(),
         Some(entries) => stream::try_unfold(entries, |mut entries| async move {
@@ -348,6 +352,7 @@ fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
         mode: 0,
         mod_time: Time::ZERO,
     };
+
     let Some(entry) = entry else {
         // A raw block is known to be a file without being read.
         if link.cid.codec() == RAW {
@@ -356,12 +361,16 @@ fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
         }
         return row;
     };
+
     row.mode = entry.go_mode().unwrap_or(0);
     if let Some((seconds, nanos)) = entry.mtime {
         row.mod_time = Time::from_unix(seconds, nanos).local();
     }
     match entry.kind {
-        EntryKind::File => (row.kind, row.size) = (2, entry.size),
+        EntryKind::File => {
+            row.kind = 2;
+            row.size = entry.size;
+        }
         EntryKind::Directory => row.kind = 1,
         EntryKind::Symlink(target) => {
             row.kind = 4;
@@ -369,5 +378,6 @@ fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
             row.target = lossy(&target);
         }
     }
+
     row
 }

@@ -28,11 +28,10 @@ impl NodeHost {
     /// Creates an importer backend whose pins are called `name`.
     pub(super) fn new(core: Arc<Core>, name: String) -> Self {
         let peer = core.keypair.public().to_peer_id();
-        let lease = core.repo.leases().acquire(None);
         Self {
             peer,
             name,
-            _lease: lease,
+            _lease: core.repo.leases().acquire(None),
             core,
         }
     }
@@ -62,6 +61,7 @@ impl Host for NodeHost {
                 n_bytes += more.iter().map(|block| block.data.len()).sum::<usize>();
                 batch.extend(more);
             }
+
             let repo = self.core.repo.clone();
             let cids: Vec<Cid> = batch.iter().map(|block| block.cid).collect();
             blocking(move || Ok(repo.put(&batch)?))
@@ -82,6 +82,7 @@ impl Host for NodeHost {
         blocking(move || Ok(repo.pins().set(cid, stored)?))
             .await
             .map_err(failed)?;
+
         self.core.provide(&[cid]);
         Ok(pin)
     }
@@ -89,10 +90,8 @@ impl Host for NodeHost {
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, adder::Error> {
         let repo = self.core.repo.clone();
         let cid = *cid;
-        Ok(blocking(move || Ok(repo.pins().get(&cid)?))
-            .await
-            .map_err(failed)?
-            .is_some())
+        let pin = blocking(move || Ok(repo.pins().get(&cid)?)).await;
+        Ok(pin.map_err(failed)?.is_some())
     }
 
     /// Does nothing. Only sharded imports create pins that may need a rollback, and the node never

@@ -51,21 +51,16 @@ pub(super) async fn ls(_core: Arc<Core>, _call: Call) -> Result<Reply, Failure> 
 pub(super) async fn level(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let control = control()?;
     let level_of = |name: &str| control.level(name).map_err(Failure::new);
-    let arg = |at: usize| call.args.get(at).map_or("", String::as_str);
-    let (subsystem, names) = match arg(0) {
-        "" if arg(1).is_empty() => {
+    let subsystem_arg = call.args.first().map_or("", String::as_str);
+    let level_arg = call.args.get(1).map_or("", String::as_str);
+
+    let (subsystem, names) = match subsystem_arg {
+        "" if level_arg.is_empty() => {
             return Ok(Reply::one(&json!({"Levels": {"": level_of(DEFAULT)?}})));
         }
-        "*" | "all" => (
-            "*",
-            SUBSYSTEMS
-                .iter()
-                .copied()
-                .chain([DEFAULT])
-                .collect::<Vec<&str>>(),
-        ),
+        "*" | "all" => ("*", [SUBSYSTEMS, &[DEFAULT]].concat()),
         name if SUBSYSTEMS.contains(&name) => (name, vec![name]),
-        _ if arg(1).is_empty() => return Err(Failure::new("error: No such logger")),
+        _ if level_arg.is_empty() => return Err(Failure::new("error: No such logger")),
         name => {
             let known = SUBSYSTEMS.join(", ");
             return Err(Failure::new(format!(
@@ -73,7 +68,8 @@ pub(super) async fn level(_core: Arc<Core>, call: Call) -> Result<Reply, Failure
             )));
         }
     };
-    let level = match arg(1) {
+
+    let level = match level_arg {
         "" => {
             let mut levels = BTreeMap::new();
             for name in names {
@@ -84,6 +80,7 @@ pub(super) async fn level(_core: Arc<Core>, call: Call) -> Result<Reply, Failure
         "default" => level_of(DEFAULT)?,
         level => level.to_owned(),
     };
+
     control.set_level(&names, &level).map_err(Failure::new)?;
     let message = format!("Changed log level of '{subsystem}' to '{level}'");
     info!(target: "node", "{message}");

@@ -31,8 +31,8 @@ use crate::error::Error;
 
 /// The `format` that Kubo's command line sends with every `files/stat` unless the user gives
 /// another.
-const DEFAULT_STAT_FORMAT: &str = "<hash>\nSize: <size>\nCumulativeSize: <cumulsize>\nChildBlocks: <childs>\n\
-                                   Type: <type>\nMode: <mode> (<mode-octal>)\nMtime: <mtime>";
+const DEFAULT_STAT_FORMAT: &str = "<hash>\nSize: <size>\nCumulativeSize: <cumulsize>\n\
+    ChildBlocks: <childs>\nType: <type>\nMode: <mode> (<mode-octal>)\nMtime: <mtime>";
 
 /// Validates and normalizes an MFS path, preserving a trailing slash.
 fn normalize_path(path: &str) -> Result<String, Failure> {
@@ -43,6 +43,7 @@ fn normalize_path(path: &str) -> Result<String, Failure> {
         return Err(Failure::new("paths must start with a leading slash"));
     }
     path::check_limits(path)?;
+
     let mut names: Vec<&str> = Vec::new();
     for name in path.split('/') {
         match name {
@@ -53,6 +54,7 @@ fn normalize_path(path: &str) -> Result<String, Failure> {
             name => names.push(name),
         }
     }
+
     let is_dir = path.ends_with('/') && path != "/";
     Ok(format!(
         "/{}{}",
@@ -71,6 +73,7 @@ fn cid_format(call: &Call) -> Result<Option<CidFormat>, Failure> {
     if !call.has("cid-version") && !call.has("hash") {
         return Ok(None);
     }
+
     let hash = if call.has("hash") {
         call.text("hash").to_lowercase()
     } else {
@@ -80,6 +83,7 @@ fn cid_format(call: &Call) -> Result<Option<CidFormat>, Failure> {
         0 if call.has("hash") => 1,
         version => version,
     };
+
     if !(0..=1).contains(&version) {
         return Err(Failure::new(format!("unknown CID version: {version}")));
     }
@@ -102,6 +106,7 @@ async fn node_at(source: &Source, text: &str) -> Result<Cid, Error> {
             found => return found,
         }
     }
+
     let resolved = source.resolve(&path::parse(text)?).await?;
     if resolved.remainder.is_empty() {
         Ok(resolved.cid)
@@ -150,11 +155,13 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
              allowed",
         ));
     }
+
     let source = core.source(call.is_offline());
     let cid = node_at(&source, &normalize_path(&from_uri(&call.args[0]))?).await?;
     if cid.codec() != RAW && cid.codec() != DAG_PB {
         return Err(Failure::new("not unixfs node (proto or raw)"));
     }
+
     let item = mfs::item(&source, cid).await?;
     let entry = unixfs::stat(&source, cid).await?;
     let n_blocks = match cid.codec() {
@@ -166,6 +173,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     let mode = entry
         .go_mode()
         .or_else(|| is_link.then_some(0o1_000_000_777));
+
     let mut stat = Stat {
         hash: call.encoder()?.text(&cid),
         size: entry.size,
@@ -189,6 +197,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
             .filter(|nanos| *nanos > 0),
         mode: mode.map(|mode| format!("{mode:04o}")),
     };
+
     if stat.with_locality {
         (stat.local, stat.size_local) = locality(&source, cid).await?;
     }
@@ -209,6 +218,7 @@ async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
     walk.push(&root, None)?;
     let mut is_complete = true;
     let mut total = 0u64;
+
     while let Some((PbLink { cid, .. }, before)) = walk.next().await? {
         let fingerprint = Fingerprint::of(&cid);
         if let Some(before) = before {
@@ -229,6 +239,7 @@ async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
             }
         }
     }
+
     Ok((is_complete, total))
 }
 
@@ -252,6 +263,7 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let cid = mfs::lookup(&source, &text).await?;
     let is_long = call.flag("long");
     let encoder = call.encoder()?;
+
     let mut links = match Entries::open(&source, cid).await? {
         Some(entries) => stream::iter(entries.sorted().await?).boxed(),
         None => {
@@ -263,15 +275,12 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let Some(first) = links.next().await else {
         return Ok(Reply::One("{\"Entries\":null}\n".into()));
     };
-    let rows = with_entries(
-        source,
-        stream::iter([first]).chain(links).boxed(),
-        move |_| is_long,
-    );
+
+    let links = stream::iter([first]).chain(links).boxed();
+    let rows = with_entries(source, links, move |_| is_long);
     let rows = rows.map_ok(move |(link, entry)| {
-        let name = lossy(&link.name);
         let mut row = Row {
-            name,
+            name: lossy(&link.name),
             kind: 0,
             size: 0,
             hash: String::new(),
@@ -295,10 +304,12 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     let cid = mfs::lookup(&source, &text)
         .await
         .map_err(|cause| Failure::new(format!("{text}: {cause}")))?;
+
     let entry = unixfs::stat(&source, cid).await?;
     if entry.kind != EntryKind::File {
         return Err(Failure::new(format!("{text} was not a file")));
     }
+
     let Ok(offset) = u64::try_from(call.number("offset").unwrap_or(0)) else {
         return Err(Failure::new("cannot specify negative offset"));
     };
@@ -311,6 +322,7 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
     let Ok(count) = call.number("count").map_or(Ok(u64::MAX), u64::try_from) else {
         return Err(Failure::new("cannot specify negative 'count'"));
     };
+
     let end = entry.size.min(offset.saturating_add(count));
     let pieces =
         unixfs::bytes(source.reader(), cid, offset..end).map(|piece| piece.map_err(Failure::from));
@@ -321,6 +333,7 @@ pub(super) async fn read(core: Arc<Core>, call: Call) -> Result<Reply, Failure> 
 pub(super) async fn mkdir(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let text = normalize_path(&call.args[0])?;
     let cid_format = cid_format(&call)?;
+
     let edit = core
         .files
         .edit(core.source(call.is_offline()), None)
@@ -339,6 +352,7 @@ pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     if to.ends_with('/') {
         to.push_str(from.rsplit('/').next().unwrap_or_default());
     }
+
     let cid = node_at(&source, from).await;
     let cid = cid
         .map_err(|cause| Failure::new(format!("cp: cannot get node from path {from}: {cause}")))?;
@@ -351,6 +365,7 @@ pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         }
         _ => return Err(Failure::new(invalid)),
     }
+
     let item = mfs::item(&source, cid).await?;
     let edit = core.files.edit(source, Some(cid)).await?;
     if call.flag("parents") && parent_dir(&to) != "/" {
@@ -361,6 +376,7 @@ pub(super) async fn cp(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
             .await
             .map_err(|cause| Failure::new(format!("cp: cannot unlink existing file: {cause}")))?;
     }
+
     let done = edit.create(&to, item).await;
     done.map_err(|cause| Failure::new(format!("cp: cannot put node in path {to}: {cause}")))?;
     Ok(no_output())
@@ -373,6 +389,7 @@ async fn unlink_file(edit: &Edit, path: &str) -> Result<(), Error> {
         Err(Error::NoSuchFile) => return Ok(()),
         Err(cause) => return Err(cause),
     };
+
     if mfs::is_directory(edit.source(), cid).await? {
         return Err(Error::message(format!("not a file: {path}")));
     }
@@ -390,6 +407,7 @@ pub(super) async fn put_added(
     let to = normalize_path(if path.is_empty() { "/" } else { path })?;
     let is_dir = to.ends_with('/');
     let edit = core.files.edit(source, None).await?;
+
     if is_dir {
         let existing = mfs::lookup(edit.source(), &to).await;
         let existing = existing.map_err(|cause| {
@@ -403,6 +421,7 @@ pub(super) async fn put_added(
             )));
         }
     }
+
     for (at, (name, cid)) in roots.into_iter().enumerate() {
         if name.is_empty() || name == cid.to_string() {
             return Err(Failure::new("cannot add unnamed files to MFS"));
@@ -412,6 +431,7 @@ pub(super) async fn put_added(
                 "MFS destination is a file: only one entry can be copied to {to:?}"
             )));
         }
+
         let to = if is_dir {
             format!("{to}{name}")
         } else {
@@ -423,6 +443,7 @@ pub(super) async fn put_added(
                 "MFS destination parent {to:?} {parent:?} does not exist: {cause}"
             )));
         }
+
         let item = mfs::item(edit.source(), cid).await?;
         let put = edit.create(&to, item).await;
         put.map_err(|cause| Failure::new(format!("cannot put node in path {to:?}: {cause}")))?;
@@ -449,6 +470,7 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
             for this command";
         return Err(Failure::new(message));
     }
+
     let edit = core
         .files
         .edit(core.source(call.is_offline()), None)
@@ -458,9 +480,8 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let path = match normalize_path(arg) {
             Ok(path) => path,
             Err(cause) => {
-                rows.push(Ok(byte_text::printable(&format!(
-                    "{arg} is not a valid path: {cause}"
-                ))));
+                let message = format!("{arg} is not a valid path: {cause}");
+                rows.push(Ok(byte_text::printable(&message)));
                 continue;
             }
         };
@@ -468,6 +489,7 @@ pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
             rows.push(Ok(byte_text::printable(&format!("{path}: {cause}"))));
         }
     }
+
     if rows.is_empty() {
         return Ok(no_output());
     }
@@ -479,12 +501,14 @@ async fn remove(edit: &Edit, path: &str, is_recursive: bool, is_forced: bool) ->
     if path == "/" {
         return Err(Error::message("cannot delete root"));
     }
+
     let path = path.trim_end_matches('/');
     let cid = match mfs::lookup(edit.source(), path).await {
         Ok(cid) => cid,
         Err(Error::NoSuchFile) if is_forced => return Ok(()),
         Err(cause) => return Err(cause),
     };
+
     if !is_forced && !is_recursive && mfs::is_directory(edit.source(), cid).await? {
         return Err(Error::message(
             "path is a directory, use -r to remove directories",
@@ -518,6 +542,7 @@ pub(super) async fn chcid(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
              'ipfs config Import.HashFunction' instead",
         ));
     }
+
     let edit = core
         .files
         .edit(core.source(call.is_offline()), None)
@@ -538,6 +563,7 @@ pub(super) async fn chmod(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
             "strconv.ParseInt: parsing {text:?}: invalid syntax"
         ))
     })?;
+
     let edit = core
         .files
         .edit(core.source(call.is_offline()), None)
@@ -566,6 +592,7 @@ pub(super) async fn touch(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
         }
         seconds => (seconds, nanos),
     };
+
     let edit = core
         .files
         .edit(core.source(call.is_offline()), None)
@@ -586,6 +613,7 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     let Ok(count) = call.number("count").map_or(Ok(u64::MAX), u64::try_from) else {
         return Err(Failure::new("cannot have negative byte count"));
     };
+
     let args = WriteArgs {
         path,
         offset,
@@ -595,6 +623,7 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
         raw_leaves: call.optional_flag("raw-leaves"),
         cid_format,
     };
+
     let data = stream::once(first_file(call.files()?))
         .map_ok(|files| content(files, count))
         .try_flatten();
@@ -607,11 +636,8 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
 /// Skips the parts of a multipart body that precede its first file.
 async fn first_file(mut files: Files) -> Result<Files, Error> {
     loop {
-        match files
-            .next_entry()
-            .await
-            .map_err(|cause| Error::message(cause.message))?
-        {
+        let entry = files.next_entry().await;
+        match entry.map_err(|cause| Error::message(cause.message))? {
             Some(entry) if entry.kind == PartKind::File => return Ok(files),
             Some(_) => {}
             None => return Err(Error::message("file argument 'data' is required")),

@@ -45,7 +45,7 @@ use cluster_compat::rpc::reply::{self, Failure, Reply, plain};
 use futures::FutureExt as _;
 use http::header::{
     ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD,
-    HeaderMap, HeaderValue, ORIGIN, REFERER, USER_AGENT,
+    HeaderMap, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT,
 };
 use http::{Method, StatusCode};
 
@@ -72,10 +72,36 @@ impl Access {
     fn allowed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         let origin = headers.get(ORIGIN)?;
         let text = origin.to_str().ok()?;
+        self.allows(text).then(|| origin.clone())
+    }
+
+    fn allows(&self, origin: &str) -> bool {
         self.origins
             .iter()
-            .any(|known| known == text || known == "*")
-            .then(|| origin.clone())
+            .any(|known| known == origin || known == "*")
+    }
+
+    /// Returns whether a request comes from an allowed web page, or from a client that is not a
+    /// browser.
+    fn allows_sender(&self, headers: &HeaderMap) -> bool {
+        let text = |name: HeaderName| {
+            headers
+                .get(name)
+                .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
+        };
+        let origin = text(ORIGIN);
+        let referer = text(REFERER);
+
+        if origin.is_none() && referer.is_none() {
+            let agent = text(USER_AGENT).unwrap_or_default();
+            return agent.contains("Electron") || !agent.starts_with("Mozilla");
+        }
+
+        let origin = origin.unwrap_or_default();
+        let referer = referer.unwrap_or_default();
+        let is_origin_allowed = origin.is_empty() || self.allows(&origin);
+        let is_referer_allowed = referer.is_empty() || self.allows(&origin_of(&referer));
+        is_origin_allowed && is_referer_allowed
     }
 }
 
@@ -85,15 +111,20 @@ pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
     // The WebUI is of use only on a listener that a browser may call.
     let gateway = (!access.origins.is_empty())
         .then(|| super::gateway::handler(Arc::clone(&core), super::gateway::Audience::Everything));
+
     let access = Arc::new(access);
     let handler: Handler = Arc::new(move |request: Request, peer: PeerAddr| {
-        if let Some(gateway) = gateway.as_ref().filter(|_| webui::is_requested(&request)) {
+        if let Some(gateway) = &gateway
+            && webui::is_requested(&request)
+        {
             return webui::serve(gateway, request, peer);
         }
+
         let core = Arc::clone(&core);
         let access = Arc::clone(&access);
         async move { handle(core, &access, request).await }.boxed()
     });
+
     guard.layer(
         handler,
         rpc_permission,
@@ -107,12 +138,14 @@ async fn handle(core: Arc<Core>, access: &Access, request: Request) -> Response 
     {
         return rejection;
     }
+
     let origin = access.allowed_origin(request.headers());
     let is_post = request.method() == Method::POST;
     let mut response = match check_access(access, request.method(), request.headers()) {
         Some(rejection) => rejection,
         None => dispatch(core, request).await,
     };
+
     if is_post && let Some(origin) = origin {
         response
             .headers_mut()
@@ -126,10 +159,12 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
     if let Some(redirect) = clean_path_redirect(&request) {
         return redirect;
     }
+
     let path = String::from_utf8_lossy(&mux::decoded_path(request.uri())).into_owned();
     let Some((endpoint, arg)) = path.strip_prefix("/api/v0/").and_then(table::find) else {
         return plain(StatusCode::NOT_FOUND, "404 page not found");
     };
+
     let mut call = match Call::parse(&endpoint.signature, arg, request) {
         Ok(call) => call,
         Err(rejection) => return plain(StatusCode::BAD_REQUEST, &rejection),
@@ -139,11 +174,13 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
     {
         return Reply::Failure(refusal).into_response(None).await;
     }
+
     let Ok(timeout) = call.timeout() else {
         return reply::empty();
     };
     let deadline = timeout.map(|timeout| tokio::time::Instant::now() + timeout);
     call.deadline = deadline;
+
     let run = (endpoint.run)(core, call);
     let reply = match deadline {
         None => run.await,
@@ -152,6 +189,7 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
             Err(_) => Err(Failure::deadline()),
         },
     };
+
     reply
         .unwrap_or_else(Reply::Failure)
         .into_response(deadline)
@@ -162,22 +200,9 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
 /// web origin.
 fn check_access(access: &Access, method: &Method, headers: &HeaderMap) -> Option<Response> {
     if *method == Method::OPTIONS {
-        let mut response = cluster_compat::http::respond::empty(StatusCode::NO_CONTENT);
-        let requested = headers.get(ACCESS_CONTROL_REQUEST_METHOD);
-        reply::options(&mut response, requested.is_some());
-        if requested.is_some_and(|method| method == "POST")
-            && let Some(origin) = access.allowed_origin(headers)
-        {
-            response
-                .headers_mut()
-                .insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-            let methods = HeaderValue::from_static("POST");
-            response
-                .headers_mut()
-                .insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
-        }
-        return Some(response);
+        return Some(options_response(access, headers));
     }
+
     if *method != Method::POST {
         let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "405 - Method Not Allowed");
         response.headers_mut().insert(
@@ -186,34 +211,30 @@ fn check_access(access: &Access, method: &Method, headers: &HeaderMap) -> Option
         );
         return Some(response);
     }
-    let text = |name| {
-        headers
-            .get(&name)
-            .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
-    };
-    let is_known = |origin: &str| {
-        access
-            .origins
-            .iter()
-            .any(|known| known == origin || known == "*")
-    };
-    let origin = text(ORIGIN);
-    let referer = text(REFERER);
-    let is_allowed = match (&origin, &referer) {
-        (None, None) => {
-            let agent = text(USER_AGENT).unwrap_or_default();
-            agent.contains("Electron") || !agent.starts_with("Mozilla")
-        }
-        (origin, referer) => {
-            origin
-                .as_ref()
-                .is_none_or(|origin| origin.is_empty() || is_known(origin))
-                && referer
-                    .as_ref()
-                    .is_none_or(|referer| referer.is_empty() || is_known(&origin_of(referer)))
-        }
-    };
-    (!is_allowed).then(|| plain(StatusCode::FORBIDDEN, "403 - Forbidden"))
+
+    if !access.allows_sender(headers) {
+        return Some(plain(StatusCode::FORBIDDEN, "403 - Forbidden"));
+    }
+    None
+}
+
+/// Responds to `OPTIONS`. A preflight request for `POST` from an allowed origin is granted.
+fn options_response(access: &Access, headers: &HeaderMap) -> Response {
+    let mut response = cluster_compat::http::respond::empty(StatusCode::NO_CONTENT);
+    let requested = headers.get(ACCESS_CONTROL_REQUEST_METHOD);
+    reply::options(&mut response, requested.is_some());
+
+    if requested.is_some_and(|method| method == "POST")
+        && let Some(origin) = access.allowed_origin(headers)
+    {
+        let granted = response.headers_mut();
+        granted.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        granted.insert(
+            ACCESS_CONTROL_ALLOW_METHODS,
+            HeaderValue::from_static("POST"),
+        );
+    }
+    response
 }
 
 /// Returns the scheme and host of a URL.
@@ -230,12 +251,14 @@ fn version_mismatch(headers: &HeaderMap) -> Option<Response> {
     let agent = String::from_utf8_lossy(headers.get(USER_AGENT)?.as_bytes()).into_owned();
     let is_kubo = agent.contains("/kubo/") || agent.contains("/go-ipfs/");
     let expected = format!("/kubo/{KUBO_VERSION}/");
-    (is_kubo && !agent.starts_with(&expected)).then(|| {
-        let message = format!("api version mismatch ({expected} != {agent})");
-        let mut rejection = plain(StatusCode::BAD_REQUEST, &message);
-        rejection.headers_mut().remove(http::header::VARY);
-        rejection
-    })
+    if !is_kubo || agent.starts_with(&expected) {
+        return None;
+    }
+
+    let message = format!("api version mismatch ({expected} != {agent})");
+    let mut rejection = plain(StatusCode::BAD_REQUEST, &message);
+    rejection.headers_mut().remove(http::header::VARY);
+    Some(rejection)
 }
 
 /// Returns a redirect to the normalized path if the request path has repeated slashes or dot
@@ -245,6 +268,7 @@ fn clean_path_redirect(request: &Request) -> Option<Response> {
     if !path.contains("//") && !path.contains("/.") {
         return None;
     }
+
     let redirect = mux::clean_redirect_of(request)?;
     let location = redirect.headers().get(http::header::LOCATION)?.clone();
     let mut response = cluster_compat::http::respond::empty(StatusCode::TEMPORARY_REDIRECT);

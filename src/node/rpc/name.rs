@@ -16,7 +16,7 @@ use libp2p::identity::{KeyType, Keypair};
 use multibase::Base;
 use serde::Serialize;
 
-use super::options::resolver;
+use super::options::{first_arg, resolver};
 use crate::Core;
 use crate::names::keystore::{KeyFormat, MAX_KEY_BYTES, PrivateKey};
 use crate::names::{self, Names, PublishArgs, SELF, ipns};
@@ -85,6 +85,7 @@ pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Reply, Failu
     }
     // The `ipns-base` option is validated before the key is stored.
     encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
+
     let key = match call.text("type") {
         "ed25519" => Keypair::generate_ed25519(),
         "secp256k1" => Keypair::generate_secp256k1(),
@@ -101,6 +102,7 @@ pub(super) async fn generate(core: Arc<Core>, call: Call) -> Result<Reply, Failu
             "invalid key size {size}: {kind} keys are always 256 bits"
         )));
     }
+
     core.names
         .store(&name, PrivateKey::of(key.clone())?)
         .await?;
@@ -138,30 +140,32 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     if name == SELF {
         return Err(Failure::new("cannot import key with name 'self'"));
     }
+
     let format = call.text("format");
     let format = KeyFormat::parse(format)
         .ok_or_else(|| Failure::new(format!("unrecognized import format: {format}")))?;
     encode_name(call.text("ipns-base"), &core.keypair.public().to_peer_id())?;
-    let bases = call.text("ipns-base").to_owned();
+    let base_name = call.text("ipns-base").to_owned();
     let allows_any = call.flag("allow-any-key-type");
+
     let bytes = call.file("a key", MAX_KEY_BYTES).await?;
     let private = PrivateKey::decode(&bytes, format)?;
     let key = private.keypair.clone();
-    if !allows_any
-        && !matches!(
-            key.key_type(),
-            KeyType::RSA | KeyType::Ed25519 | KeyType::Secp256k1
-        )
-    {
+    let is_common_type = matches!(
+        key.key_type(),
+        KeyType::RSA | KeyType::Ed25519 | KeyType::Secp256k1
+    );
+    if !allows_any && !is_common_type {
         return Err(Failure::new(format!(
             "key type {} is not allowed to be imported, only RSA, Ed25519, or Secp256k1; use flag \
              --allow-any-key-type if you are sure of what you're doing",
             key.key_type()
         )));
     }
+
     core.names.store(&name, private).await?;
     core.names.mark_imported(&key);
-    let id = encode_name(&bases, &key.public().to_peer_id())?;
+    let id = encode_name(&base_name, &key.public().to_peer_id())?;
     Ok(Reply::one(&Key { name, id }))
 }
 
@@ -194,10 +198,12 @@ fn validity(call: &Call) -> Result<(Duration, Duration), Failure> {
             }
         },
     };
+
     let text = call.text("ttl");
     if matches!(text, "" | IMPLICIT_TTL) {
         return Ok((lifetime, names::TTL.min(lifetime)));
     }
+
     let ttl = GoDuration::parse(text).map_err(Failure::new)?;
     if ttl.0 < 0 {
         return Err(Failure::new(format!(
@@ -210,6 +216,7 @@ fn validity(call: &Call) -> Result<(Duration, Duration), Failure> {
             "ttl ({ttl}) must not be greater than lifetime ({lifetime})"
         )));
     }
+
     Ok((lifetime, ttl.to_std()))
 }
 
@@ -227,36 +234,34 @@ pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     let checks = call.flag("resolve");
     let key = call.text("key").to_owned();
     let allow_offline = call.flag("allow-offline");
-    let arg = call
-        .take_args()
-        .await?
-        .into_iter()
-        .next()
-        .unwrap_or_default();
+    let arg = first_arg(&mut call).await?;
+
     let parsed = path::parse_arg(&arg)?;
     if checks {
         let resolved = source.resolve(&parsed).await?;
         source.block(resolved.cid).await?;
     }
+
     let value = String::from_utf8(cluster_compat::byte_text::to_bytes(&parsed.to_string()))
         .map_err(|_| {
             Failure::new(format!(
                 "the path {arg} is not UTF-8; publish its CID instead"
             ))
         })?;
+
     let key = core
         .names
         .key_of(if key.is_empty() { SELF } else { &key })
         .await?;
     let name = encode_name(call.text("ipns-base"), &key.public().to_peer_id())?;
-    let is_offline = call.is_offline();
+
     let args = PublishArgs {
         value: value.clone(),
         lifetime,
         ttl,
         sequence,
         allow_offline,
-        is_offline,
+        is_offline: call.is_offline(),
     };
     core.names.publish(&key, args).await?;
     Ok(Reply::one(&Published { name, value }))
@@ -276,14 +281,11 @@ pub(super) async fn resolve(core: Arc<Core>, call: Call) -> Result<Reply, Failur
     if path.starts_with("/ipfs/") || path.starts_with("/ipld/") {
         return Err(Failure::new(format!("{arg:?} is not an IPNS name")));
     }
+
     let arg = path.strip_prefix("/ipns/").unwrap_or(&path);
-    let found = resolve_name(
-        &resolver(&core, &call)?,
-        arg,
-        call.flag("recursive"),
-        call.is_offline(),
-    )
-    .await;
+    let names = resolver(&core, &call)?;
+    let found = resolve_name(&names, arg, call.flag("recursive"), call.is_offline()).await;
+
     if !call.flag("stream") {
         return Ok(Reply::one(&Path { path: found? }));
     }

@@ -10,6 +10,12 @@ use cluster_compat::types::Cid;
 use crate::Core;
 use crate::names::{Names, Search};
 
+/// Returns the first argument of a call, which may come in its body. It is empty if there is none.
+pub(super) async fn first_arg(call: &mut Call) -> Result<String, Failure> {
+    let args = call.take_args().await?;
+    Ok(args.into_iter().next().unwrap_or_default())
+}
+
 /// Refuses the `offline` option for a command that cannot work without the network.
 pub(super) fn require_online(call: &Call) -> Result<(), Failure> {
     if call.is_offline() {
@@ -24,10 +30,11 @@ pub(super) fn require_online(call: &Call) -> Result<(), Failure> {
 /// Reads an option that is a time limit. Zero means no limit.
 pub(super) fn time_limit(call: &Call, name: &str) -> Result<Duration, Failure> {
     const UNLIMITED: Duration = Duration::from_secs(u32::MAX as u64);
+
     let text = call.text(name);
-    match GoDuration::parse(text)
-        .map_err(|cause| Failure::new(format!("invalid {name}: {cause}")))?
-    {
+    let limit = GoDuration::parse(text)
+        .map_err(|cause| Failure::new(format!("invalid {name}: {cause}")))?;
+    match limit {
         GoDuration(..0) => Err(Failure::new(format!("{name} must be >= 0, but is {text}"))),
         GoDuration(0) => Ok(UNLIMITED),
         limit => Ok(limit.to_std()),
@@ -41,12 +48,14 @@ pub(super) fn resolver(core: &Core, call: &Call) -> Result<Names, Failure> {
         skips_cache,
         ..Search::default()
     };
+
     if call.has("dht-timeout") {
         search.timeout = time_limit(call, "dht-timeout")?;
     }
     if let Some(count) = call.number("dht-record-count").filter(|count| *count > 0) {
         search.max_records = count.unsigned_abs();
     }
+
     Ok(core.names.with_search(search))
 }
 
@@ -67,6 +76,7 @@ impl Announcement {
                  \"fast-provide-dag\"; leave out one of them",
             ));
         }
+
         Ok(Self {
             waits: waits && !call.is_offline(),
         })
@@ -79,6 +89,7 @@ impl Announcement {
         if !self.waits {
             return Ok(());
         }
+
         match core.swarm.provide_now(&root).await {
             // As in Kubo, a node without a DHT has nothing to wait for.
             Ok(()) | Err(net::Error::NoDhtPeers) => Ok(()),

@@ -91,6 +91,7 @@ pub(super) async fn bootstrap_add(core: Arc<Core>, mut call: Call) -> Result<Rep
             given.extend(Embedded::default().bootstrap);
             continue;
         }
+
         let addr = parse_multiaddr(&text).map_err(Failure::new)?;
         match split_peer(&addr) {
             None => return Err(Failure::new(format!("invalid bootstrap address: {text}"))),
@@ -102,9 +103,11 @@ pub(super) async fn bootstrap_add(core: Arc<Core>, mut call: Call) -> Result<Rep
             Some(_) => given.push(addr),
         }
     }
+
     if given.is_empty() {
         return Err(Failure::new("no bootstrap peers to add"));
     }
+
     let added = edit(core, move |lists| {
         lists.bootstrap = without_duplicates(given.iter().chain(&lists.bootstrap).cloned());
         Ok(without_duplicates(given))
@@ -117,6 +120,7 @@ pub(super) async fn bootstrap_rm(core: Arc<Core>, mut call: Call) -> Result<Repl
     if call.flag("all") {
         return bootstrap_rm_all(core, call).await;
     }
+
     let given = contacts(&peer_addrs(&call.take_args().await?)?);
     let is_given = move |addr: &Multiaddr| {
         let Some((peer, transport)) = split_peer(addr) else {
@@ -126,6 +130,7 @@ pub(super) async fn bootstrap_rm(core: Arc<Core>, mut call: Call) -> Result<Repl
             contact.peer == peer && (contact.addrs.is_empty() || contact.addrs.contains(&transport))
         })
     };
+
     let removed = edit(core, move |lists| {
         let (removed, kept): (Vec<Multiaddr>, Vec<Multiaddr>) =
             lists.bootstrap.drain(..).partition(is_given);
@@ -148,6 +153,7 @@ pub(super) async fn peering_ls(core: Arc<Core>, _call: Call) -> Result<Reply, Fa
         #[serde(rename = "Peers")]
         peers: Vec<AddrInfo>,
     }
+
     Ok(Reply::one(&Peers {
         peers: core
             .peering

@@ -10,6 +10,7 @@ use cluster_compat::rpc::call::Call;
 use cluster_compat::rpc::encoder::Encoder;
 use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
 use cluster_compat::types::Cid;
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::read::path;
 use serde::Serialize;
@@ -84,6 +85,7 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
     };
     let encoder = call.encoder()?;
     let announcement = Announcement::of(&call)?;
+
     let progress = Arc::new(Progress::default());
     let shown = Arc::clone(&progress);
     let work = async move {
@@ -96,32 +98,42 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
         }
         Ok::<_, Failure>(pins)
     };
+
     if !call.flag("progress") {
         return Ok(Reply::one(&Added {
             pins: work.await?,
             ..Added::default()
         }));
     }
-    let work: futures::future::BoxFuture<'static, _> = Box::pin(work);
+    Ok(Reply::many(with_progress(Box::pin(work), shown)))
+}
+
+/// Runs the `work` of `pin/add`, and yields a progress line at each interval. The last line has the
+/// pinned CIDs.
+fn with_progress(
+    work: BoxFuture<'static, Result<Vec<String>, Failure>>,
+    progress: Arc<Progress>,
+) -> impl Stream<Item = Result<Added, Failure>> + Send + 'static {
+    // The work is `None` once it has ended.
     let lines = stream::unfold(Some(work), move |work| {
-        let shown = Arc::clone(&shown);
+        let progress = Arc::clone(&progress);
         async move {
             let mut work = work?;
-            let line = |pins| {
-                let (progress, bytes) = shown.get();
-                Added {
-                    pins,
-                    progress,
-                    bytes,
-                }
+            let outcome = tokio::time::timeout(PROGRESS_EVERY, &mut work).await;
+
+            let (n_nodes, bytes) = progress.get();
+            let progress_line = Added {
+                pins: Vec::new(),
+                progress: n_nodes,
+                bytes,
             };
-            match tokio::time::timeout(PROGRESS_EVERY, &mut work).await {
-                Err(_) => Some((vec![Ok(line(Vec::new()))], Some(work))),
+            match outcome {
+                Err(_elapsed) => Some((vec![Ok(progress_line)], Some(work))),
                 Ok(Err(cause)) => Some((vec![Err(cause)], None)),
                 Ok(Ok(pins)) => {
                     let mut lines = Vec::new();
-                    if shown.get().0 > 0 {
-                        lines.push(Ok(line(Vec::new())));
+                    if n_nodes > 0 {
+                        lines.push(Ok(progress_line));
                     }
                     lines.push(Ok(Added {
                         pins,
@@ -132,7 +144,7 @@ pub(super) async fn add(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
             }
         }
     });
-    Ok(Reply::many(lines.flat_map(stream::iter)))
+    lines.flat_map(stream::iter)
 }
 
 /// Handles the `pin/rm` endpoint.
@@ -140,6 +152,7 @@ pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
     let recursive = call.flag("recursive");
+
     let mut pins = Vec::new();
     for arg in call.take_args().await? {
         let cid = root_of(&source, &arg).await?;
@@ -147,6 +160,7 @@ pub(super) async fn rm(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure
         let repo = source.repo().clone();
         blocking(move || Ok(repo.pins().remove(cid, recursive)?)).await?;
     }
+
     Ok(Reply::one(&Pins { pins }))
 }
 
@@ -155,10 +169,12 @@ pub(super) async fn update(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     let source = core.source(call.is_offline());
     let encoder = call.encoder()?;
     let announcement = Announcement::of(&call)?;
+
     let from = root_of(&source, &call.args[0]).await?;
     let to = root_of(&source, &call.args[1]).await?;
     pins::update(&source, from, to, call.flag("unpin")).await?;
     announcement.announce(&core, to).await?;
+
     Ok(Reply::one(&Pins {
         pins: vec![encoder.text(&from), encoder.text(&to)],
     }))
@@ -222,6 +238,7 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let encoder = call.encoder()?;
     let filter = call.text("name").to_owned();
     let shows_names = call.flag("names") || !filter.is_empty();
+
     let rows = if call.args.is_empty() {
         // Indirect pins have no names.
         let lists_indirect =
@@ -234,15 +251,18 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         let rows = of_args(&source, &call.args, wanted, shows_names, encoder).await?;
         stream::iter(rows.into_iter().map(Ok)).boxed()
     };
+
     if call.flag("stream") {
         return Ok(Reply::many(rows));
     }
+
     let members = rows
         .chunks(MAX_SORTED_KEYS)
         .flat_map(|rows| match sorted_members(rows) {
             Ok(members) => stream::iter(members).map(Ok).boxed(),
             Err(failure) => stream::iter([Err(failure)]).boxed(),
         });
+
     let mut members = members.boxed();
     let Some(first) = members.next().await else {
         return Ok(Reply::One("{}\n".into()));
@@ -259,18 +279,12 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
 fn sorted_members(
     rows: Vec<Result<Row, Failure>>,
 ) -> Result<impl Iterator<Item = Vec<u8>>, Failure> {
-    let keyed = rows.into_iter().map(|row| {
-        row.map(|row| {
-            (
-                row.cid,
-                Typed {
-                    kind: row.kind,
-                    name: row.name,
-                },
-            )
-        })
-    });
-    let keyed: BTreeMap<String, Typed> = keyed.collect::<Result<_, _>>()?;
+    let mut keyed = BTreeMap::new();
+    for row in rows {
+        let Row { cid, name, kind } = row?;
+        keyed.insert(cid, Typed { kind, name });
+    }
+
     Ok(keyed
         .into_iter()
         .map(|(cid, typed)| [json::to_vec(&cid), json::to_vec(&typed)].join(&b':')))
@@ -288,9 +302,11 @@ async fn of_args(
     for arg in args {
         cids.push(root_of(source, arg).await?);
     }
+
     let repo = source.repo().clone();
     let requested = cids.clone();
     let found = blocking(move || {
+        // The type and the name of each pin.
         let mut found: Vec<Option<(String, String)>> = Vec::with_capacity(requested.len());
         for cid in &requested {
             let pin = repo
@@ -302,19 +318,19 @@ async fn of_args(
         Ok(found)
     });
     let mut found = found.await?;
+
     if matches!(wanted, PinFilter::Indirect | PinFilter::All) {
         let missing = cids.iter().zip(&found).filter(|(_, found)| found.is_none());
         let missing: HashSet<Cid> = missing.map(|(cid, _)| *cid).collect();
         let roots = IndirectPins::new(source).find(&missing).await?;
         for (cid, found) in cids.iter().zip(&mut found) {
             if let Some(root) = roots.get(cid) {
-                *found = Some((
-                    format!("indirect through {}", encoder.text(root)),
-                    String::new(),
-                ));
+                let kind = format!("indirect through {}", encoder.text(root));
+                *found = Some((kind, String::new()));
             }
         }
     }
+
     let mut rows = Vec::with_capacity(cids.len());
     for ((cid, found), arg) in cids.iter().zip(found).zip(args) {
         let (kind, name) =
@@ -347,27 +363,28 @@ fn list(
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let work = tokio::task::spawn_blocking(move || {
         let send = |cid: String, pin: &Pin| {
-            let name = pin.name.as_str();
-            let kind = kind_word(pin.kind);
-            if !filter.is_empty() && !name.contains(&filter) {
+            if !filter.is_empty() && !pin.name.contains(&filter) {
                 return true;
             }
+
             let name = if shows_names {
-                name.to_owned()
+                pin.name.clone()
             } else {
                 String::new()
             };
-            rows.blocking_send(Ok(Row {
+            let row = Row {
                 cid,
                 name,
-                kind: kind.to_owned(),
-            }))
-            .is_ok()
+                kind: kind_word(pin.kind).to_owned(),
+            };
+            rows.blocking_send(Ok(row)).is_ok()
         };
+
         if let Err(cause) = visit(&repo, wanted, encoder, &send) {
             let _ = rows.blocking_send(Err(Failure::from(cause)));
         }
     });
+
     // The listing task is detached. It stops when the receiver is dropped.
     drop(work);
     stream::unfold(received, |mut received| async move {
@@ -384,10 +401,11 @@ fn visit(
     send: &dyn Fn(String, &Pin) -> bool,
 ) -> Result<(), Error> {
     // Kubo lists recursive pins first.
-    for kind in [PinKind::Recursive, PinKind::Direct]
-        .into_iter()
-        .filter(|kind| wanted.includes(*kind))
-    {
+    for kind in [PinKind::Recursive, PinKind::Direct] {
+        if !wanted.includes(kind) {
+            continue;
+        }
+
         for pin in repo.pins().all() {
             let (cid, pin) = pin?;
             if pin.kind == kind && !send(encoder.text(&cid), &pin) {
@@ -446,6 +464,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             "the --verbose and --quiet options can not be used at the same time",
         ));
     }
+
     let encoder = call.encoder()?;
     let source = core.source(true);
     let rows = async_rows(move |rows| async move {
@@ -454,6 +473,7 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
             if pin.kind != PinKind::Recursive {
                 continue;
             }
+
             let checked = pins::verify(&source, root).await;
             let bad_nodes: Vec<BadNode> = match &checked {
                 Err(Error::NotFound(cid)) => {
@@ -468,10 +488,12 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Reply, Failure
                 }],
                 Ok(()) => Vec::new(),
             };
+
             let ok = bad_nodes.is_empty();
             if ok && !is_verbose {
                 continue;
             }
+
             let bad_nodes = if is_quiet { Vec::new() } else { bad_nodes };
             let row = Verified {
                 cid: encoder.text(&root),

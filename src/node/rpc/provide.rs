@@ -40,6 +40,7 @@ fn report(progress: &Progress) -> Value {
     let started_at = round.map(|round| round.started_at);
     let periodic = progress.n_round_workers;
     let burst = progress.n_new_workers;
+
     json!({
         "Sweep": {
             "closed": false,

@@ -75,6 +75,7 @@ impl Writer {
         let mut walk = Walk::new(self.source.reader());
         self.open(&mut walk, &PbLink::unnamed(root, None), 1, true)
             .await?;
+
         while let Some((link, parent)) = walk.next().await? {
             let (goes_deeper, writes) = self.visit(&link.cid, parent.depth)?;
             if goes_deeper || writes {
@@ -88,6 +89,7 @@ impl Writer {
                     .map_err(|_| Error::Stopped)?;
             }
         }
+
         Ok(())
     }
 
@@ -102,6 +104,7 @@ impl Writer {
     ) -> Result<(), Error> {
         // A block either gives a row, or has been reached at a smaller depth than before.
         self.source.record_progress();
+
         let text = self
             .format
             .contains("<src>")
@@ -120,6 +123,7 @@ impl Writer {
             ipld::each_link(&cid, &block, &mut add).map_err(ipld::read::Error::Message)?;
             Ok(((), links))
         });
+
         let Some(deadline) = self.deadline else {
             return Ok(links.await?);
         };
@@ -136,19 +140,20 @@ impl Writer {
         if is_bounded && depth > self.max_depth {
             return Ok((false, false));
         }
+
         let goes_deeper = !(is_bounded && depth == self.max_depth);
         if !self.unique {
             return Ok((goes_deeper, true));
         }
+
         let fingerprint = Fingerprint::of(cid);
-        if self
-            .seen
-            .get(fingerprint)
-            .is_some_and(|before| !is_bounded || before <= depth)
-        {
+        let earlier_depth = self.seen.get(fingerprint);
+        if earlier_depth.is_some_and(|earlier| !is_bounded || earlier <= depth) {
             return Ok((false, false));
         }
-        Ok((goes_deeper, self.seen.insert(fingerprint, depth)?))
+
+        let is_new = self.seen.insert(fingerprint, depth)?;
+        Ok((goes_deeper, is_new))
     }
 
     fn text(&self, link: &PbLink) -> String {
@@ -163,6 +168,7 @@ impl Writer {
                 "the names in the row of {cid} have {n_bytes} bytes, the limit is {MAX_NAME_BYTES}"
             )));
         }
+
         let text = self
             .format
             .replace("<src>", parent.text.as_deref().unwrap_or_default());
@@ -177,6 +183,7 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
     if !call.flag("recursive") {
         max_depth = 1;
     }
+
     let mut format = call.text("format").to_owned();
     if format.len() > MAX_FORMAT_BYTES {
         return Err(Failure::new(format!(
@@ -192,6 +199,7 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
         }
         format = "<src> -> <dst>".to_owned();
     }
+
     let source = core.source(call.is_offline());
     let mut writer = Writer {
         source: source.clone(),
@@ -202,23 +210,25 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
         seen: Visited::with_limit(MAX_VISITED),
         deadline: call.deadline,
     };
+
     let mut roots = Vec::new();
     for arg in call.take_args().await? {
         roots.push(root_of(&source, &arg).await?);
     }
+
     let rows = async_rows(move |rows| async move {
         for root in roots {
+            let Err(cause) = writer.write(root, &rows).await else {
+                continue;
+            };
+
             // A traversal error is sent as a row, and the call itself succeeds. Go: Kubo
             // `WriteRefs`.
-            if let Err(cause) = writer.write(root, &rows).await
-                && rows
-                    .send(Ok(Ref {
-                        text: String::new(),
-                        err: cause.to_string(),
-                    }))
-                    .await
-                    .is_err()
-            {
+            let row = Ref {
+                text: String::new(),
+                err: cause.to_string(),
+            };
+            if rows.send(Ok(row)).await.is_err() {
                 break;
             }
         }
@@ -239,6 +249,7 @@ where
 {
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let work: futures::future::BoxFuture<'static, Result<(), Failure>> = Box::pin(work(rows));
+
     stream::unfold(
         (Some(work), received, None),
         |(mut work, mut received, mut failure)| async move {
@@ -252,6 +263,7 @@ where
                     let failure = failure.take()?;
                     return Some((Err(failure), (work, received, None)));
                 };
+
                 tokio::select! {
                     biased;
                     Some(row) = received.recv() => return Some((row, (work, received, failure))),
@@ -275,6 +287,7 @@ pub(super) async fn local(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
             let repo = repo.clone();
             let from = after.take();
             let page = blocking(move || Ok(repo.blocks_after(from.as_deref())?)).await?;
+
             let Some((last, _)) = page.last() else {
                 return Ok(());
             };

@@ -15,8 +15,8 @@ use libp2p::multiaddr::Protocol;
 use net::Contact;
 use serde::Serialize;
 
-use super::options::require_online;
-use super::swarm::peer_id;
+use super::options::{first_arg, require_online};
+use super::swarm::{known_addrs, peer_id};
 use crate::names::{Search, ipns, parse_ipns_name};
 use crate::{Core, blocking};
 
@@ -87,6 +87,7 @@ fn parse(text: &str) -> Result<Cid, Failure> {
             ))),
         };
     }
+
     cluster_compat::types::check_id_length(text)
         .map_err(|e| Failure::new(format!("invalid cid: {e}")))?;
     text.parse()
@@ -100,23 +101,19 @@ pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Re
     if n_providers < 1 {
         return Err(Failure::new("number of providers must be greater than 0"));
     }
-    let cid = parse(
-        &call
-            .take_args()
-            .await?
-            .into_iter()
-            .next()
-            .unwrap_or_default(),
-    )?;
-    let local = (core.swarm.local_peer(), core.swarm.addrs());
+
+    let cid = parse(&first_arg(&mut call).await?)?;
+
+    let local_peer = core.swarm.local_peer();
+    let local_addrs = core.swarm.addrs();
     let mut seen = HashSet::new();
     let events = core.fetcher.searcher.find(cid).map(|found| found.contact);
     let events = events.filter(move |contact| std::future::ready(seen.insert(contact.peer)));
     let events = events
         .take(usize::try_from(n_providers).unwrap_or(usize::MAX))
         .map(move |contact: Contact| {
-            let addrs = if contact.peer == local.0 {
-                &local.1
+            let addrs = if contact.peer == local_peer {
+                &local_addrs
             } else {
                 &contact.addrs
             };
@@ -128,36 +125,22 @@ pub(super) async fn find_providers(core: Arc<Core>, mut call: Call) -> Result<Re
 /// Handles the `routing/findpeer` endpoint.
 pub(super) async fn find_peer(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     require_online(&call)?;
-    let peer = peer_id(
-        &call
-            .take_args()
-            .await?
-            .into_iter()
-            .next()
-            .unwrap_or_default(),
-    )?;
-    let known = |core: &Core| {
-        let known = core
-            .swarm
-            .known_peers()
-            .into_iter()
-            .find(|known| known.peer == peer);
-        known
-            .map(|known| known.addrs)
-            .filter(|addrs| !addrs.is_empty())
-    };
+    let peer = peer_id(&first_arg(&mut call).await?)?;
+
     if !core.swarm.is_connected(&peer) {
         // A failed dial is ignored, because the DHT lookup may have found the peer's addresses
         // anyway.
-        let _ = core
-            .swarm
-            .connect(&Multiaddr::empty().with(Protocol::P2p(peer)))
-            .await;
+        let addr = Multiaddr::empty().with(Protocol::P2p(peer));
+        let _ = core.swarm.connect(&addr).await;
     }
-    let addrs = known(&core).ok_or_else(|| Failure::new("routing: not found"))?;
-    Ok(Reply::many(stream::iter([Ok(Event::new(
-        FINAL_PEER, peer, &addrs,
-    ))])))
+
+    let addrs = known_addrs(&core, peer);
+    if addrs.is_empty() {
+        return Err(Failure::new("routing: not found"));
+    }
+
+    let event = Event::new(FINAL_PEER, peer, &addrs);
+    Ok(Reply::many(stream::iter([Ok(event)])))
 }
 
 /// Handles the `routing/provide` endpoint.
@@ -166,12 +149,14 @@ pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
     if core.swarm.connections().is_empty() {
         return Err(Failure::new("cannot provide, no connected peers"));
     }
+
     let cids: Vec<Cid> = call
         .take_args()
         .await?
         .iter()
         .map(|text| parse(text))
         .collect::<Result<_, _>>()?;
+
     for cid in &cids {
         let repo = core.repo.clone();
         let wanted = *cid;
@@ -181,6 +166,7 @@ pub(super) async fn provide(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
             )));
         }
     }
+
     for cid in &cids {
         let provided = core.swarm.provide_now(cid).await;
         provided.map_err(|e| Failure::new(format!("error providing cid: {e}")))?;
@@ -215,6 +201,7 @@ pub(super) async fn get_value(core: Arc<Core>, call: Call) -> Result<Reply, Fail
     let found = names
         .record(&name_of(&call.args[0])?, call.is_offline())
         .await?;
+
     let value = Value {
         id: String::new(),
         kind: VALUE,
@@ -230,9 +217,11 @@ pub(super) async fn put_value(core: Arc<Core>, call: Call) -> Result<Reply, Fail
     let allow_offline = call.flag("allow-offline");
     let is_offline = call.is_offline();
     let bytes = call.file("a record", ipns::MAX_BYTES).await?;
+
     core.names
         .put_record(&name, bytes.into(), allow_offline, is_offline)
         .await?;
+
     let value = Value {
         id: name.to_base58(),
         kind: VALUE,

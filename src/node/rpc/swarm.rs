@@ -17,7 +17,7 @@ use net::{Connection, Contact, Identity};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::options::require_online;
+use super::options::{first_arg, require_online};
 use crate::Core;
 use crate::network::swarm::{Pinger, Swarm};
 
@@ -60,6 +60,7 @@ impl PeerInfo {
             .collect();
         addresses.sort();
         addresses.dedup();
+
         Self {
             id: peer.to_base58(),
             public_key: base64::engine::general_purpose::STANDARD.encode(public_key),
@@ -144,6 +145,7 @@ pub(super) async fn peers(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
     } else {
         BTreeMap::new()
     };
+
     let peer = |connection: Connection| {
         let peer = connection.peer;
         let addrs = known.get(&peer).map(Vec::as_slice).unwrap_or_default();
@@ -163,6 +165,7 @@ pub(super) async fn peers(core: Arc<Core>, call: Call) -> Result<Reply, Failure>
             },
         }
     };
+
     let peers: Vec<Peer> = core.swarm.connections().into_iter().map(peer).collect();
     Ok(Reply::one(&Peers {
         peers: (!peers.is_empty()).then_some(peers),
@@ -193,6 +196,7 @@ pub(super) async fn addrs(core: Arc<Core>, _call: Call) -> Result<Reply, Failure
         .into_iter()
         .filter(|known| !known.addrs.is_empty());
     let known = known.map(|known| (known.peer.to_base58(), texts(known.addrs)));
+
     Ok(Reply::one(&Addrs {
         addrs: known.chain([local]).collect(),
     }))
@@ -241,6 +245,7 @@ fn peer_addr(text: &str) -> Result<(PeerId, Multiaddr), Failure> {
             quote(text)
         )));
     }
+
     let addr: Multiaddr = text
         .parse()
         .map_err(|e| Failure::new(format!("failed to parse multiaddr {}: {e}", quote(text))))?;
@@ -262,13 +267,9 @@ async fn peer_addrs(texts: &[String]) -> Result<Vec<(PeerId, Multiaddr)>, Failur
             );
             return Err(Failure::new(format!("failed to parse multiaddr: {why}")));
         }
+
         match text.parse::<Multiaddr>() {
-            Ok(addr)
-                if addr
-                    .iter()
-                    .next()
-                    .is_some_and(|part| matches!(part, Protocol::Dnsaddr(_))) =>
-            {
+            Ok(addr) if matches!(addr.iter().next(), Some(Protocol::Dnsaddr(_))) => {
                 let resolved = net::resolve(&addr).await;
                 let peers: Vec<_> = resolved
                     .iter()
@@ -325,6 +326,7 @@ pub(super) async fn disconnect(core: Arc<Core>, mut call: Call) -> Result<Reply,
         } else {
             "not connected"
         };
+
         let ended = core
             .swarm
             .disconnect(peer, addr)
@@ -347,6 +349,7 @@ pub(super) fn peer_id(text: &str) -> Result<PeerId, Failure> {
         Failure::new(format!("failed to parse peer ID: invalid cid: {e}"))
     };
     cluster_compat::types::check_id_length(text).map_err(|e| failed(&e))?;
+
     match text.parse::<PeerId>() {
         Ok(peer) => Ok(peer),
         // A peer ID may also be written as a CID.
@@ -457,6 +460,7 @@ impl Pinging {
                 }
             }
         }
+
         let Some(pinger) = &mut self.pinger else {
             return Pinged::failed("stopped");
         };
@@ -476,12 +480,7 @@ impl Pinging {
 /// Handles the `ping` endpoint.
 pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     require_online(&call)?;
-    let arg = call
-        .take_args()
-        .await?
-        .into_iter()
-        .next()
-        .unwrap_or_default();
+    let arg = first_arg(&mut call).await?;
     let failed = |e: &Failure| Failure::new(format!("failed to parse peer address '{arg}': {e}"));
     let (peer, addr) = if arg.starts_with('/') {
         peer_addr(&arg)
@@ -490,6 +489,7 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
     } else {
         (peer_id(&arg).map_err(|e| failed(&e))?, None)
     };
+
     if peer == core.swarm.local_peer() {
         return Err(Failure::new("error: can't ping self"));
     }
@@ -499,6 +499,7 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
             "ping count must be greater than 0, was {n_pings}"
         )));
     }
+
     let is_known = core.swarm.is_connected(&peer)
         || core
             .swarm
@@ -511,15 +512,14 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Reply, Failu
         && !addr.is_empty()
     {
         // A dial error is ignored here, because the first ping reports it.
-        let _ = core
-            .swarm
-            .dial(&Contact {
-                peer,
-                addrs: vec![addr],
-            })
-            .await;
+        let contact = Contact {
+            peer,
+            addrs: vec![addr],
+        };
+        let _ = core.swarm.dial(&contact).await;
         step = Step::Begin;
     }
+
     let pinging = Pinging {
         swarm: core.swarm.clone(),
         peer,
@@ -542,23 +542,29 @@ pub(super) async fn id_of(
     peer: PeerId,
     is_offline: bool,
 ) -> Result<PeerInfo, Failure> {
-    let known = |core: &Core| {
-        core.swarm
-            .connections()
+    let connection = || {
+        let connections = core.swarm.connections();
+        connections
             .into_iter()
-            .find(|known| known.peer == peer)
+            .find(|connection| connection.peer == peer)
     };
-    if !is_offline && known(core).is_none() {
+    if !is_offline && connection().is_none() {
         let addr = Multiaddr::empty().with(Protocol::P2p(peer));
         let dialled = core.swarm.connect(&addr).await;
         dialled.map_err(|e| Failure::new(dial_failure(&core.swarm, peer, &e)))?;
     }
-    let addrs = core
+
+    let addrs = known_addrs(core, peer);
+    let identity = connection().and_then(|connection| connection.identity);
+    Ok(PeerInfo::of(peer, identity.as_deref(), &addrs))
+}
+
+/// Returns the addresses that the node knows for a peer.
+pub(super) fn known_addrs(core: &Core, peer: PeerId) -> Vec<Multiaddr> {
+    let known = core
         .swarm
         .known_peers()
         .into_iter()
         .find(|known| known.peer == peer);
-    let addrs = addrs.map(|known| known.addrs).unwrap_or_default();
-    let identity = known(core).and_then(|connection| connection.identity);
-    Ok(PeerInfo::of(peer, identity.as_deref(), &addrs))
+    known.map(|known| known.addrs).unwrap_or_default()
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::KUBO_VERSION;
 use super::name::{encode_name, resolve_name};
-use super::options::resolver;
+use super::options::{first_arg, resolver};
 use super::swarm::{PeerInfo, id_of, peer_id};
 use super::table::ENDPOINTS;
 use crate::Core;
@@ -49,6 +49,7 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Reply, Failu
         // Kubo reports its Go version in this field.
         golang: format!("ipfs-cluster-rs/{}", env!("CARGO_PKG_VERSION")),
     };
+
     Ok(match call.text("encoding") {
         "text" if call.flag("all") => Reply::Text(
             "text/plain",
@@ -64,7 +65,8 @@ pub(super) async fn version(_core: Arc<Core>, call: Call) -> Result<Reply, Failu
         "xml" => Reply::Text(
             "application/xml",
             format!(
-                "<VersionInfo><Version>{}</Version><Commit></Commit><Repo>{}</Repo><System>{}</System><Golang>{}</Golang></VersionInfo>",
+                "<VersionInfo><Version>{}</Version><Commit></Commit><Repo>{}</Repo>\
+                 <System>{}</System><Golang>{}</Golang></VersionInfo>",
                 version.version, version.repo, version.system, version.golang
             ),
         ),
@@ -87,6 +89,7 @@ pub(super) async fn id(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
         "" => peer.to_base58(),
         base => encode_name(base, &peer)?,
     };
+
     let info = if peer == own {
         let mut protocols = core.protocols();
         protocols.sort();
@@ -101,6 +104,7 @@ pub(super) async fn id(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     } else {
         id_of(&core, peer, call.is_offline()).await?
     };
+
     Ok(Reply::one(&info.with_id(id)))
 }
 
@@ -113,24 +117,15 @@ struct Path {
 /// Handles the `resolve` endpoint.
 pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Failure> {
     let source = core.source(call.is_offline());
-    let arg = call
-        .take_args()
-        .await?
-        .into_iter()
-        .next()
-        .unwrap_or_default();
+    let arg = first_arg(&mut call).await?;
     let arg = from_uri(&arg).into_owned();
+
     let mut parsed = path::parse(&arg)?;
     let mut encoder = call.encoder()?;
     if let Some(name) = arg.strip_prefix("/ipns/") {
         let is_recursive = call.flag("recursive");
-        let path = resolve_name(
-            &resolver(&core, &call)?,
-            name,
-            is_recursive,
-            call.is_offline(),
-        )
-        .await?;
+        let names = resolver(&core, &call)?;
+        let path = resolve_name(&names, name, is_recursive, call.is_offline()).await?;
         if !is_recursive {
             return Ok(Reply::one(&Path { path }));
         }
@@ -144,6 +139,7 @@ pub(super) async fn resolve(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
         };
         encoder = Encoder::like(root.unwrap_or_default());
     }
+
     let resolved = source.resolve(&parsed).await?;
     Ok(Reply::one(&Path {
         path: resolved.to_path(encoder),
@@ -202,6 +198,7 @@ pub(super) async fn commands(_core: Arc<Core>, _call: Call) -> Result<Reply, Fai
             })
             .collect()
     };
+
     let mut root = Command {
         name: "ipfs",
         subcommands: Vec::new(),
@@ -215,5 +212,6 @@ pub(super) async fn commands(_core: Arc<Core>, _call: Call) -> Result<Reply, Fai
             .fold(&mut root, Command::subcommand);
         command.options = options(endpoint.signature.options);
     }
+
     Ok(Reply::one(&root))
 }

@@ -634,6 +634,7 @@ pub(super) fn find(path: &str) -> Option<(&'static Endpoint, Option<&str>)> {
     if let Some(endpoint) = exact(path) {
         return Some((endpoint, None));
     }
+
     let (path, arg) = path.rsplit_once('/')?;
     exact(path).map(|endpoint| (endpoint, Some(arg)))
 }

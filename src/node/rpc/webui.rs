@@ -37,13 +37,19 @@ pub(super) fn serve(
     peer: PeerAddr,
 ) -> BoxFuture<'static, Response> {
     let path = request.uri().path();
-    let Some(uri) = path.parse::<Uri>().ok().filter(|_| is_file(path)) else {
+    let uri = if is_file(path) {
+        path.parse::<Uri>().ok()
+    } else {
+        None
+    };
+    let Some(uri) = uri else {
         let mut response = respond::empty(StatusCode::FOUND);
         response
             .headers_mut()
             .insert(LOCATION, HeaderValue::from_static(ROOT));
         return Box::pin(std::future::ready(response));
     };
+
     // The gateway sees neither the query nor the client's host name, which can select other
     // content.
     *request.uri_mut() = uri;
@@ -55,6 +61,7 @@ pub(super) fn serve(
             headers.insert(name, value.clone());
         }
     }
+
     gateway(request, peer)
 }
 

@@ -66,10 +66,11 @@ pub(super) fn is_dialable(addr: &Multiaddr) -> bool {
             "webtransport" | "webrtc" | "webrtc-direct" | "certhash" | "quic" | "http" | "https"
         )
     });
-    !has_foreign_part
-        && addr
-            .protocol_stack()
-            .any(|name| matches!(name, "tcp" | "quic-v1" | "dnsaddr"))
+    let has_transport = addr
+        .protocol_stack()
+        .any(|name| matches!(name, "tcp" | "quic-v1" | "dnsaddr"));
+
+    has_transport && !has_foreign_part
 }
 
 #[cfg(test)]

@@ -53,6 +53,7 @@ impl Observation {
         let mut servers: Vec<Server> = strangers.filter_map(server).collect();
         servers.sort_by_key(|server| (server.contact.peer, !server.is_dialled));
         servers.dedup_by_key(|server| server.contact.peer);
+
         let listed: Vec<Option<PeerId>> = bootstrap
             .iter()
             .map(|addr| Some(split_peer(addr)?.0))
@@ -65,6 +66,7 @@ impl Observation {
         };
         let mut bootstrap_nodes = connections.iter().filter(is_listed).peekable();
         let has_bootstrap_node = bootstrap_nodes.peek().is_some();
+
         // A DNS name can look public and stand for a private address. The node's own addresses then
         // tell.
         let is_local = !has_public_bootstrap
@@ -79,6 +81,7 @@ impl Observation {
         } else {
             None
         };
+
         Self {
             servers,
             has_bootstrap_node,
@@ -93,6 +96,7 @@ impl Observation {
         if state != DhtState::CutOff {
             return self.private_reason.unwrap_or_default().to_owned();
         }
+
         let cause = match (self.has_bootstrap_node, n_saved_addrs) {
             (true, _) => {
                 "Its bootstrap nodes respond, but lead to no DHT server outside the cluster"
@@ -107,6 +111,7 @@ impl Observation {
         } else {
             "it may not find the other nodes of its network"
         };
+
         format!(
             "{cause}, so {effect}. Check the machine's network, DNS and firewall, or add a \
              reachable node to ipfs_connector.embedded.bootstrap. If the node is meant to be \
@@ -138,16 +143,16 @@ fn server(connection: &Connection) -> Option<Server> {
         .filter(|addr| has_public_ip(addr) && !is_relayed(addr))
         .peekable();
     let is_public = claimed.peek().is_some() || (*is_outbound && has_public_ip(addr));
-    if is_relayed(addr)
-        || !is_public
-        || !identity
-            .protocols
-            .iter()
-            .any(|protocol| protocol == WAN_DHT)
-    {
+    let serves_dht = identity
+        .protocols
+        .iter()
+        .any(|protocol| protocol == WAN_DHT);
+    if is_relayed(addr) || !is_public || !serves_dht {
         return None;
     }
-    let dialled = Some(addr).filter(|addr| *is_outbound && is_direct_and_public(addr));
+
+    let is_addr_usable = *is_outbound && is_direct_and_public(addr);
+    let dialled = is_addr_usable.then_some(addr);
     let others = claimed.filter(|claimed| Some(*claimed) != dialled && is_dialable(claimed));
     let addrs = dialled
         .into_iter()
@@ -155,6 +160,7 @@ fn server(connection: &Connection) -> Option<Server> {
         .take(MAX_ADDRS)
         .cloned()
         .collect();
+
     Some(Server {
         contact: Contact { peer: *peer, addrs },
         is_dialled: *is_outbound,

@@ -38,6 +38,7 @@ pub(super) fn serve(swarm: &Swarm, monitor: ConnectivityMonitor, tasks: &Tasks) 
             return warn!(target: "node", "cannot share DHT servers with the members: {cause}");
         }
     };
+
     let swarm = swarm.clone();
     let requests = stream::poll_fn(move |context| requests.poll_recv(context));
     let serving = requests.for_each_concurrent(MAX_REQUESTS, move |(peer, mut stream)| {
@@ -47,6 +48,7 @@ pub(super) fn serve(swarm: &Swarm, monitor: ConnectivityMonitor, tasks: &Tasks) 
         } else {
             Vec::new()
         };
+
         async move {
             let lines: Vec<String> = saved.iter().map(ToString::to_string).collect();
             let sent = timeout(TIMEOUT, async {
@@ -58,6 +60,7 @@ pub(super) fn serve(swarm: &Swarm, monitor: ConnectivityMonitor, tasks: &Tasks) 
             }
         }
     });
+
     tasks.spawn_until_stopped("dht servers", serving);
 }
 
@@ -70,11 +73,13 @@ pub(super) async fn ask(swarm: &Swarm, member: &Contact) -> io::Result<Vec<Conta
             .open(member.peer, &[PROTOCOL])
             .await
             .map_err(io::Error::other)?;
+
         let mut text = String::new();
         stream
             .take(MAX_RESPONSE_BYTES)
             .read_to_string(&mut text)
             .await?;
+
         // A newer node may know transports that this one cannot parse.
         let addrs: Vec<Multiaddr> = text
             .lines()
@@ -82,5 +87,6 @@ pub(super) async fn ask(swarm: &Swarm, member: &Contact) -> io::Result<Vec<Conta
             .collect();
         Ok(public_contacts(&addrs))
     };
+
     timeout(TIMEOUT, exchange).await?
 }

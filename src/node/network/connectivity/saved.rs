@@ -62,11 +62,14 @@ impl SavedServers {
         let stored = read(&path).unwrap_or_else(|cause| {
             if cause.kind() != io::ErrorKind::NotFound {
                 let name = path.display();
-                warn!(target: "node", "ignoring {name}: {cause}. The node replaces the file when \
-                    it meets DHT servers");
+                warn!(
+                    target: "node",
+                    "ignoring {name}: {cause}. The node replaces the file when it meets DHT servers"
+                );
             }
             Stored::default()
         });
+
         Self {
             path,
             bootstrap: stored.bootstrap,
@@ -102,6 +105,7 @@ impl SavedServers {
                 .map(|server| &server.contact)
                 .filter(|contact| !contact.addrs.is_empty())
         };
+
         let mut earlier = self.servers.as_slice();
         let has_servers = connected(true).chain(connected(false)).next().is_some();
         if has_servers && seen.has_bootstrap_node && bootstrap != self.bootstrap {
@@ -113,6 +117,7 @@ impl SavedServers {
             self.bootstrap = bootstrap.to_vec();
             self.is_dirty = true;
         }
+
         let mut listed = HashSet::new();
         let servers: Vec<Contact> = (connected(true).chain(earlier).chain(connected(false)))
             .filter(|server| !members.contains(&server.peer) && listed.insert(server.peer))
@@ -136,6 +141,7 @@ impl SavedServers {
         if !self.is_dirty {
             return;
         }
+
         let stored = Stored {
             bootstrap: self.bootstrap.clone(),
             servers: self.addrs(),
@@ -147,10 +153,14 @@ impl SavedServers {
             write_private(&path, &format!("{text}\n")).map_err(Error::Message)
         });
         let written = written.await;
+
         if let Err(cause) = &written
             && !self.has_failed
         {
-            warn!(target: "node", "cannot save the DHT servers, so the next start needs a bootstrap node: {cause}");
+            warn!(
+                target: "node",
+                "cannot save the DHT servers, so the next start needs a bootstrap node: {cause}"
+            );
         }
         self.is_dirty = written.is_err();
         self.has_failed = written.is_err();
@@ -174,11 +184,12 @@ pub(super) fn public_contacts(addrs: &[Multiaddr]) -> Vec<Contact> {
         .filter(|addr| is_direct_and_public(addr))
         .cloned()
         .collect();
+
     let mut servers = contacts(&public);
     servers.truncate(MAX_SERVERS);
-    servers
-        .iter_mut()
-        .for_each(|server| server.addrs.truncate(MAX_ADDRS));
+    for server in &mut servers {
+        server.addrs.truncate(MAX_ADDRS);
+    }
     servers
 }
 

@@ -32,6 +32,9 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Maximum number of addresses that are dialled.
 const MAX_ADDRS: usize = 32;
 
+/// Maximum number of entries to the DHT that are dialled.
+const MAX_ENTRIES: usize = 64;
+
 /// Types of DHT messages. Go: go-libp2p-kad-dht `pb/dht.proto`.
 const GET_PROVIDERS: i32 = 3;
 const FIND_NODE: i32 = 4;
@@ -66,6 +69,23 @@ pub struct Sighting {
     pub n_naming: usize,
     /// The public addresses that they have given for it.
     pub addrs: Vec<Multiaddr>,
+}
+
+impl Sighting {
+    /// Adds those of the encoded addresses that are valid, public and new.
+    fn add_addrs(&mut self, encoded: Vec<Vec<u8>>) {
+        for bytes in encoded {
+            let Ok(addr) = Multiaddr::try_from(bytes) else {
+                continue;
+            };
+
+            let addr = split_peer(&addr).map_or(addr, |(_, transport)| transport);
+            let has_room = self.addrs.len() < MAX_ADDRS;
+            if has_room && !self.addrs.contains(&addr) && may_be_public(&addr) {
+                self.addrs.push(addr);
+            }
+        }
+    }
 }
 
 /// The reason why a [`Visitor`] has not reached a node or the DHT, or has not got a block.
@@ -133,6 +153,7 @@ impl Visitor {
             digest: ipld::hash::digest,
             tasks: tasks.clone(),
         };
+
         let mut options = OpenOptions::default();
         options.filter = filter.clone();
         let network = Network::start_open_with(args, options).await?;
@@ -159,16 +180,12 @@ impl Visitor {
         let exempt = entries.to_vec();
         filter.exempt(Box::new(move || exempt.clone()));
         let visitor = Self::start(entries.to_vec(), filter).await?;
+
         let network = &visitor.network;
         let servers = contacts(entries);
         let dials = async {
-            join_all(
-                servers
-                    .iter()
-                    .take(64)
-                    .map(|server| network.dial_at(server)),
-            )
-            .await;
+            let first_servers = servers.iter().take(MAX_ENTRIES);
+            join_all(first_servers.map(|server| network.dial_at(server))).await;
             std::future::pending::<()>().await;
         };
         let joined = async {
@@ -179,6 +196,7 @@ impl Visitor {
                 sleep(Duration::from_millis(100)).await;
             }
         };
+
         let outcome = timeout(TIMEOUT, async {
             tokio::select! { () = dials => {}, () = joined => {} }
         })
@@ -214,6 +232,7 @@ impl Visitor {
         let others = servers.iter().filter(|server| server.peer != peer);
         let responses =
             join_all(others.map(|server| timeout(TIMEOUT, self.ask(server, &request)))).await;
+
         let mut sighting = Sighting::default();
         for response in responses.into_iter().flatten().flatten() {
             sighting.n_asked += 1;
@@ -222,22 +241,12 @@ impl Visitor {
             } else {
                 response.closer_peers
             };
-            let Some(found) = named.into_iter().find(|named| named.id == peer.to_bytes()) else {
-                continue;
-            };
-            sighting.n_naming += 1;
-            for addr in found
-                .addrs
-                .into_iter()
-                .filter_map(|bytes| Multiaddr::try_from(bytes).ok())
-            {
-                let addr = split_peer(&addr).map_or(addr, |(_, transport)| transport);
-                let is_new = sighting.addrs.len() < MAX_ADDRS && !sighting.addrs.contains(&addr);
-                if is_new && may_be_public(&addr) {
-                    sighting.addrs.push(addr);
-                }
+            if let Some(found) = named.into_iter().find(|named| named.id == peer.to_bytes()) {
+                sighting.n_naming += 1;
+                sighting.add_addrs(found.addrs);
             }
         }
+
         if sighting.n_asked == 0 {
             Err(VisitorError::NoServerResponded)
         } else {
@@ -255,8 +264,11 @@ impl Visitor {
             .open(server.peer, &[WAN_DHT])
             .await
             .map_err(io::Error::other)?;
+
         stream.write_all(request).await?;
         stream.flush().await?;
+
+        // The response starts with its length as a varint.
         let mut prefix = Vec::new();
         while prefix.len() < 4 && prefix.last().is_none_or(|byte| byte & 0x80 != 0) {
             let mut byte = [0];
@@ -267,6 +279,7 @@ impl Visitor {
         if length > MAX_RESPONSE_BYTES {
             return Err(io::ErrorKind::InvalidData.into());
         }
+
         let mut response = vec![0; length];
         stream.read_exact(&mut response).await?;
         DhtMessage::decode(response.as_slice()).map_err(io::Error::other)
@@ -286,7 +299,11 @@ impl Visitor {
         if !is_dialable(addr) {
             return None;
         }
-        Some(async { self.dial(peer, addr).await?.fetch(cid, peer).await }.await)
+
+        match self.dial(peer, addr).await {
+            Ok(visitor) => Some(visitor.fetch(cid, peer).await),
+            Err(cause) => Some(Err(cause)),
+        }
     }
 
     /// Fetches a block from an HTTP provider, and returns its size in bytes.

@@ -107,6 +107,7 @@ impl Gateways {
     /// Returns the gateway at an address, or `None` if the address must not be contacted.
     pub(super) fn at(&self, addr: &Multiaddr, allows_plain: bool) -> Option<Arc<Gateway>> {
         let url = url_of(addr, allows_plain)?;
+
         let mut known = self.known.lock();
         if known.len() >= MAX_KNOWN && !known.contains_key(&url) {
             // The gateway whose pause ended first is forgotten, so bans are the last to go.
@@ -117,13 +118,12 @@ impl Gateways {
                 .clone();
             known.remove(&oldest);
         }
+
         let gateway = known.entry(url).or_insert_with_key(|url| {
-            let requests = Semaphore::new(MAX_REQUESTS);
-            let backoff = Mutex::new(Backoff::new(Instant::now()));
             Arc::new(Gateway {
                 url: url.clone(),
-                requests,
-                backoff,
+                requests: Semaphore::new(MAX_REQUESTS),
+                backoff: Mutex::new(Backoff::new(Instant::now())),
                 is_failing: AtomicBool::new(false),
             })
         });
@@ -141,29 +141,7 @@ impl Gateways {
         let mut recent = self.recent.subscribe();
         let mut lacking = Vec::<String>::new();
         loop {
-            let next = {
-                let recent = recent.borrow_and_update();
-                let retries = self.retries.lock();
-                let failed = retries
-                    .iter()
-                    .filter(|(wanted, _)| *wanted == cid)
-                    .map(|(_, gateway)| gateway);
-                let others = recent
-                    .iter()
-                    .filter(|(_, at)| at.elapsed() < RECENT_FOR)
-                    .map(|(gateway, _)| gateway);
-                (own.into_iter()
-                    .chain(others)
-                    .chain(failed)
-                    .filter(|gateway| !lacking.contains(&gateway.url)))
-                .map(|gateway| {
-                    (
-                        Arc::clone(gateway),
-                        gateway.ready_at(&cid).duration_since(Instant::now()),
-                    )
-                })
-                .min_by_key(|(_, pause)| *pause)
-            };
+            let next = self.next_to_ask(cid, own, &recent.borrow_and_update(), &lacking);
             match next {
                 Some((gateway, Duration::ZERO)) => match self.ask(&gateway, cid).await {
                     Ok(block) => return (block, gateway),
@@ -177,12 +155,43 @@ impl Gateways {
         }
     }
 
+    /// Returns the gateway that may be asked for a block soonest, and the time until then. The
+    /// candidates are `own`, the `recent` gateways and those with a retry, without the URLs in
+    /// `lacking`.
+    fn next_to_ask(
+        &self,
+        cid: Cid,
+        own: Option<&Arc<Gateway>>,
+        recent: &[(Arc<Gateway>, Instant)],
+        lacking: &[String],
+    ) -> Option<(Arc<Gateway>, Duration)> {
+        let retries = self.retries.lock();
+        let failed = retries
+            .iter()
+            .filter(|(wanted, _)| *wanted == cid)
+            .map(|(_, gateway)| gateway);
+        let others = recent
+            .iter()
+            .filter(|(_, at)| at.elapsed() < RECENT_FOR)
+            .map(|(gateway, _)| gateway);
+        let candidates = own.into_iter().chain(others).chain(failed);
+
+        candidates
+            .filter(|gateway| !lacking.contains(&gateway.url))
+            .map(|gateway| {
+                let pause = gateway.ready_at(&cid).duration_since(Instant::now());
+                (Arc::clone(gateway), pause)
+            })
+            .min_by_key(|(_, pause)| *pause)
+    }
+
     /// Asks one gateway for a block, and verifies the block.
     pub(super) async fn ask(&self, gateway: &Arc<Gateway>, cid: Cid) -> Result<Bytes, Miss> {
         let _request = gateway.requests.acquire().await.map_err(|_| Miss::Paused)?;
         if gateway.ready_at(&cid) > Instant::now() {
             return Err(Miss::Paused);
         }
+
         let block = match gateway.download(&self.http, cid).await {
             Ok(block) => block,
             Err(failure) => {
@@ -191,6 +200,7 @@ impl Gateways {
                 return Err(miss);
             }
         };
+
         self.set_retry(gateway, cid, false);
         gateway.backoff.lock().succeed(&cid);
         gateway.is_failing.store(false, Ordering::Relaxed);
@@ -203,6 +213,7 @@ impl Gateways {
             recent.truncate(MAX_RECENT);
             is_new
         });
+
         Ok(block)
     }
 
@@ -213,13 +224,17 @@ impl Gateways {
             let mut retries = self.retries.lock();
             let n_before = retries.len();
             retries.retain(|(other_cid, other)| *other_cid != cid || other.url != gateway.url);
-            retries.extend(is_retried.then(|| (cid, Arc::clone(gateway))));
+            if is_retried {
+                retries.push_back((cid, Arc::clone(gateway)));
+            }
+
             let is_new = retries.len() > n_before;
             if retries.len() > MAX_RETRIES {
                 retries.pop_front();
             }
             is_new
         };
+
         self.recent.send_if_modified(|_| is_new);
     }
 }
@@ -232,6 +247,7 @@ impl Gateway {
             .get(&url, "application/vnd.ipld.raw")
             .await
             .map_err(DownloadError::Transport)?;
+
         let status = response.status();
         let header = |name| {
             response
@@ -239,12 +255,11 @@ impl Gateway {
                 .get(name)
                 .and_then(|value| value.to_str().ok())
         };
-        if status.is_client_error()
-            && !matches!(
-                status,
-                StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT
-            )
-        {
+        let is_temporary = matches!(
+            status,
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT
+        );
+        if status.is_client_error() && !is_temporary {
             return Err(DownloadError::Absent);
         }
         if status != StatusCode::OK {
@@ -252,27 +267,33 @@ impl Gateway {
                 .and_then(|text| backoff::retry_after(text, SystemTime::now()));
             return Err(DownloadError::Status(status, asked.unwrap_or_default()));
         }
+
         let is_page =
             header(header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"));
         let mut block = Vec::new();
         while let Some(chunk) = response
             .chunk()
             .await
-            .map_err(|e| DownloadError::Transport(e.into()))?
+            .map_err(|cause| DownloadError::Transport(cause.into()))?
         {
             if block.len() + chunk.len() > MAX_BLOCK_BYTES {
-                warn!(target: "node", %cid, "{} offers a block of more than {MAX_BLOCK_BYTES} bytes", self.url);
+                warn!(
+                    target: "node",
+                    %cid,
+                    "{} offers a block of more than {MAX_BLOCK_BYTES} bytes",
+                    self.url
+                );
                 return Err(DownloadError::Absent);
             }
             block.extend_from_slice(&chunk);
         }
+
         let block = Bytes::from(block);
         let data = block.clone();
-        match compute(data.len(), move || {
+        let is_valid = compute(data.len(), move || {
             Ok(ipld::hash::verify(&cid, &data).is_ok())
-        })
-        .await
-        {
+        });
+        match is_valid.await {
             Ok(true) => Ok(block),
             _ if is_page => Err(DownloadError::WebPage),
             _ => Err(DownloadError::WrongBytes),
@@ -301,13 +322,19 @@ impl Gateway {
             ),
             DownloadError::WrongBytes => {
                 if backoff.paused_until() <= now + MAX_RETRY_AFTER {
-                    warn!(target: "node", %cid, "dropping the provider {} for an hour: it sent wrong bytes", self.url);
+                    warn!(
+                        target: "node",
+                        %cid,
+                        "dropping the provider {} for an hour: it sent wrong bytes",
+                        self.url
+                    );
                 }
                 self.is_failing.store(true, Ordering::Relaxed);
                 backoff.pause(now, BAN);
                 return Miss::Paused;
             }
         };
+
         backoff.fail(&cid, now, asked);
         if let DownloadError::Status(
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE,
@@ -316,11 +343,16 @@ impl Gateway {
         {
             backoff.pause(now, asked);
         }
+
         let pause = backoff.paused_until().duration_since(now);
         if pause.is_zero() {
             debug!(target: "node", %cid, "the provider {} did not send a block: {cause}", self.url);
         } else if !self.is_failing.swap(true, Ordering::Relaxed) {
-            info!(target: "node", "pausing requests to the provider {} for {pause:?}: {cause}", self.url);
+            info!(
+                target: "node",
+                "pausing requests to the provider {} for {pause:?}: {cause}",
+                self.url
+            );
         }
         Miss::Paused
     }
@@ -367,8 +399,10 @@ fn url_of(addr: &Multiaddr, allows_plain: bool) -> Option<String> {
             _ => return None,
         }
     }
+
     let url: Url = format!("{scheme}://{}{port}", host?).parse().ok()?;
-    let is_allowed = is_http(addr) && (scheme == "https" || allows_plain && has_private_ip(&url));
+    let is_safe = scheme == "https" || (allows_plain && has_private_ip(&url));
+    let is_allowed = is_http(addr) && is_safe;
     is_allowed.then(|| url.origin().ascii_serialization())
 }
 

@@ -59,9 +59,9 @@ impl dns::Resolve for FilteredNames {
         Box::pin(async move {
             let found: Vec<SocketAddr> =
                 tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
-            found
-                .iter()
-                .try_for_each(|socket| filter.check(socket.ip()))?;
+            for socket in &found {
+                filter.check(socket.ip())?;
+            }
             Ok(Box::new(found.into_iter()) as dns::Addrs)
         })
     }

@@ -82,39 +82,47 @@ impl Router {
         cid: Cid,
     ) -> BoxStream<'static, Found> {
         let is_from_local_router = self.is_local;
-        let request = async move {
+        let batches = async move {
             let response = self
                 .request(&http, &cid)
                 .await
                 .unwrap_or_else(|cause| self.failed(&cause));
-            stream::unfold(
-                (self, response, Records::default()),
-                async |(this, response, mut records)| {
-                    let mut response = response?;
-                    let chunk = response
-                        .chunk()
-                        .await
-                        .map_err(|cause| RouterError::Http(cause.into()));
-                    let parsed = chunk.and_then(|chunk| match chunk {
-                        Some(chunk) => Ok((records.push(&chunk)?, Some(response))),
-                        None => Ok((records.finish().inspect(|_| this.succeeded())?, None)),
-                    });
-                    let (contacts, response) =
-                        parsed.unwrap_or_else(|cause| (Vec::new(), this.failed(&cause)));
-                    Some((stream::iter(contacts), (this, response, records)))
-                },
-            )
+
+            // The response is `None` once it has ended or failed.
+            let state = (self, response, Records::default());
+            stream::unfold(state, async |(this, response, mut records)| {
+                let read = this.read_chunk(response?, &mut records).await;
+                let (contacts, response) =
+                    read.unwrap_or_else(|cause| (Vec::new(), this.failed(&cause)));
+                Some((stream::iter(contacts), (this, response, records)))
+            })
         };
-        let contacts = stream::once(request)
-            .flatten()
-            .flatten()
-            .take(MAX_PROVIDERS);
+
+        let contacts = stream::once(batches).flatten().flatten();
         contacts
+            .take(MAX_PROVIDERS)
             .map(move |contact| Found {
                 contact,
                 is_from_local_router,
             })
             .boxed()
+    }
+
+    /// Reads the next chunk of a response, and returns the providers that it completes. Also
+    /// returns the response, unless it has ended.
+    async fn read_chunk(
+        &self,
+        mut response: Response,
+        records: &mut Records,
+    ) -> Result<(Vec<Contact>, Option<Response>), RouterError> {
+        match response.chunk().await.map_err(HttpError::from)? {
+            Some(chunk) => Ok((records.push(&chunk)?, Some(response))),
+            None => {
+                let contacts = records.finish()?;
+                self.succeeded();
+                Ok((contacts, None))
+            }
+        }
     }
 
     /// Returns the router's response, or `None` if the router knows no provider.
@@ -181,6 +189,7 @@ impl Records {
         if self.n_bytes > MAX_RESPONSE_BYTES {
             return Err(RouterError::TooLarge);
         }
+
         self.pending.extend_from_slice(chunk);
         let mut contacts = Vec::new();
         let mut values =
@@ -197,6 +206,7 @@ impl Records {
                 None => contacts.extend(document.contact()),
             }
         }
+
         let n_read = values.byte_offset();
         self.pending.drain(..n_read);
         Ok(contacts)

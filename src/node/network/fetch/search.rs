@@ -90,13 +90,15 @@ impl Searcher {
     /// outsiders.
     pub(crate) fn new(swarm: Swarm, config: &Embedded, is_private: bool) -> Result<Self, String> {
         let has_routers = !config.router_urls()?.is_empty();
-        if is_private
-            && config.delegated_routers != Embedded::default().delegated_routers
-            && has_routers
-        {
-            warn!(target: "node", "delegated_routers is not used, because a swarm.key makes the node private");
+        let has_own_routers =
+            has_routers && config.delegated_routers != Embedded::default().delegated_routers;
+        if is_private && has_own_routers {
+            warn!(
+                target: "node",
+                "delegated_routers is not used, because a swarm.key makes the node private"
+            );
         }
-        let http = Arc::<HttpClient>::default();
+
         let searcher = Self {
             gateways: Gateways::new(Arc::new(HttpClient::filtered(&swarm.filter))),
             swarm,
@@ -104,10 +106,11 @@ impl Searcher {
             is_private,
             routers: Mutex::default(),
             uses_gateways: config.http_retrieval && !is_private,
-            http,
+            http: Arc::default(),
             searches: Semaphore::new(MAX_SEARCHES),
             gateway_searches: Semaphore::new(MAX_SEARCHES),
         };
+
         searcher.select_routers(&config.bootstrap)?;
         Ok(searcher)
     }
@@ -118,28 +121,34 @@ impl Searcher {
         if self.is_private {
             return Ok(());
         }
+
         let config = Embedded {
             bootstrap: bootstrap.to_vec(),
             ..self.config.clone()
         };
         let urls = config.router_urls()?;
         let public = Embedded::default().router_urls()?;
-        let is_auto_off = config.delegated_routers.iter().any(|text| text == "auto")
-            && !public
-                .iter()
-                .any(|auto| urls.iter().any(|url| url.origin() == auto.origin()))
-            && bootstrap.iter().any(may_be_public);
+        let has_auto = config.delegated_routers.iter().any(|text| text == "auto");
+        let has_public_router = public
+            .iter()
+            .any(|auto| urls.iter().any(|url| url.origin() == auto.origin()));
+        let is_auto_off = has_auto && !has_public_router && bootstrap.iter().any(may_be_public);
+
         let mut routers = self.routers.lock();
         for url in urls.iter().filter(|url| !routers.urls.contains(url)) {
             info!(target: "node", "Delegated router: {}", url.origin().ascii_serialization());
         }
         for url in routers.urls.iter().filter(|url| !urls.contains(url)) {
             let name = url.origin().ascii_serialization();
-            info!(target: "node", "the delegated router {name} is off, because the bootstrap list has changed");
+            info!(
+                target: "node",
+                "the delegated router {name} is off, because the bootstrap list has changed"
+            );
         }
         if is_auto_off && !routers.is_auto_off {
             warn!(target: "node", "{AUTO_IS_OFF}");
         }
+
         let all = urls.iter().map(|url| Arc::new(Router::new(url))).collect();
         *routers = Routers {
             urls,
@@ -175,17 +184,16 @@ impl Searcher {
         let swarm = self.swarm.clone();
         let in_dht =
             stream::once(async move { swarm.find_providers(&cid).await }).flat_map(|found| {
-                stream::unfold(found.ok(), async |mut found| {
-                    let contact = found.as_mut()?.recv().await?;
-                    Some((
-                        Found {
-                            contact,
-                            is_from_local_router: false,
-                        },
-                        found,
-                    ))
+                stream::unfold(found.ok(), async |mut contacts| {
+                    let contact = contacts.as_mut()?.recv().await?;
+                    let found = Found {
+                        contact,
+                        is_from_local_router: false,
+                    };
+                    Some((found, contacts))
                 })
             });
+
         let routers = self.routers.lock().all.clone();
         let delegated = routers
             .into_iter()
@@ -208,13 +216,12 @@ impl Searcher {
             &self.searches
         };
         let mut searching = searches.acquire().await.ok();
-        let found = stream::select_all(
-            [cid]
-                .into_iter()
-                .chain((root != cid).then_some(root))
-                .map(|cid| self.find(cid)),
-        );
+
+        let other_root = (root != cid).then_some(root);
+        let cids = [cid].into_iter().chain(other_root);
+        let found = stream::select_all(cids.map(|cid| self.find(cid)));
         let mut found = std::pin::pin!(found.take_until(tokio::time::sleep(SEARCH_TIMEOUT)));
+
         // Each source yields at most 100 providers, which bounds the queue.
         let mut queue = VecDeque::new();
         let mut attempts = FuturesUnordered::new();
@@ -225,6 +232,7 @@ impl Searcher {
             {
                 attempts.push(attempt);
             }
+
             tokio::select! {
                 provider = found.next(), if searching.is_some() => match provider {
                     Some(provider) => queue.extend(self.attempts(provider, cid, &mut seen)),
@@ -252,44 +260,54 @@ impl Searcher {
         let (http_addrs, addrs): (Vec<Multiaddr>, Vec<Multiaddr>) =
             addrs.into_iter().partition(is_http);
         let mut attempts: Vec<Attempt<'_>> = Vec::new();
+
         // A member's gateway is not asked. If it lacks the block too, it would search and ask this
         // node's gateway.
-        let is_member = !http_addrs.is_empty()
-            && (peer == self.swarm.local_peer()
-                || self
-                    .swarm
-                    .members()
-                    .iter()
-                    .any(|member| member.peer == peer));
-        for addr in http_addrs
-            .iter()
-            .take(MAX_HTTP_ADDRS)
-            .filter(|_| self.uses_gateways && !is_member)
-        {
-            match self.gateways.at(addr, is_from_local_router) {
-                None => {
-                    debug!(target: "node", %peer, %cid, "the provider's address {addr} is not allowed")
-                }
-                Some(gateway) if seen.insert(addr.clone()) => {
-                    attempts.push(
-                        async move { Some((self.gateways.ask(&gateway, cid).await.ok()?, gateway)) }.boxed(),
+        if self.uses_gateways && !http_addrs.is_empty() && !self.is_member(peer) {
+            for addr in http_addrs.iter().take(MAX_HTTP_ADDRS) {
+                let Some(gateway) = self.gateways.at(addr, is_from_local_router) else {
+                    debug!(
+                        target: "node",
+                        %peer,
+                        %cid,
+                        "the provider's address {addr} is not allowed"
                     );
+                    continue;
+                };
+                if seen.insert(addr.clone()) {
+                    attempts.push(self.ask_gateway(gateway, cid).boxed());
                 }
-                Some(_) => {}
             }
         }
+
         // A provider without any address is looked up in the DHTs.
-        if peer != self.swarm.local_peer() && (http_addrs.is_empty() || !addrs.is_empty()) {
+        let has_only_http = addrs.is_empty() && !http_addrs.is_empty();
+        if peer != self.swarm.local_peer() && !has_only_http {
             attempts.push(Box::pin(async move {
-                let dialled =
-                    tokio::time::timeout(DIAL_TIMEOUT, self.swarm.dial(&Contact { peer, addrs }))
-                        .await;
+                let contact = Contact { peer, addrs };
+                let dialled = tokio::time::timeout(DIAL_TIMEOUT, self.swarm.dial(&contact)).await;
                 if let Ok(Err(cause)) = dialled {
                     debug!(target: "node", %peer, %cid, "cannot reach the provider: {cause}");
                 }
                 None
             }));
         }
+
         attempts
+    }
+
+    /// Returns whether `peer` is this node or the node of another member.
+    fn is_member(&self, peer: PeerId) -> bool {
+        peer == self.swarm.local_peer()
+            || self
+                .swarm
+                .members()
+                .iter()
+                .any(|member| member.peer == peer)
+    }
+
+    async fn ask_gateway(&self, gateway: Arc<Gateway>, cid: Cid) -> Option<(Bytes, Arc<Gateway>)> {
+        let block = self.gateways.ask(&gateway, cid).await.ok()?;
+        Some((block, gateway))
     }
 }

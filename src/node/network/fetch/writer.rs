@@ -37,16 +37,13 @@ struct Write {
 impl WriteQueue {
     pub(super) fn start(swarm: Swarm, repo: Repo, put: Put, tasks: &Tasks) -> Self {
         let (writes, inbox) = mpsc::channel(MAX_UNWRITTEN);
-        tasks.spawn(
-            "fetched blocks",
-            Writer {
-                swarm,
-                repo,
-                put,
-                inbox,
-            }
-            .run(tasks.token()),
-        );
+        let writer = Writer {
+            swarm,
+            repo,
+            put,
+            inbox,
+        };
+        tasks.spawn("fetched blocks", writer.run(tasks.token()));
         Self(writes)
     }
 
@@ -82,6 +79,7 @@ impl Writer {
                     None => return,
                 },
             };
+
             writing.push(write(
                 self.swarm.clone(),
                 self.repo.clone(),
@@ -112,10 +110,12 @@ async fn write(swarm: Swarm, repo: Repo, put: Put, batch: Vec<Write>) {
         .map(|write| (write.block, write.respond_to))
         .unzip();
     let cids: Vec<Cid> = blocks.iter().map(|block| block.cid).collect();
+
     let result = blocking(move || Ok(put(&repo, &blocks)?)).await;
     if result.is_ok() {
         swarm.stored(&cids);
     }
+
     for respond_to in responders {
         // The send fails if the caller has cancelled the fetch, which is not an error.
         let _ = respond_to.send(result.clone());

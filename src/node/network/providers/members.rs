@@ -63,10 +63,12 @@ impl MemberServers {
             if identity.is_some_and(|identity| !identity.agent.starts_with(AGENT)) {
                 return false;
             }
+
             let members = list_members(&self.members);
             if members.iter().any(|member| member.peer == server) {
                 return members.len() + 1 < REPLICATION && network.identity_of(&server).is_some();
             }
+
             if !may_wait || !self.is_newcomer(server) {
                 return false;
             }

@@ -242,6 +242,7 @@ impl<D: Dht> Provider<D> {
     pub(super) async fn run(&self, stop: CancellationToken) {
         let age = self.load().await;
         self.save(false).await;
+
         tokio::select! {
             () = stop.cancelled() => {}
             () = self.announce_new_roots() => {}
@@ -249,6 +250,7 @@ impl<D: Dht> Provider<D> {
             () = self.run_rounds(age) => {}
             () = self.watch_addrs() => {}
         }
+
         let is_due = self.state.lock().is_round_due;
         self.save(!is_due && self.progress().n_queued == 0).await;
     }
@@ -261,6 +263,7 @@ impl<D: Dht> Provider<D> {
                 self.roots_added.notified().await;
                 continue;
             }
+
             let mut keys: Vec<Key> = roots
                 .iter()
                 .copied()
@@ -270,6 +273,7 @@ impl<D: Dht> Provider<D> {
             keys.sort_unstable();
             keys.dedup();
             self.sweeper.announce(&keys, &self.of_new).await;
+
             if !self.state.lock().new_dags.add(&roots) {
                 self.request_round();
             }
@@ -308,15 +312,13 @@ impl<D: Dht> Provider<D> {
             sleep(CHECK_ADDRS_EVERY).await;
             let addrs = self.public_addrs();
             // Addresses are confirmed one after the other, and one round should have them all.
-            let is_stable = addrs == std::mem::replace(&mut previous, addrs.clone());
-            let outdated = {
-                let state = self.state.lock();
-                state
-                    .round
-                    .clone()
-                    .filter(|round| !state.is_round_due && !addrs.is_subset(&round.addrs))
-            };
-            let Some(round) = outdated.filter(|_| is_stable) else {
+            let is_stable = addrs == previous;
+            previous.clone_from(&addrs);
+            if !is_stable {
+                continue;
+            }
+
+            let Some(round) = self.round_lacking(&addrs) else {
                 continue;
             };
             if round.n_keys() <= SMALL_ROUND || Instant::now() >= next_large_at {
@@ -326,34 +328,40 @@ impl<D: Dht> Provider<D> {
         }
     }
 
+    /// Returns the latest round if it lacks one of `addrs`, and no other round is due.
+    fn round_lacking(&self, addrs: &BTreeSet<String>) -> Option<Round> {
+        let state = self.state.lock();
+        let round = state.round.as_ref()?;
+        let is_outdated = !state.is_round_due && !addrs.is_subset(&round.addrs);
+        is_outdated.then(|| round.clone())
+    }
+
     /// Runs the rounds. `age` is the time since the start of the loaded round, if there is one.
     async fn run_rounds(&self, age: Option<Duration>) {
         let mut next_at = Instant::now() + INTERVAL.saturating_sub(age.unwrap_or(INTERVAL));
         loop {
-            let unfinished = self
-                .state
-                .lock()
-                .round
-                .clone()
-                .filter(|round| !round.is_finished());
-            if let Some(round) = unfinished {
+            let latest = self.state.lock().round.clone();
+            if let Some(round) = latest
+                && !round.is_finished()
+            {
                 self.finish_round(round, next_at).await;
             }
+
             while !self.state.lock().is_round_due {
                 tokio::select! {
                     () = sleep_until(next_at) => break,
                     () = self.round_requested.notified() => {}
                 }
             }
+
             self.sweeper.until_online().await;
             next_at = Instant::now() + INTERVAL;
-            let (roots, blocks) = Default::default();
             let addrs = self.public_addrs();
             let mut state = self.state.lock();
             state.round = Some(Round {
                 started_at: SystemTime::now(),
-                roots,
-                blocks,
+                roots: Phase::default(),
+                blocks: Phase::default(),
                 addrs,
             });
             state.is_round_due = false;
@@ -370,6 +378,7 @@ impl<D: Dht> Provider<D> {
             self.sweep(Listing::Blocks, round.blocks, &self.of_rounds)
                 .await;
         });
+
         if timeout_at(deadline, &mut work).await.is_err() {
             self.state.lock().is_late = true;
             warn!(
@@ -382,11 +391,14 @@ impl<D: Dht> Provider<D> {
             work.await;
             self.state.lock().is_late = false;
         }
+
         match self.of_rounds.n_failed.load(Relaxed) - failed_before {
             0 => debug!(target: "provider", dht, "all content is announced"),
-            n => {
-                warn!(target: "node", dht, "no DHT server accepted {n} keys; they wait for the next round")
-            }
+            n_failed => warn!(
+                target: "node",
+                dht,
+                "no DHT server accepted {n_failed} keys; they wait for the next round"
+            ),
         }
     }
 
@@ -395,7 +407,10 @@ impl<D: Dht> Provider<D> {
         while phase.next_bucket < N_BUCKETS {
             if let Err(cause) = self.try_sweep(&listing, &mut phase, counters).await {
                 let dir = self.content.dir.display();
-                warn!(target: "node", "cannot sort the keys to announce in {dir}: {cause}; check the free space");
+                warn!(
+                    target: "node",
+                    "cannot sort the keys to announce in {dir}: {cause}; check the free space"
+                );
                 sleep(DISK_RETRY_DELAY).await;
             }
         }
@@ -408,6 +423,7 @@ impl<D: Dht> Provider<D> {
         counters: &Counters,
     ) -> io::Result<()> {
         self.sweeper.until_online().await;
+
         // A listing can take minutes, and must not keep the repository open after the node has
         // stopped.
         let dropped = CancellationToken::new();
@@ -420,14 +436,17 @@ impl<D: Dht> Provider<D> {
             Sorted::new(cids.filter_map(multihash), first_bucket, &content.dir)
         })
         .await??;
+
         phase.n_keys = sorted.n_keys;
         phase.n_done = sorted.n_skipped;
         self.record(listing, *phase).await;
+
         while phase.next_bucket < N_BUCKETS {
             let keys;
             (keys, sorted) =
                 spawn_blocking(move || sorted.next_batch().map(|keys| (keys, sorted))).await??;
             self.sweeper.announce(&keys, counters).await;
+
             phase.n_done += keys.len() as u64;
             phase.next_bucket = sorted.next_bucket;
             if phase.next_bucket == N_BUCKETS {
@@ -436,6 +455,7 @@ impl<D: Dht> Provider<D> {
             }
             self.record(listing, *phase).await;
         }
+
         Ok(())
     }
 
@@ -455,13 +475,15 @@ impl<D: Dht> Provider<D> {
 
     /// Restores the saved round and returns its age. Without a usable file, a new round starts.
     async fn load(&self) -> Option<Duration> {
-        let saved: Saved =
-            serde_json::from_slice(&tokio::fs::read(self.path()).await.ok()?).ok()?;
+        let bytes = tokio::fs::read(self.path()).await.ok()?;
+        let saved: Saved = serde_json::from_slice(&bytes).ok()?;
+
         let age = saved.round.started_at.elapsed().ok()?;
         let is_small = saved.round.is_finished() && saved.round.n_keys() <= SMALL_ROUND;
         if saved.settings != self.content.settings || age >= RECORD_LIFETIME || is_small {
             return None;
         }
+
         let mut state = self.state.lock();
         state.round = Some(saved.round);
         state.is_round_due |= !saved.is_clean;
@@ -473,6 +495,7 @@ impl<D: Dht> Provider<D> {
         let Some(round) = self.state.lock().round.clone() else {
             return;
         };
+
         let saved = Saved {
             settings: self.content.settings.clone(),
             round,
@@ -481,7 +504,11 @@ impl<D: Dht> Provider<D> {
         let path = self.path();
         let written = async { tokio::fs::write(&path, serde_json::to_vec(&saved)?).await };
         if let Err(cause) = written.await {
-            warn!(target: "node", "cannot save the progress of announcements in {}: {cause}", path.display());
+            warn!(
+                target: "node",
+                "cannot save the progress of announcements in {}: {cause}",
+                path.display()
+            );
         }
     }
 }

@@ -55,6 +55,7 @@ impl Sorted {
         let mut offset = 0;
         let mut n_keys = 0;
         let mut n_skipped = 0;
+
         for multihash in multihashes {
             let length = u8::try_from(multihash.len()).map_err(io::Error::other)?;
             let index = usize::from(position(&multihash).to_be_bytes()[0]);
@@ -63,6 +64,7 @@ impl Sorted {
                 n_skipped += 1;
                 continue;
             }
+
             let Bucket { buffer, spilled } = &mut buckets[index];
             buffer.push(length);
             buffer.extend(multihash);
@@ -77,6 +79,7 @@ impl Sorted {
                 buffer.clear();
             }
         }
+
         Ok(Self {
             buckets,
             file,
@@ -104,6 +107,7 @@ impl Sorted {
                     file.read_exact_at(&mut buffer[end..], offset)?;
                 }
             }
+
             let mut rest = &buffer[..];
             while let Some((length, tail)) = rest.split_first() {
                 let (multihash, tail) = tail
@@ -114,6 +118,7 @@ impl Sorted {
             }
             self.next_bucket += 1;
         }
+
         keys.sort_unstable();
         keys.dedup();
         Ok(keys)
@@ -127,6 +132,7 @@ fn temporary_file(dir: &Path) -> io::Result<File> {
         "provide-{}.tmp",
         N_CREATED.fetch_add(1, Ordering::Relaxed)
     ));
+
     let file = File::options()
         .read(true)
         .write(true)

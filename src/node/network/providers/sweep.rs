@@ -215,10 +215,12 @@ impl<D: Dht> Sweeper<D> {
     async fn announce_part(&self, keys: &[Key], counters: &Counters) {
         counters.n_workers.fetch_add(1, Relaxed);
         let mut unconfirmed: Vec<&Key> = keys.iter().collect();
+
         for attempt in 0..ATTEMPTS {
             if attempt > 0 && !unconfirmed.is_empty() {
                 sleep(RETRY_DELAY).await;
             }
+
             let keys = std::mem::take(&mut unconfirmed);
             let mut rest = &keys[..];
             while let Some(first) = rest.first() {
@@ -229,6 +231,7 @@ impl<D: Dht> Sweeper<D> {
                 rest = later;
             }
         }
+
         counters
             .n_failed
             .fetch_add(unconfirmed.len() as u64, Relaxed);
@@ -244,6 +247,7 @@ impl<D: Dht> Sweeper<D> {
         servers: &mut BTreeMap<u64, D::Server>,
     ) -> usize {
         let mut region = self.look_up(&first.multihash, servers).await;
+
         // A region is about four times as large as what one lookup covers.
         let expected = Prefix {
             n_bits: region.n_bits.saturating_sub(2),
@@ -252,6 +256,7 @@ impl<D: Dht> Sweeper<D> {
         if region.n_bits > 0 && expected.n_leading(keys) <= FEW_KEYS {
             return 1;
         }
+
         let mut n_lookups = 1;
         while region.n_bits > 0
             && servers.keys().filter(|at| region.contains(**at)).count() < REPLICATION
@@ -270,6 +275,7 @@ impl<D: Dht> Sweeper<D> {
             }
             region.n_bits -= 1;
         }
+
         region.n_leading(keys)
     }
 
@@ -285,6 +291,7 @@ impl<D: Dht> Sweeper<D> {
                 sleep(backoff.next_delay()).await;
                 continue;
             }
+
             // A short result means that the DHT has no more servers, or that the lookup was
             // interrupted.
             let is_full = found.len() >= REPLICATION;
@@ -294,10 +301,12 @@ impl<D: Dht> Sweeper<D> {
                 continue;
             }
             self.is_large.store(is_full, Relaxed);
+
             let position = position(key);
             let mut distances: Vec<u64> = found.iter().map(|(at, _)| at ^ position).collect();
             distances.sort_unstable();
             servers.extend(found);
+
             let n_bits = if is_full {
                 distances[RELIABLE_RESULTS - 1].leading_zeros() + 1
             } else {
@@ -329,6 +338,7 @@ impl<D: Dht> Sweeper<D> {
                 sends.push(async move { self.dht.send(server, records).await.then_some(*at) });
             }
         }
+
         let began = Instant::now();
         let n_servers = sends.len();
         let n_keys = u32::try_from(keys.len()).unwrap_or(u32::MAX);
@@ -336,11 +346,14 @@ impl<D: Dht> Sweeper<D> {
         let mut confirmed = Vec::new();
         while let Ok(Some(result)) = timeout_at(deadline, sends.next()).await {
             confirmed.extend(result);
-            if !confirmed.is_empty() && sends.len() * 2 <= n_servers {
-                deadline = deadline
-                    .min(Instant::now() + began.elapsed() * STRAGGLER_FACTOR + STRAGGLER_GRACE);
+            let has_half_finished = sends.len() * 2 <= n_servers;
+            if has_half_finished && !confirmed.is_empty() {
+                let straggler_deadline =
+                    Instant::now() + began.elapsed() * STRAGGLER_FACTOR + STRAGGLER_GRACE;
+                deadline = deadline.min(straggler_deadline);
             }
         }
+
         let mut unconfirmed = Vec::new();
         for (key, radius) in &keys {
             let n_records = confirmed
@@ -352,6 +365,7 @@ impl<D: Dht> Sweeper<D> {
                 unconfirmed.push(*key);
             }
         }
+
         counters
             .n_announced
             .fetch_add((keys.len() - unconfirmed.len()) as u64, Relaxed);
@@ -365,10 +379,10 @@ fn with_radii<'a>(keys: &[&'a Key], mut servers: Vec<u64>) -> Vec<(&'a Key, u64)
         if servers.len() <= REPLICATION {
             return u64::MAX;
         }
-        *servers
-            .select_nth_unstable_by_key(REPLICATION - 1, |at| at ^ position)
-            .1
-            ^ position
+
+        let (_, farthest, _) =
+            servers.select_nth_unstable_by_key(REPLICATION - 1, |at| at ^ position);
+        *farthest ^ position
     };
     keys.iter()
         .map(|key| (*key, radius(key.position)))

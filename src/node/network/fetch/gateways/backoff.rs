@@ -60,12 +60,10 @@ impl Delay {
 
 impl Backoff {
     pub(super) fn new(now: Instant) -> Self {
-        let blocks = HashMap::new();
-        let hasher = RandomState::new();
         Self {
             provider: Delay::new(now),
-            blocks,
-            hasher,
+            blocks: HashMap::new(),
+            hasher: RandomState::new(),
             n_new_failures: 0,
         }
     }
@@ -108,6 +106,7 @@ impl Backoff {
             }
             self.n_new_failures += 1;
         }
+
         self.blocks
             .entry(key)
             .or_insert_with(|| Delay::new(now))
@@ -121,19 +120,14 @@ impl Backoff {
 /// Parses `Retry-After`, which is a number of seconds or a date. Returns `None` for any other text
 /// and for a past date.
 pub(super) fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
-    let until_date = || {
-        httpdate::parse_http_date(text)
-            .ok()?
-            .duration_since(now)
-            .ok()
+    let delay = match text.parse() {
+        Ok(secs) => Duration::from_secs(secs),
+        Err(_) => {
+            let date = httpdate::parse_http_date(text).ok()?;
+            date.duration_since(now).ok()?
+        }
     };
-    Some(
-        text.parse()
-            .ok()
-            .map(Duration::from_secs)
-            .or_else(until_date)?
-            .min(MAX_RETRY_AFTER),
-    )
+    Some(delay.min(MAX_RETRY_AFTER))
 }
 
 #[cfg(test)]
