@@ -395,18 +395,7 @@ impl Node {
         };
         listeners.serve(&core, &connectivity, &serving);
 
-        let store = StoreMonitor {
-            repo: core.repo.downgrade(),
-            damage: Arc::default(),
-        };
-        tasks.spawn_until_stopped(
-            "node repair",
-            heal::run(Arc::clone(&core), Arc::clone(&store.damage)),
-        );
-        if let Some(denylist) = &core.denylist {
-            denylist.watch(&tasks);
-        }
-        upkeep::start(&core.repo, scrub_interval, &tasks);
+        let store = start_upkeep(&core, scrub_interval);
 
         Ok(Self {
             core,
@@ -591,6 +580,25 @@ impl Listeners {
             spawn("node sites", listener, handler);
         }
     }
+}
+
+/// Starts the tasks that repair lost blocks, reload the denylists and maintain the block store.
+/// Returns the handle that observes them.
+fn start_upkeep(core: &Arc<Core>, scrub_interval: std::time::Duration) -> StoreMonitor {
+    let store = StoreMonitor {
+        repo: core.repo.downgrade(),
+        damage: Arc::default(),
+    };
+    core.tasks.spawn_until_stopped(
+        "node repair",
+        heal::run(Arc::clone(core), Arc::clone(&store.damage)),
+    );
+
+    if let Some(denylist) = &core.denylist {
+        denylist.watch(&core.tasks);
+    }
+    upkeep::start(&core.repo, scrub_interval, &core.tasks);
+    store
 }
 
 /// Fails if `ipfs-cluster-service adopt` was interrupted in the node's directory.

@@ -260,6 +260,7 @@ impl ParentIndex {
 }
 
 /// The pins that a table may lack.
+#[derive(Debug, PartialEq, Eq)]
 enum NewPins {
     Known(Vec<Cid>),
     /// Any recursive pin may be new, because the table is empty or notifications were missed.
@@ -400,13 +401,19 @@ mod tests {
         assert!(!has(direct).await);
     }
 
+    fn queued(queue: &mut broadcast::Receiver<Cid>) -> NewPins {
+        let mut pins = NewPins::Known(Vec::new());
+        pins.append_queued(queue);
+        pins
+    }
+
     #[test]
     fn missed_pins_cause_a_full_scan() {
         let (sender, mut receiver) = broadcast::channel(2);
         let cid = block(b"a").cid;
         sender.send(cid).unwrap();
-        assert_eq!(drain(&mut receiver, Some(Vec::new())), Some(vec![cid]));
+        assert_eq!(queued(&mut receiver), NewPins::Known(vec![cid]));
         (0..3).for_each(|_| assert!(sender.send(cid).is_ok()));
-        assert_eq!(drain(&mut receiver, Some(Vec::new())), None);
+        assert_eq!(queued(&mut receiver), NewPins::Unknown);
     }
 }

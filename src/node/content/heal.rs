@@ -347,7 +347,7 @@ impl Pass<'_> {
 
         match kind {
             PinKind::Recursive => {
-                pins::walk(&source, cid, leaves, self.max_wants, progress).await?
+                pins::walk(&source, cid, leaves, self.max_wants, progress).await?;
             }
             PinKind::Direct => drop(source.block(cid).await?),
         }

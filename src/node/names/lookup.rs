@@ -94,7 +94,11 @@ impl Lookup {
                 }
             }
             Err(cause) => {
-                debug!(target: "namesys", name = %self.name, "ignoring an invalid record: {cause}")
+                debug!(
+                    target: "namesys",
+                    name = %self.name,
+                    "ignoring an invalid record: {cause}"
+                );
             }
         }
 

@@ -233,7 +233,7 @@ impl Supervisor {
                 info!(target: "node", "the IPFS node is connected to the public DHT again");
             }
             (DhtState::CutOff, _) => {
-                info!(target: "node", "the IPFS node is no longer cut off. {explanation}")
+                info!(target: "node", "the IPFS node is no longer cut off. {explanation}");
             }
             _ => {}
         }
@@ -317,7 +317,7 @@ impl Attempt {
             match exchange::ask(swarm, &member).await {
                 Ok(servers) => self.dial(servers).await,
                 Err(cause) => {
-                    debug!(target: "node", peer = %member.peer, "got no DHT servers: {cause}")
+                    debug!(target: "node", peer = %member.peer, "got no DHT servers: {cause}");
                 }
             }
         });

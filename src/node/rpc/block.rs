@@ -138,8 +138,7 @@ impl CidOptions {
                 "invalid cid: requested length was too large for digest",
             ));
         }
-        let is_identity = self.hash == names::IDENTITY;
-        if length < names::MIN_DIGEST_BYTES && !is_identity {
+        if length < names::MIN_DIGEST_BYTES && self.hash != names::IDENTITY {
             return Err(Error::message(format!(
                 "digest too small: {} digest got {length} bytes, minimum {}",
                 names::hash_label(self.hash),
@@ -147,14 +146,7 @@ impl CidOptions {
             )));
         }
 
-        // An identity hash is never shortened.
-        let whole = if is_identity {
-            ipld::hash::digest(self.hash, u8::MAX, data)
-        } else {
-            None
-        };
-        let hash = whole
-            .or_else(|| ipld::hash::digest(self.hash, length, data))
+        let hash = ipld::hash::digest(self.hash, length, data)
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
 
         if self.is_v0 {

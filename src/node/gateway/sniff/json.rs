@@ -87,7 +87,7 @@ fn scan(bytes: &[u8]) -> Option<Document> {
                 match path.as_mut_slice() {
                     [.., key] if expected == Expected::Key => *key = Some(string),
                     [Some(b"type")] if GEOJSON_TYPES.contains(&string) => {
-                        kind = "application/geo+json"
+                        kind = "application/geo+json";
                     }
                     [Some(b"asset"), Some(b"version")] if matches!(string, b"1.0" | b"2.0") => {
                         kind = "model/gltf+json";

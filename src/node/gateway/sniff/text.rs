@@ -408,8 +408,8 @@ fn is_table(sample: &[u8], separator: u8) -> bool {
 
 /// Reads the next record of a table, and returns its number of fields. A quoted field may span
 /// several lines. Empty lines and comments before the record are skipped.
-fn count_fields(mut lines: &mut dyn Iterator<Item = &[u8]>, separator: u8) -> Option<usize> {
-    let mut line = (&mut lines).find(|line| !matches!(line, [] | [b'#', ..]))?;
+fn count_fields<'a>(lines: &mut impl Iterator<Item = &'a [u8]>, separator: u8) -> Option<usize> {
+    let mut line = lines.find(|line| !matches!(line, [] | [b'#', ..]))?;
     let mut n_fields = 1;
     let mut is_quoted = false;
     let mut starts_field = true;

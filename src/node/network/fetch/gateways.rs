@@ -390,7 +390,7 @@ fn url_of(addr: &Multiaddr, allows_plain: bool) -> Option<String> {
             Protocol::Ip4(ip) => host = Some(ip.to_string()),
             Protocol::Ip6(ip) => host = Some(format!("[{ip}]")),
             Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) => {
-                host = Some(name.into_owned())
+                host = Some(name.into_owned());
             }
             Protocol::Sni(name) => (host, scheme) = (Some(name.into_owned()), "https"),
             Protocol::Tcp(number) => port = format!(":{number}"),

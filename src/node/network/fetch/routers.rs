@@ -201,7 +201,7 @@ impl Records {
             };
             match &document.providers {
                 Some(records) => {
-                    contacts.extend(records.iter().filter_map(|record| parse(record)?.contact()))
+                    contacts.extend(records.iter().filter_map(|record| parse(record)?.contact()));
                 }
                 None => contacts.extend(document.contact()),
             }
