@@ -497,7 +497,7 @@ mod tests {
         let padding = |n_bytes| Some(Value::Bytes(vec![0; n_bytes]));
         let n_free = MAX_BYTES + 1000 - with_data("_pad", padding(1000)).len();
         let v2_only = |entry: &mut Entry| {
-            (entry.value, entry.signature_v1, entry.ttl) = (None, None, Some(1))
+            (entry.value, entry.signature_v1, entry.ttl) = (None, None, Some(1));
         };
         vec![
             (

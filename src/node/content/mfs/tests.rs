@@ -366,7 +366,7 @@ async fn sharded_directory_keeps_its_metadata() {
     .await;
     let edit = tree.mfs.edit(tree.source.clone(), None).await.unwrap();
     edit.update_metadata("/dir", |mode, mtime| {
-        (*mode, *mtime) = (Some(0o750), Some((5, 6)))
+        (*mode, *mtime) = (Some(0o750), Some((5, 6)));
     })
     .await
     .unwrap();
