@@ -2,6 +2,7 @@
 //! (`KUBO_BIN`).
 
 use std::cell::Cell;
+use std::time::{Duration, Instant};
 
 use reqwest::Response;
 use serde_json::{Value, json};
@@ -580,24 +581,38 @@ async fn unread_downloads_are_closed_and_keep_nobody_out() {
         peer,
         "publish docs video --raw-leaves --chunker size-1048576",
     );
+
+    // At most 48 of these downloads fit into one client's share of the gateway's memory.
     let mut unread = Vec::new();
-    for _ in 0..40 {
-        let mut client = TcpStream::connect(("127.0.0.1", gateway.port))
-            .await
-            .unwrap();
-        client
-            .write_all(format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n").as_bytes())
-            .await
-            .unwrap();
-        unread.push(client);
+    for _ in 0..50 {
+        unread.push(start_unread_download(&gateway).await);
     }
+
     let other = gateway.get("/", &[("x-forwarded-for", "192.0.2.1")]).await;
     assert_eq!(other.bytes().await.unwrap().len(), size);
+
+    // Only a waiting request closes stalled connections. On a busy machine, it may give up before
+    // they have stalled for long enough, so another one follows every two seconds.
+    let mut requested_at = Instant::now();
     let closes = async || {
+        if requested_at.elapsed() >= Duration::from_secs(2) {
+            unread.push(start_unread_download(&gateway).await);
+            requested_at = Instant::now();
+        }
         peer.log()
             .contains("stalled connections of the anonymous client at 127.0.0.1")
     };
     eventually("stalled readers are closed", closes)
         .await
+        .unwrap_or_else(|cause| panic!("{cause}\n{}", peer.log()));
+}
+
+/// Requests the site's root, and returns the connection without reading from it.
+async fn start_unread_download(gateway: &Gateway) -> TcpStream {
+    let mut client = TcpStream::connect(("127.0.0.1", gateway.port))
+        .await
         .unwrap();
+    let request = format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n");
+    client.write_all(request.as_bytes()).await.unwrap();
+    client
 }
