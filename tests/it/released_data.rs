@@ -7,11 +7,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use cluster_compat::testing::kubo::FakeKubo;
+use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use cluster_compat::testing::wait::within;
 use serde_json::{Value, json};
 use test_support::{Peer, eventually};
 
+use crate::archive::Target;
 use crate::backup::{exported, names, run, succeeded};
 use crate::proxy_cluster::{add, command, pin_of};
 
@@ -22,6 +23,16 @@ const GREETING: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 async fn unpack(name: &str) -> Peer {
     let unused_daemon = FakeKubo::start().await.unwrap();
     let peer = Peer::init(&unused_daemon, |_| {});
+    extract(name, &peer);
+    peer.configure(&unused_daemon, |config| {
+        config["ipfs_connector"]["embedded"]["api_listen_multiaddress"] = json!([]);
+        config["ipfs_connector"]["embedded"]["delegated_routers"] = json!([]);
+    });
+    peer
+}
+
+/// Extracts an archive into the directory of a peer.
+fn extract(name: &str, peer: &Peer) {
     let archive =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/released/{name}.tar.gz"));
     succeeded(
@@ -33,15 +44,17 @@ async fn unpack(name: &str) -> Peer {
             .output()
             .unwrap(),
     );
-    peer.configure(&unused_daemon, |config| {
-        config["ipfs_connector"]["embedded"]["api_listen_multiaddress"] = json!([]);
-        config["ipfs_connector"]["embedded"]["delegated_routers"] = json!([]);
-    });
-    peer
 }
 
 fn read(peer: &Peer, file: &str) -> String {
     std::fs::read_to_string(peer.path(file)).unwrap()
+}
+
+/// Removes the database and the node's repository, as after the loss of a disk.
+fn remove_data(peer: &Peer) {
+    for directory in ["lmdb", "ipfs"] {
+        std::fs::remove_dir_all(peer.path(directory)).unwrap();
+    }
 }
 
 fn parse(text: &str) -> Value {
@@ -357,11 +370,9 @@ async fn backup_file_is_imported() {
 async fn archive_is_restored_continued_and_pruned() {
     for is_lost in [false, true] {
         let mut peer = unpack("f7b2827a-archive").await;
-        let target = crate::archive::Target::at(&peer.path("offsite"));
+        let target = Target::at(&peer.path("offsite"));
         if is_lost {
-            ["lmdb", "ipfs"]
-                .iter()
-                .for_each(|dir| std::fs::remove_dir_all(peer.path(dir)).unwrap());
+            remove_data(&peer);
         }
         peer.start().await;
         if is_lost {
@@ -382,4 +393,141 @@ async fn archive_is_restored_continued_and_pruned() {
         );
         assert_eq!(target.summary(&peer, "verify")["damaged_files"], 0);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_match_the_checksums_in_their_index() {
+    let mut peer = unpack("46f55961-crdt").await;
+    open(&mut peer).await;
+
+    // A block that fails its checksum counts as missing.
+    let blocks = node(&peer, "refs/local").await;
+    assert!(blocks.lines().count() >= 4, "{blocks}");
+    for block in blocks.lines().map(parse) {
+        let cid = block["Ref"].as_str().unwrap();
+        node(&peer, &format!("block/get?arg={cid}&offline=true")).await;
+    }
+
+    let verified = node(&peer, "repo/verify").await;
+    assert!(verified.contains("all blocks validated"), "{verified}");
+    write_and_stop(peer).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_token_still_sees_only_its_pin() {
+    for release in ["46f55961-crdt", "46f55961-raft"] {
+        let mut peer = unpack(release).await;
+        open(&mut peer).await;
+
+        let tokens = parse(&read(&peer, "tokens.json"));
+        let token = tokens["guest"]["token"].as_str().unwrap();
+        let request = peer.client("rest").get("http://peer/allocations");
+        let response = request.bearer_auth(token).send().await.unwrap();
+        let listed = response.text().await.unwrap();
+        assert_eq!(names(&listed), ["mine"], "{release}");
+
+        write_and_stop(peer).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_continues_its_archive_line_and_prune_keeps_the_other() {
+    let mut peer = unpack("46f55961-crdt").await;
+    let target = Target::at(&peer.path("offsite"));
+    let recorded = parse(&read(&peer, "runs.json"));
+    open(&mut peer).await;
+
+    let state = parse(&get(&peer, "/archive").await);
+    assert_eq!(state["runs"], json!([recorded["own"]["id"]]));
+    assert!(state["archived_at"].is_string(), "{state}");
+
+    // Without this pin, only the peer's record of its last run links it to the line.
+    let removal = peer.rest("DELETE", &format!("/pins/{GREETING}")).await;
+    assert_eq!(removal.status, 200);
+    let run = target.summary(&peer, "create");
+    assert_eq!(run["line"], recorded["own"]["line"]);
+
+    let pruned = target.summary(&peer, "prune --keep-last 1");
+    let kept = json!([recorded["other"]["id"], run["id"]]);
+    assert_eq!(pruned["kept_runs"], kept);
+    assert_eq!(target.summary(&peer, "verify")["damaged_files"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_line_of_an_archive_is_restored() {
+    let mut peer = unpack("46f55961-crdt").await;
+    let target = Target::at(&peer.path("offsite"));
+    let recorded = parse(&read(&peer, "runs.json"));
+    remove_data(&peer);
+    peer.start().await;
+
+    for (line, n_pins) in [("own", 4), ("other", 1)] {
+        let run = recorded[line]["id"].as_str().unwrap();
+        let restored = target.summary(&peer, &format!("restore --run {run}"));
+        assert_eq!(restored["restored_pins"], n_pins, "{line}");
+    }
+    assert_eq!(get(&peer, &format!("/content/{GREETING}")).await, "hello\n");
+}
+
+/// Starts a daemon that lists `pins` as the IPFS proxy of a Go cluster does.
+async fn go_cluster_with(pins: &[&str]) -> FakeKubo {
+    let rule = |query: &str, status: &str, body: &str| {
+        let response = format!(
+            "HTTP/1.1 {status}\r\nServer: ipfs-cluster/ipfsproxy/1.1.6\r\nConnection: close\r\n\
+             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let pattern = format!("pin/ls.*{query}");
+        Rule::new(&pattern, vec![Part::Bytes(response.into_bytes())])
+    };
+
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut rules = Vec::new();
+    let mut listing = String::new();
+    for cid in pins {
+        let line = format!("{}\n", json!({"Cid": cid, "Type": "recursive"}));
+        rules.push(rule(&format!("arg={cid}"), "200 OK", &line));
+        listing += &line;
+        daemon.set_pinned(cid, "recursive");
+    }
+
+    let absent = json!({"Message": "not pinned", "Code": 0, "Type": "error"}).to_string();
+    rules.push(rule("arg=", "500 Internal Server Error", &absent));
+    rules.push(rule("type=direct", "200 OK", ""));
+    rules.push(rule("stream=true", "200 OK", &listing));
+    daemon.set_rules(rules);
+    daemon
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upper_peer_knows_its_marker_and_its_pins_in_a_go_cluster() {
+    let mut peer = Peer::init(&FakeKubo::start().await.unwrap(), |_| {});
+    extract("46f55961-upper", &peer);
+    let recorded = parse(&read(&peer, "lower.json"));
+    let [own, foreign, marker] =
+        ["own", "foreign", "marker"].map(|key| recorded[key].as_str().unwrap());
+    let lower = go_cluster_with(&[own, foreign, marker]).await;
+    peer.configure(&lower, |_| {});
+    peer.start().await;
+
+    // Peers of other releases look for the same marker, so this one must not pin a different one.
+    let is_confirmed = async || {
+        let target = format!("/replicas?cids={own}&verify=true");
+        parse(&peer.rest("GET", &target).await.text())[0]["confirmed"] == 1
+    };
+    eventually("the replica is confirmed", is_confirmed)
+        .await
+        .unwrap_or_else(|cause| panic!("{cause}\n{}", peer.log()));
+    assert!(lower.n_requests(marker) > 0);
+    assert_eq!(lower.saw("pin/add"), Vec::<String>::new());
+
+    for cid in [foreign, own] {
+        let removal = peer.rest("DELETE", &format!("/pins/{cid}")).await;
+        assert_eq!(removal.status, 200, "{}", removal.text());
+    }
+    eventually("the peer removes its pin", async || !lower.is_pinned(own))
+        .await
+        .unwrap_or_else(|cause| panic!("{cause}\n{}", peer.log()));
+    assert!(peer.stop().await.success());
+    assert!(lower.is_pinned(foreign));
 }
