@@ -11,7 +11,7 @@ permissions:
   contents: read
 
 env:
-  LAST_RELEASE: f7b2827a7b18144deebf292b517af5ea6c3e8283
+  LAST_RELEASE: 46f559611e19e6c2796d45e8ea67b2725605b8ae
   GO_IMAGE: ipfs/ipfs-cluster:v1.1.6
   KUBO_IMAGE: ipfs/kubo:v0.42.0
 
