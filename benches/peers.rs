@@ -149,9 +149,9 @@ async fn measure(program: &OsString, n_peers: usize, duration: Duration) -> [f64
             config["cluster"]["monitor_ping_interval"] = "15s".into();
         });
         if addresses.is_empty() {
-            peer.spawn(&[])
+            peer.spawn(&[]);
         } else {
-            peer.spawn(&["--bootstrap", &addresses.join(",")])
+            peer.spawn(&["--bootstrap", &addresses.join(",")]);
         }
         wait_until_ready(&peer).await;
         let responds = async || {

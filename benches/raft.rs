@@ -76,7 +76,7 @@ async fn commits(program: &OsString) -> Measurements {
     let unused = FakeKubo::start().await.unwrap();
     let init = || {
         Peer::init_raft_program(program.clone(), &unused, SECRET, |config| {
-            daemon.serve(config)
+            daemon.serve(config);
         })
     };
     let mut peers = [init(), init(), init()];
@@ -161,7 +161,7 @@ async fn fresh_member(program: &OsString, n_held: usize) -> Measurements {
     let unused = FakeKubo::start().await.unwrap();
     let init = || {
         Peer::init_raft_program(program.clone(), &unused, SECRET, |config| {
-            daemon.serve(config)
+            daemon.serve(config);
         })
     };
     let mut holder = init();

@@ -48,7 +48,7 @@ impl Mutator {
             match self.0.below(10) {
                 0 | 1 if at < data.len() => data[at] ^= 1 << self.0.below(8),
                 2 if at < data.len() => {
-                    data[at] = [0, 1, 0x7f, 0x80, 0xff, 0xdd, 0xc1][self.0.below(7)]
+                    data[at] = [0, 1, 0x7f, 0x80, 0xff, 0xdd, 0xc1][self.0.below(7)];
                 }
                 3 => data.truncate(at),
                 4 => drop(data.splice(at..at, std::iter::repeat_n(self.byte(), self.0.below(64)))),

@@ -173,7 +173,7 @@ pub(super) async fn run() {
             match std::env::var_os("IPFS_CLUSTER_GO") {
                 Some(go) => targets.push(Target::peer("Go peer with Kubo", go, Some(&kubo)).await),
                 None => {
-                    println!("IPFS_CLUSTER_GO is not set: the Go implementation is not measured")
+                    println!("IPFS_CLUSTER_GO is not set: the Go implementation is not measured");
                 }
             }
             targets.push(
@@ -198,9 +198,9 @@ pub(super) async fn run() {
                 seconds.push(target.measure(workload).await);
             }
         }
-        seconds
-            .iter_mut()
-            .for_each(|seconds| seconds.sort_by(f64::total_cmp));
+        for seconds in &mut seconds {
+            seconds.sort_by(f64::total_cmp);
+        }
         let medians: Vec<f64> = seconds
             .iter()
             .map(|seconds| seconds[N_REPETITIONS / 2])

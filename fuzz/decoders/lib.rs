@@ -263,7 +263,7 @@ fn denylist_rules(data: &[u8]) {
     let lines: Vec<&[u8]> = data.split(|byte| *byte == b'\n').collect();
     match (parse(data), parse(&lines.join(&b"\r\n"[..]))) {
         (Err((line, _)), _) => {
-            assert!((1..=lines.len()).contains(&line), "there is no line {line}")
+            assert!((1..=lines.len()).contains(&line), "there is no line {line}");
         }
         // A single inserted byte would shift the characters of a list in UTF-16.
         (Ok(rules), Ok(with_crlf))
@@ -724,7 +724,9 @@ fn wal_record(data: &[u8]) {
     let _ = wal::decode(epoch, data);
     if let Ok(changes) = wal::decode(epoch, &wal::encode_record(epoch, data)) {
         let mut again = Vec::new();
-        changes.iter().for_each(|change| change.encode(&mut again));
+        for change in &changes {
+            change.encode(&mut again);
+        }
         assert_eq!(again, data, "the changes do not survive a round trip");
     }
 }

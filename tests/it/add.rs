@@ -297,7 +297,7 @@ async fn add_survives_one_failed_destination_which_pins_later() {
         }
         let daemon = FakeKubo::start().await.unwrap();
         let mut peer = Peer::init_member(&daemon, SECRET, |config| {
-            config["cluster"]["peer_addresses"] = json!(addrs)
+            config["cluster"]["peer_addresses"] = json!(addrs);
         });
         peer.start().await;
         peers.push((daemon, peer));

@@ -397,8 +397,9 @@ async fn cluster_survives_the_loss_of_every_peer(target: Target) {
     .is_err()
     {
         let restored = pinset(peer).await;
-        pins.iter()
-            .for_each(|(cid, pin)| assert_eq!(restored.get(cid), Some(pin)));
+        for (cid, pin) in &pins {
+            assert_eq!(restored.get(cid), Some(pin));
+        }
         assert_eq!(restored.len(), pins.len());
     }
     for (cid, car) in cars {

@@ -130,7 +130,7 @@ async fn rolled_back_site_keeps_its_version_on_fewer_peers() {
 async fn restore_guards_private_content_and_lists_what_is_lacking() {
     let target = Target::directory();
     let mut old = alone(|config| {
-        config["ipfs_connector"]["names"] = json!({ "hosts": { "docs.example.org": "docs" } })
+        config["ipfs_connector"]["names"] = json!({ "hosts": { "docs.example.org": "docs" } });
     })
     .await;
     old.reconfigure(|config| config["api"]["ipfsproxy"]["require_token"] = true.into());

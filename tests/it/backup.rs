@@ -348,9 +348,9 @@ async fn stopped_peer_is_restored_from_an_export_or_a_directory_copy() {
         for is_copy in [false, true] {
             fs::remove_dir_all(peer.path(mode)).unwrap();
             if is_copy {
-                fs::rename(peer.path("copy"), peer.path(mode)).unwrap()
+                fs::rename(peer.path("copy"), peer.path(mode)).unwrap();
             } else {
-                drop(run(&peer, &["state", "import", "-f", &file]))
+                drop(run(&peer, &["state", "import", "-f", &file]));
             }
             peer.start().await;
             assert_eq!(peer.pins().await, saved, "{mode}");

@@ -185,7 +185,7 @@ impl Browser {
                 );
             }
             Some("Runtime.exceptionThrown") => {
-                self.errors.push(params["exceptionDetails"].to_string())
+                self.errors.push(params["exceptionDetails"].to_string());
             }
             Some("Log.entryAdded") if params["entry"]["source"] != "network" => {
                 self.errors.push(params["entry"]["text"].to_string());

@@ -329,7 +329,7 @@ impl Run {
                     }
                     walk(top, &path, with_dirs, found);
                 } else {
-                    found.push(name)
+                    found.push(name);
                 }
             }
         }

@@ -46,7 +46,7 @@ fn path() -> String {
 async fn peer_and_lines() -> (Peer, FakeKubo, Vec<(String, String)>) {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
-        config["cluster"]["peername"] = "alpha".into()
+        config["cluster"]["peername"] = "alpha".into();
     });
     peer.start().await;
     let cid = cid(1).to_string();

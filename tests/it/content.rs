@@ -189,7 +189,7 @@ async fn any_peer_serves_ranges_archives_and_shards_without_fetching() {
     );
     fs::write(deny.path(), format!("/ipfs/{denied}\n")).unwrap();
     let members = start_with(|_, config| {
-        config["ipfs_connector"]["network"]["denylists"] = json!([deny.path()])
+        config["ipfs_connector"]["network"]["denylists"] = json!([deny.path()]);
     })
     .await;
     let bytes = content(2 << 20);

@@ -69,7 +69,7 @@ fn large_file(peer: &Peer) -> String {
 async fn ctl_reports_an_offline_daemon_on_stderr_only() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
-        config["cluster"]["peername"] = "alpha".into()
+        config["cluster"]["peername"] = "alpha".into();
     });
     peer.start().await;
     for args in [
@@ -190,7 +190,7 @@ async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
 async fn terminal_shows_progress_of_add_and_pin() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
-        config["cluster"]["peername"] = "alpha".into()
+        config["cluster"]["peername"] = "alpha".into();
     });
     peer.start().await;
     let file = large_file(&peer);

@@ -82,7 +82,7 @@ fn history(seen: &[Value], cid: &str) -> Vec<String> {
 async fn pin_events_are_ordered_and_resumable_after_a_restart() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
-        config["cluster"]["peername"] = "alpha".into()
+        config["cluster"]["peername"] = "alpha".into();
     });
     peer.start().await;
     let mut reader = Reader::open(&peer, "/events").await;
@@ -170,7 +170,7 @@ async fn peer_up_and_peer_down_events_carry_the_peer_name() {
     let (_, addr) = first.id_and_addr().await;
     let mut reader = Reader::open(&first, "/events?type=peer_up,peer_down,alert").await;
     let mut second = Peer::init_member(&daemons[1], SECRET, |config| {
-        config["cluster"]["peername"] = "beta".into()
+        config["cluster"]["peername"] = "beta".into();
     });
     second.start_with(&["--bootstrap", &addr]).await;
     let id = second.id();

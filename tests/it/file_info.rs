@@ -35,7 +35,7 @@ async fn uploads_are_found_by_name_and_size_on_trusted_members_only() {
     for at in 0..2 {
         members.peers[at].stop().await;
         members.peers[at].reconfigure(|config| {
-            config["consensus"]["crdt"]["trusted_peers"] = json!(members.ids[..2])
+            config["consensus"]["crdt"]["trusted_peers"] = json!(members.ids[..2]);
         });
     }
     members.start_and_wait_for_metrics(&[0, 1]).await;

@@ -32,7 +32,7 @@ async fn cleaned_peer_waits_for_the_peer_with_the_restored_pinset() {
         peer.stop().await;
         // The pinset must arrive without a periodic announcement.
         peer.reconfigure(|config| {
-            config["consensus"]["crdt"]["rebroadcast_interval"] = "1h".into()
+            config["consensus"]["crdt"]["rebroadcast_interval"] = "1h".into();
         });
     }
     run(

@@ -432,7 +432,7 @@ async fn pair(here: &FakeKubo, there: &FakeKubo) -> [Peer; 2] {
     one.start().await;
     let addr = one.id_and_addr().await.1;
     let mut other = Peer::init_member(there, SECRET, |config| {
-        config["cluster"]["peer_addresses"] = json!([addr])
+        config["cluster"]["peer_addresses"] = json!([addr]);
     });
     other.start().await;
     for metric in ["ping", "freespace"] {

@@ -120,8 +120,8 @@ async fn respond(mut socket: TcpStream, client: reqwest::Client, traffic: Arc<Mu
     }
     {
         let mut traffic = traffic.lock();
-        traffic.n_requests = traffic.n_requests + 1;
-        traffic.n_bytes = traffic.n_bytes + body.len();
+        traffic.n_requests += 1;
+        traffic.n_bytes += body.len();
     }
     let head = format!(
         "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",

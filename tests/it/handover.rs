@@ -207,7 +207,7 @@ async fn replica_on_an_untrusted_peer_counts_only_if_configured() {
 
     members.peers[0].stop().await;
     members.peers[0].reconfigure(|config| {
-        config["cluster"]["repair"] = json!({ "count_untrusted_replicas": true })
+        config["cluster"]["repair"] = json!({ "count_untrusted_replicas": true });
     });
     members.peers[0].start().await;
     eventually("the trusted replica is released", async || {

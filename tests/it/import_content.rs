@@ -31,9 +31,9 @@ fn dag() -> [Block; 3] {
 fn car(roots: &[Cid], blocks: &[Block]) -> Vec<u8> {
     let mut car = Vec::new();
     ipld::car::put_section(&mut car, &[], &ipld::car::header(roots));
-    blocks
-        .iter()
-        .for_each(|(cid, data)| ipld::car::put_section(&mut car, &cid.to_bytes(), data));
+    for (cid, data) in blocks {
+        ipld::car::put_section(&mut car, &cid.to_bytes(), data);
+    }
     car
 }
 

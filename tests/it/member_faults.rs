@@ -340,7 +340,7 @@ async fn untrusted_caller_may_use_only_open_methods() {
     };
     let mut members = [member];
     let fixture = Fixture::start(&members, |config| {
-        config["consensus"]["crdt"]["trusted_peers"] = json!([])
+        config["consensus"]["crdt"]["trusted_peers"] = json!([]);
     })
     .await;
     for (service, method, argument, error_type) in [

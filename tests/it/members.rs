@@ -273,7 +273,7 @@ async fn root_block_is_fetched_if_its_holder_refuses_to_report_the_size() {
 #[tokio::test(flavor = "multi_thread")]
 async fn why_lists_an_offline_member_for_a_pin_on_every_peer() {
     let mut members = two(&[], |_, config| {
-        config["cluster"]["monitor_ping_interval"] = "1s".into()
+        config["cluster"]["monitor_ping_interval"] = "1s".into();
     })
     .await;
     members.wait_for_metrics(0, &[0, 1]).await;
@@ -300,7 +300,7 @@ async fn why_lists_an_offline_member_for_a_pin_on_every_peer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn removal_of_an_offline_member_warns_about_its_last_replicas() {
     let mut members = two(&[], |_, config| {
-        config["cluster"]["monitor_ping_interval"] = "1s".into()
+        config["cluster"]["monitor_ping_interval"] = "1s".into();
     })
     .await;
     for (n, replicas) in [1, 1, 2].into_iter().enumerate() {

@@ -45,7 +45,7 @@ async fn go_peer_starts_on_a_directory_initialised_by_the_rust_peer() {
         let mut peer = Peer::init(&daemon, |_| ());
         run_ok(&peer, args);
         peer.configure(&daemon, |config| {
-            config["datastore"]["lmdb"]["folder"] = "elsewhere".into()
+            config["datastore"]["lmdb"]["folder"] = "elsewhere".into();
         });
         peer.set_program(go.clone());
         peer.start().await;

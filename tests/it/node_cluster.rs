@@ -177,7 +177,7 @@ async fn offline_member_fetches_missed_content_after_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sharded_file_may_be_larger_than_every_node() {
     let members = start_with(|_, config| {
-        config["ipfs_connector"]["embedded"]["storage_max_bytes"] = json!(5 << 20)
+        config["ipfs_connector"]["embedded"]["storage_max_bytes"] = json!(5 << 20);
     })
     .await;
     let peer = &members.peers[0];

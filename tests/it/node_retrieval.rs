@@ -149,7 +149,7 @@ async fn source() -> (LocalNode, String, Vec<u8>) {
 
 async fn node_with(routers: &[&Server]) -> LocalNode {
     LocalNode::start_with(|config| {
-        config.delegated_routers = routers.iter().map(|router| router.url()).collect()
+        config.delegated_routers = routers.iter().map(|router| router.url()).collect();
     })
     .await
 }
@@ -191,13 +191,13 @@ async fn content_is_pinned_over_http_despite_broken_routers_and_providers() {
             *response = (
                 "429 Too Many Requests\r\nRetry-After: 1".to_owned(),
                 Vec::new(),
-            )
+            );
         }
         9 => {
             *response = (
                 "200 OK\r\nContent-Type: text/html".to_owned(),
                 b"Back soon".to_vec(),
-            )
+            );
         }
         _ => {}
     })

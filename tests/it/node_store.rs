@@ -207,9 +207,9 @@ async fn lone_node_heals_the_pins_with_a_source_among_many_without() {
         .await
         .unwrap();
     let dir = node.stop().await;
-    files_in(&dir.path().join("ipfs/blocks/packs"))
-        .into_iter()
-        .for_each(|pack| fs::remove_file(pack).unwrap());
+    for pack in files_in(&dir.path().join("ipfs/blocks/packs")) {
+        fs::remove_file(pack).unwrap();
+    }
     let node = start(dir).await;
     node.connect(&source).await;
     let counts = || {

@@ -291,12 +291,12 @@ async fn metrics_and_traces_match_those_of_a_go_peer() {
     let go_families = recorded();
     for (name, family) in &go_families {
         if is_served(name) {
-            assert_eq!(exported.get(name), Some(family), "{name}")
+            assert_eq!(exported.get(name), Some(family), "{name}");
         } else {
             assert!(
                 !exported.contains_key(name),
                 "{name} is served but listed as not served"
-            )
+            );
         }
     }
     let counts = [
@@ -358,7 +358,7 @@ async fn unresponsive_collector_delays_neither_requests_nor_shutdown() {
     let collector = Collector::start(false);
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
-        observe(config, "/ip4/127.0.0.1/tcp/0", Some(&collector))
+        observe(config, "/ip4/127.0.0.1/tcp/0", Some(&collector));
     });
     peer.start().await;
     let began = Instant::now();

@@ -11,7 +11,7 @@ async fn start() -> Members {
     let mut members = Members::init(1, |_, daemon| Peer::init(daemon, |_| {})).await;
     let address = format!("/unix{}", members.peers[0].path("pinsvc").display());
     members.peers[0].reconfigure(|config| {
-        config["api"]["pinsvcapi"] = json!({ "http_listen_multiaddress": address })
+        config["api"]["pinsvcapi"] = json!({ "http_listen_multiaddress": address });
     });
     members.start_and_wait_for_metrics(&[0]).await;
     for name in ["private", "shared"] {

@@ -37,7 +37,7 @@ pub(crate) async fn start(mode: &str, has_fake_daemon: bool) -> Members {
     for peer in &members.peers {
         let socket = format!("/unix{}", peer.path("pinsvc").display());
         peer.reconfigure(|config| {
-            config["api"]["pinsvcapi"] = serde_json::json!({ "http_listen_multiaddress": socket })
+            config["api"]["pinsvcapi"] = serde_json::json!({ "http_listen_multiaddress": socket });
         });
     }
     members.exchange_addresses();

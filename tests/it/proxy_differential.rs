@@ -48,7 +48,7 @@ fn setting(name: &str) -> Option<u64> {
 /// Starts a daemon without any pin.
 async fn start_daemon(program: &Path, storage_max: &str) -> Kubo {
     let daemon = Kubo::start(program, "127.0.0.1", |config| {
-        config["Datastore"]["StorageMax"] = json!(storage_max)
+        config["Datastore"]["StorageMax"] = json!(storage_max);
     })
     .await;
     let pins = daemon.rpc.call("pin/ls", &[("type", "recursive")]).await;

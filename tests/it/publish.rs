@@ -127,7 +127,7 @@ async fn publish_token_can_only_publish_its_names() {
     let mut members = Members::init(1, |_, daemon| Peer::init(daemon, |_| {})).await;
     let address = format!("/unix{}", members.peers[0].path("pinsvc").display());
     members.peers[0].reconfigure(|config| {
-        config["api"]["pinsvcapi"] = json!({ "http_listen_multiaddress": address })
+        config["api"]["pinsvcapi"] = json!({ "http_listen_multiaddress": address });
     });
     members.start_and_wait_for_metrics(&[0]).await;
     let peer = &members.peers[0];

@@ -439,7 +439,7 @@ async fn ipns_record_of_kubo_follows_the_name_and_hosts_are_not_ignored_silently
     // Without a router, Kubo resolves not even its own names. It has no bootstrap nodes, so its DHT
     // stays empty.
     let kubo = Kubo::start(&program, "127.0.0.1", |config| {
-        config["Routing"]["Type"] = json!("dht")
+        config["Routing"]["Type"] = json!("dht");
     })
     .await;
     let mut members = Members::init(1, |_, daemon| {

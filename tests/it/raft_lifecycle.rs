@@ -47,13 +47,13 @@ impl Deployment {
         let mut lines = vec![Vec::new(); ALL.len()];
         match style {
             Style::Bootstrap => {
-                lines[1..].fill(vec!["--bootstrap".to_owned(), members.peers[0].addr()])
+                lines[1..].fill(vec!["--bootstrap".to_owned(), members.peers[0].addr()]);
             }
             Style::InitPeerset => {
                 members.exchange_addresses();
                 for peer in &members.peers {
                     peer.reconfigure(|config| {
-                        config["consensus"]["raft"]["init_peerset"] = members.ids.clone().into()
+                        config["consensus"]["raft"]["init_peerset"] = members.ids.clone().into();
                     });
                 }
             }
@@ -155,7 +155,9 @@ impl Deployment {
     /// write. Then checks that each has every acknowledged pin.
     async fn heal(&mut self, which: &[usize]) {
         let is_healthy = async || {
-            which.iter().for_each(|n| self.spawn(*n));
+            for n in which {
+                self.spawn(*n);
+            }
             // Pause between health checks, because frequent polling would take CPU time from the
             // peers.
             tokio::time::sleep(Duration::from_millis(200)).await;

@@ -93,7 +93,7 @@ async fn killed_peer_replaces_its_stale_unix_socket() {
     let mut peer = Peer::init(&daemon, |_| ());
     let sockets = ["rest", "second"].map(|name| format!("/unix{}", peer.path(name).display()));
     peer.reconfigure(|config| {
-        config["api"]["restapi"]["http_listen_multiaddress"] = json!(sockets)
+        config["api"]["restapi"]["http_listen_multiaddress"] = json!(sockets);
     });
     peer.start().await;
     peer.kill();

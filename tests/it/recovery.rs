@@ -34,7 +34,7 @@ fn patch_meta_pages(file: &mut [u8], at: usize, bytes: &[u8]) {
 const DAMAGES: [(&str, Damage); 10] = [
     ("zeroed meta pages", |file| zero_meta_pages(file)),
     ("garbage in the first meta page", |file| {
-        file[..512].fill(0xa5)
+        file[..512].fill(0xa5);
     }),
     ("a zeroed second meta page", |file| {
         let at = page_bytes(file);
@@ -42,16 +42,16 @@ const DAMAGES: [(&str, Damage); 10] = [
     }),
     ("another version in one meta page", |file| file[20] ^= 2),
     ("garbage as the version", |file| {
-        patch_meta_pages(file, 20, &[0xa5; 4])
+        patch_meta_pages(file, 20, &[0xa5; 4]);
     }),
     ("garbage as the page size", |file| {
-        patch_meta_pages(file, 40, &[0xa5; 4])
+        patch_meta_pages(file, 40, &[0xa5; 4]);
     }),
     ("garbage as the last page", |file| {
-        patch_meta_pages(file, 136, &[0xa5; 8])
+        patch_meta_pages(file, 136, &[0xa5; 8]);
     }),
     ("only the meta pages", |file| {
-        file.truncate(2 * page_bytes(file))
+        file.truncate(2 * page_bytes(file));
     }),
     ("a few bytes", |file| file.truncate(100)),
     ("an empty file", Vec::clear),
@@ -126,8 +126,8 @@ async fn errors_other_than_corruption_leave_the_database_in_place() {
         |peer, mode| put(peer, mode, Table::Meta, b"format", b"2"),
         |peer, mode| {
             drop(damage(peer, mode, |file| {
-                patch_meta_pages(file, 20, &2u32.to_ne_bytes())
-            }))
+                patch_meta_pages(file, 20, &2u32.to_ne_bytes());
+            }));
         },
         // Replace the database file with a directory. Unlike removing permissions, this makes
         // opening it fail for root too.

@@ -25,7 +25,7 @@ fn configure(config: &mut Value, n: usize, disable_repinning: bool) {
 pub(crate) async fn init(n: usize, disable_repinning: bool) -> Members {
     let make = |n, daemon: &_| {
         Peer::init_member(daemon, SECRET, |config| {
-            configure(config, n, disable_repinning)
+            configure(config, n, disable_repinning);
         })
     };
     Members::init(n, make).await

@@ -70,9 +70,9 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     for n in 0..n_pins {
         let holders: Vec<usize> = (0..3).map(|i| (n + i) % N_PEERS).collect();
-        holders
-            .iter()
-            .for_each(|holder| daemons[*holder].set_pinned(&cid(n).to_string(), "recursive"));
+        for holder in &holders {
+            daemons[*holder].set_pinned(&cid(n).to_string(), "recursive");
+        }
         let allocations: Vec<&String> = holders.iter().map(|holder| &ids[*holder]).collect();
         let pin = json!({
             "replication_factor_min": 2, "replication_factor_max": 3, "name": "", "mode": "recursive",

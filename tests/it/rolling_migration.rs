@@ -81,7 +81,7 @@ impl Load {
 
     async fn run(&self) {
         keep_requesting(N_CLIENTS, PAUSE, &self.is_over, async || {
-            self.request().await
+            self.request().await;
         })
         .await;
     }

@@ -401,7 +401,7 @@ async fn proxy_announces_a_dag_before_it_responds_if_asked_to() {
     for mode in ["", "kubo"] {
         let daemon = FakeKubo::start().await.unwrap();
         let mut peer = Peer::init(&daemon, |config| {
-            config["api"]["ipfsproxy"]["mode"] = mode.into()
+            config["api"]["ipfsproxy"]["mode"] = mode.into();
         });
         peer.start().await;
         daemon.set_rules(vec![

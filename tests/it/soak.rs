@@ -85,7 +85,7 @@ struct Load {
 impl Load {
     async fn run(&self) {
         keep_requesting(N_CLIENTS, PAUSE, &self.is_over, async || {
-            self.request().await
+            self.request().await;
         })
         .await;
     }
@@ -115,7 +115,7 @@ impl Load {
         };
         match send(&self.clients[at], method, &target).await {
             Ok(reply) if reply.status == 200 && oldest.is_none() => {
-                self.pins.lock().await.push_back(cid)
+                self.pins.lock().await.push_back(cid);
             }
             Ok(reply) if reply.status == 200 => {}
             // Tolerate failed requests to the peer that is restarted regularly: it may be offline,

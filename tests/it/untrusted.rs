@@ -19,7 +19,7 @@ async fn cluster(change: impl FnOnce(&mut Value)) -> Members {
     .await;
     for peer in &members.peers {
         peer.reconfigure(|config| {
-            config["consensus"]["crdt"]["trusted_peers"] = json!(members.ids[..2])
+            config["consensus"]["crdt"]["trusted_peers"] = json!(members.ids[..2]);
         });
     }
     members.peers[2].reconfigure(change);

@@ -128,7 +128,7 @@ async fn doctor_uses_the_token_file_of_the_environment() {
 async fn access_log_names_the_password_user_and_is_as_private_as_backups() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
-        config["api"]["restapi"]["http_log_file"] = "access.log".into()
+        config["api"]["restapi"]["http_log_file"] = "access.log".into();
     });
     start(&mut peer).await;
     let (is_saved, text) = ctl(

@@ -44,7 +44,7 @@ async fn embedded_node_api_token_is_enforced_by_the_proxy() {
 async fn behind_kubo(program: &Path, change: impl FnOnce(&mut Value)) -> (Kubo, Peer) {
     let api = format!("/ip4/127.0.0.1/tcp/{}", free_port());
     let mut kubo = Kubo::start(program, "127.0.0.1", |config| {
-        config["Addresses"]["API"] = api.as_str().into()
+        config["Addresses"]["API"] = api.as_str().into();
     })
     .await;
     kubo.kill().await;

@@ -36,7 +36,7 @@ async fn paused_upload(peer: &Peer, authorization: &str) -> UnixStream {
 async fn paused_uploads_block_neither_other_tokens_nor_their_own() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
-        config["cluster"]["memory_limit"] = "64MiB".into()
+        config["cluster"]["memory_limit"] = "64MiB".into();
     });
     start(&mut peer).await;
     let greedy = bearer(&peer, "name=greedy&scope=add").await;

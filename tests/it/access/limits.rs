@@ -12,7 +12,7 @@ const TOO_LARGE: &str = "the limit is 1048576 bytes";
 async fn oversized_pin_is_rejected_by_every_api_and_by_import() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
-        config["api"]["restapi"]["max_header_bytes"] = 100_000.into()
+        config["api"]["restapi"]["max_header_bytes"] = 100_000.into();
     });
     start(&mut peer).await;
     // The metadata triples in size when it is decoded, because each invalid UTF-8 byte becomes a
@@ -72,7 +72,7 @@ async fn oversized_pin_is_rejected_by_every_api_and_by_import() {
 async fn stalled_list_readers_do_not_exhaust_the_memory_budget() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
-        config["cluster"]["memory_limit"] = "64MiB".into()
+        config["cluster"]["memory_limit"] = "64MiB".into();
     });
     start(&mut peer).await;
     for n in 0..4 {

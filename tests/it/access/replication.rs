@@ -73,13 +73,13 @@ async fn tokens_and_revocations_reach_raft_members() {
 async fn untrusted_member_cannot_issue_tokens_and_follower_grants_only_reads() {
     let mut members = Members::init(3, |n, daemon| {
         protected_peer(daemon, |config| {
-            config["cluster"]["follower_mode"] = (n == 2).into()
+            config["cluster"]["follower_mode"] = (n == 2).into();
         })
     })
     .await;
     for peer in &members.peers {
         peer.reconfigure(|config| {
-            config["consensus"]["crdt"]["trusted_peers"] = json!([members.ids[0]])
+            config["consensus"]["crdt"]["trusted_peers"] = json!([members.ids[0]]);
         });
     }
     members.join(&[0, 1, 2]).await;

@@ -70,7 +70,7 @@ async fn revoke(peer: &Peer, name: &str) {
 async fn revocation_on_another_peer_ends_held_request_bodies_on_every_api() {
     let mut members = Members::init(2, |_, daemon| {
         Peer::init_member(daemon, SECRET, |config| {
-            config["api"]["ipfsproxy"]["mode"] = "kubo".into()
+            config["api"]["ipfsproxy"]["mode"] = "kubo".into();
         })
     })
     .await;
@@ -197,7 +197,7 @@ async fn revocation_aborts_silent_and_unread_responses_and_closes_upgraded_conne
     ));
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
-        config["api"]["ipfsproxy"]["node_multiaddress"] = addr.into()
+        config["api"]["ipfsproxy"]["node_multiaddress"] = addr.into();
     });
     start(&mut peer).await;
 

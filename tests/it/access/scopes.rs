@@ -307,7 +307,7 @@ async fn add_token_cannot_modify_a_pin_in_an_uncommitted_batch() {
     let daemon = FakeKubo::start().await.unwrap();
     let batching = json!({ "max_batch_size": 100, "max_batch_age": "1h" });
     let mut peer = protected_peer(&daemon, |config| {
-        config["consensus"]["crdt"]["batching"] = batching
+        config["consensus"]["crdt"]["batching"] = batching;
     });
     start(&mut peer).await;
     let ci = bearer(&peer, "name=ci&scope=add").await;
@@ -362,7 +362,7 @@ async fn add_token_cannot_modify_a_pin_in_an_uncommitted_batch() {
 async fn access_log_and_events_name_the_token_and_revocation_ends_subscriptions() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
-        config["api"]["restapi"]["http_log_file"] = "access.log".into()
+        config["api"]["restapi"]["http_log_file"] = "access.log".into();
     });
     start(&mut peer).await;
     let deploy = bearer(&peer, "name=deploy&scope=write").await;

@@ -164,7 +164,7 @@ impl Machines {
             let addresses = json!({ "API": api, "Swarm": [swarm], "Gateway": [] });
             self.kubos.push(
                 Kubo::start(program, "127.0.0.1", |config| {
-                    config["Addresses"] = addresses
+                    config["Addresses"] = addresses;
                 })
                 .await,
             );

@@ -26,7 +26,7 @@ pub(super) fn normalize(command: &Command, mut output: Output) -> Output {
             line.get("Name").is_some() && line.get("Hash").is_none()
         }),
         "pin/add" if has("progress") => {
-            drop_lines(body, |line| line.is_object() && line["Pins"].is_null())
+            drop_lines(body, |line| line.is_object() && line["Pins"].is_null());
         }
         // The pin after "indirect through", if several pins contain the block. Kubo names the first
         // that it finds.

@@ -71,9 +71,9 @@ async fn backup_is_restored_on_new_machines_through_a_peer_with_bootstrap() {
     let file = back_up_and_stop(&mut cluster).await;
     for n in ALL {
         remove_directory(&cluster.peer(n).path("raft"));
-        ["peerstore", "raft-member.json"]
-            .into_iter()
-            .for_each(|name| std::fs::remove_file(cluster.peer(n).path(name)).unwrap());
+        for name in ["peerstore", "raft-member.json"] {
+            std::fs::remove_file(cluster.peer(n).path(name)).unwrap();
+        }
     }
     cluster.state(2, &["import", "--force", &file]);
     cluster.spawn(2);
@@ -114,9 +114,9 @@ async fn backup_is_restored_on_the_last_peer_with_leave_on_shutdown() {
     let n_in_backup = cluster.n_pins;
     let file = back_up_and_stop(&mut cluster).await;
     cluster.state(2, &["import", "--force", &file]);
-    [0, 1]
-        .into_iter()
-        .for_each(|n| cluster.state(n, &["cleanup", "--force"]));
+    for n in [0, 1] {
+        cluster.state(n, &["cleanup", "--force"]);
+    }
     cluster.heal(&ALL).await;
     assert_later_pin_is_absent(&mut cluster, n_in_backup).await;
 }
@@ -148,7 +148,9 @@ async fn import_on_one_member_is_rejected_and_import_on_all_works() {
     let n_in_backup = cluster.n_pins;
     let file = back_up_and_stop(&mut cluster).await;
     cluster.state(0, &["import", "--force", &file]);
-    [1, 2].into_iter().for_each(|n| cluster.spawn(n));
+    for n in [1, 2] {
+        cluster.spawn(n);
+    }
     eventually("the old cluster runs", async || {
         cluster.has_voters(1, &ALL).await
     })
@@ -160,9 +162,9 @@ async fn import_on_one_member_is_rejected_and_import_on_all_works() {
         "{refusal}"
     );
     cluster.stop(&ALL).await;
-    [1, 2]
-        .into_iter()
-        .for_each(|n| cluster.state(n, &["import", "--force", &file]));
+    for n in [1, 2] {
+        cluster.state(n, &["import", "--force", &file]);
+    }
     cluster.heal(&ALL).await;
     assert_later_pin_is_absent(&mut cluster, n_in_backup).await;
 }
@@ -189,8 +191,9 @@ async fn last_member_continues_after_quorum_is_lost() {
 async fn empty_cluster_starts_after_cleanup_of_all_peers() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     cluster.stop(&ALL).await;
-    ALL.into_iter()
-        .for_each(|n| cluster.state(n, &["cleanup", "--force"]));
+    for n in ALL {
+        cluster.state(n, &["cleanup", "--force"]);
+    }
     let old_pins = std::mem::take(&mut cluster.acknowledged);
     cluster.heal(&ALL).await;
     assert!(
@@ -248,15 +251,15 @@ async fn copies_of_all_directories_are_restored_together() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     cluster.stop(&ALL).await;
     let paths = ALL.map(|n| ["raft", "raft-copy"].map(|name| cluster.peer(n).path(name)));
-    paths
-        .iter()
-        .for_each(|[directory, copy]| copy_directory(directory, copy));
+    for [directory, copy] in &paths {
+        copy_directory(directory, copy);
+    }
     let in_copies = cluster.acknowledged.clone();
     cluster.heal(&ALL).await;
     cluster.stop(&ALL).await;
-    paths
-        .iter()
-        .for_each(|[directory, copy]| copy_directory(copy, directory));
+    for [directory, copy] in &paths {
+        copy_directory(copy, directory);
+    }
     cluster.acknowledged = in_copies;
     cluster.heal(&ALL).await;
 }

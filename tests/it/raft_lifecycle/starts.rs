@@ -99,7 +99,9 @@ async fn failed_leave_keeps_the_state() {
     let mut cluster = Deployment::init(Style::InitPeerset).await;
     cluster.lines[2].push("--leave".to_owned());
     cluster.heal(&ALL).await;
-    [0, 1].into_iter().for_each(|n| cluster.peer(n).kill());
+    for n in [0, 1] {
+        cluster.peer(n).kill();
+    }
     cluster.stop(&[2]).await;
     assert_eq!(
         cluster.peer(2).logged("keeps its Raft state").len(),
@@ -138,8 +140,9 @@ async fn rolling_upgrade_from_an_earlier_release_keeps_the_cluster() {
     };
     for style in [Style::Bootstrap, Style::InitPeerset] {
         let mut cluster = Deployment::init(style).await;
-        ALL.into_iter()
-            .for_each(|n| cluster.peer(n).set_program(released.clone()));
+        for n in ALL {
+            cluster.peer(n).set_program(released.clone());
+        }
         cluster.heal(&ALL).await;
         for n in [1, 0, 2] {
             cluster.stop(&[n]).await;

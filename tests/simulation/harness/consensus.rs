@@ -14,7 +14,6 @@ use cluster_compat::config;
 use cluster_compat::types::{Cid, PeerId, Pin};
 use crdt::Committed;
 use crdt::core::{self, Event, State};
-use futures::FutureExt as _;
 use net::ClusterNetwork as _;
 use parking_lot::Mutex;
 use state::Pinset;
@@ -174,13 +173,11 @@ impl Replica {
     async fn fetch(&self) {
         loop {
             let is_idle = self.wanted.lock().is_empty();
-            match is_idle {
-                true => self.has_work.notified().left_future(),
-                false => timeout(FETCH_EVERY, self.has_work.notified())
-                    .map(drop)
-                    .right_future(),
+            if is_idle {
+                self.has_work.notified().await;
+            } else {
+                let _ = timeout(FETCH_EVERY, self.has_work.notified()).await;
             }
-            .await;
             latency().await;
             let mut unserved = Vec::new();
             for _ in 0..NODES_PER_ROUND {

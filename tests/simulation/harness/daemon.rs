@@ -268,7 +268,7 @@ impl Ipfs {
     pub(crate) fn set_mfs(&self, at: usize, content: &Content) {
         self.put(at, content);
         self.with(at, |daemon| {
-            daemon.repo.mfs = Some(Arc::clone(&content.text))
+            daemon.repo.mfs = Some(Arc::clone(&content.text));
         });
     }
 

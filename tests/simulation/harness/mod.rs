@@ -125,7 +125,7 @@ impl Sim {
     /// Like [`Sim::started`], but repair is off, as after `init`.
     pub(crate) async fn started_without_repair(n_machines: usize) -> Self {
         Self::started_with(n_machines, |_, config| {
-            config.cluster.disable_repinning = true
+            config.cluster.disable_repinning = true;
         })
         .await
     }
@@ -200,7 +200,9 @@ impl Sim {
 
     /// Starts machines, and gives their peers time to exchange metrics.
     pub(crate) async fn start_all(&mut self, which: &[usize]) {
-        which.iter().for_each(|at| self.start(*at));
+        for at in which {
+            self.start(*at);
+        }
         sleep(secs(20)).await;
     }
 

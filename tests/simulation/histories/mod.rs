@@ -267,8 +267,9 @@ impl History {
         self.note(format!("recovery without {dead:?}"));
         self.sim.partition(&[]);
         let all: Vec<usize> = (0..self.n_machines).collect();
-        all.iter()
-            .for_each(|at| self.sim.ipfs.set_block_time(*at, secs(1) / 50));
+        for at in &all {
+            self.sim.ipfs.set_block_time(*at, secs(1) / 50);
+        }
         self.sim.start_all(&all).await;
         sleep(secs(30)).await;
         for at in all {

@@ -15,7 +15,9 @@ use crate::harness::{Content, Lower, Sim, mins, on, replicas, secs, simulate};
 async fn stack(kind: Lower) -> Sim {
     let mut sim = Sim::new(6);
     for cluster in [&[0, 1, 2][..], &[3, 4], &[5]] {
-        cluster.iter().for_each(|at| sim.tell(*at, cluster));
+        for at in cluster {
+            sim.tell(*at, cluster);
+        }
     }
     sim.stack(1, 3, kind);
     sim.stack(2, 5, Lower::Rust);
@@ -29,9 +31,9 @@ fn drain_onto_a_go_cluster_waits_for_the_content_and_names_the_override() {
     simulate(0, async {
         let sim = stack(Lower::Go).await;
         let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
-        [3, 4]
-            .iter()
-            .for_each(|at| sim.ipfs.set_block_time(*at, secs(40)));
+        for at in [3, 4] {
+            sim.ipfs.set_block_time(at, secs(40));
+        }
         sim.peer(0).drain("n0", Some("n1")).await.unwrap();
         sleep(secs(30)).await;
         assert_eq!(sim.ipfs.holders(&content), [0]);
@@ -57,7 +59,9 @@ fn drain_between_upper_peers_of_one_go_cluster_keeps_its_pin_until_the_unpin() {
     simulate(0, async {
         let mut sim = Sim::new(4);
         for cluster in [[0, 1], [2, 3]] {
-            cluster.iter().for_each(|at| sim.tell(*at, &cluster));
+            for at in &cluster {
+                sim.tell(*at, &cluster);
+            }
         }
         sim.stack(0, 2, Lower::Go);
         sim.stack(1, 3, Lower::Go);

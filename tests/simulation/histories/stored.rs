@@ -311,7 +311,9 @@ impl History {
         sleep(secs([2, 20, 60][self.chance.below(3)])).await;
         let via = self.any_member();
         let sim = &self.sim;
-        MEMBERS.iter().for_each(|at| sim.ipfs.collect_garbage(*at));
+        for at in MEMBERS {
+            sim.ipfs.collect_garbage(at);
+        }
         sim.check_tasks();
         for file in &self.kept {
             assert!(file.is_readable(sim), "{} is lost", file.root.cid);

@@ -10,9 +10,9 @@ use crate::harness::{Content, NO_SPACE, Sim, mins, on, replicas, secs, simulate}
 fn lowering_replication_keeps_the_peers_that_have_the_content() {
     simulate(0, async {
         let sim = Sim::started_without_repair(3).await;
-        [0, 2]
-            .into_iter()
-            .for_each(|at| sim.ipfs.set_refusal(at, NO_SPACE));
+        for at in [0, 2] {
+            sim.ipfs.set_refusal(at, NO_SPACE);
+        }
         // With many CIDs, the one holder is not always the peer that the allocator prefers.
         for n in 0..12 {
             let content = Content::new(n);

@@ -96,9 +96,9 @@ fn repair_skips_peers_that_cannot_fetch() {
         let sim = Sim::started(4).await;
         // The allocator prefers the peer with more free space.
         sim.ipfs.set_storage_max(3, 10_000);
-        [1, 2]
-            .into_iter()
-            .for_each(|at| sim.ipfs.set_refusal(at, NO_SPACE));
+        for at in [1, 2] {
+            sim.ipfs.set_refusal(at, NO_SPACE);
+        }
         let content = Content::new(0);
         sim.ipfs.put(0, &content);
         sim.pin(0, &content, on(&[0, 1])).await.unwrap();
@@ -181,7 +181,9 @@ fn dead_daemons_trip_the_mass_failure_guard() {
     simulate(0, async {
         let sim = Sim::started(4).await;
         let content = &sim.store(0, 0..1, on(&[0, 3])).await[0];
-        [2, 3].into_iter().for_each(|at| sim.ipfs.stop(at));
+        for at in [2, 3] {
+            sim.ipfs.stop(at);
+        }
         sleep(mins(5)).await;
         assert_eq!(sim.allocations(0, content), [0, 3]);
         assert!(sim.problems(0).await.contains(&ProblemKind::RepairPaused));
