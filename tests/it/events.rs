@@ -3,7 +3,7 @@
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::Value;
 use test_support::{Peer, SECRET, cid};
-use tokio::time::{Duration, timeout};
+use tokio::time::{Duration, Instant, timeout};
 
 /// Timeout for the next event to arrive.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,7 +52,15 @@ impl Reader {
 
     /// Reads events until one has all the `wanted` field values, and returns that event.
     async fn until(&mut self, wanted: &[(&str, &str)]) -> Value {
+        // Heartbeats keep `next` from timing out, so the whole wait needs its own limit.
+        let deadline = Instant::now() + TIMEOUT;
         loop {
+            assert!(
+                Instant::now() < deadline,
+                "no event with {wanted:?} among {:#?}",
+                self.seen
+            );
+
             let event = self.next().await;
             if event["type"] != "alive" {
                 self.seen.push(event.clone());
