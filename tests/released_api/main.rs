@@ -1,46 +1,96 @@
-//! Names every public Rust path of the releases 5df4f1c and c789ec4, so that removing one fails to
-//! compile.
+//! Fails to compile if the public Rust API is no longer that of the last release.
 //!
-//! The lists were taken from the rustdoc output of those commits. They check names, not signatures.
-//! Never remove an entry: keep the old name in the package's `released.rs` instead.
+//! `signatures.rs` is generated from the release. It uses every public item of `cluster_compat`,
+//! `cluster_repl` and `ipfs_cluster` with its signature, in functions that are never called. If it
+//! does not compile, restore the item in its package's `released.rs`. Each release passed the
+//! check of the one before it, so the file also has the paths of all earlier releases.
 //!
-//! Five error variants of 5df4f1c are missing: `daemon::Error::Unserved`, and `CidVersion`,
+//! The exceptions are five error variants of 5df4f1c: `daemon::Error::Unserved`, and `CidVersion`,
 //! `UnknownHash`, `UnregisteredHash` and `HamtTooDeep` of `adder::Error`. c789ec4 removed them, and
 //! adding them again would break exhaustive matches that were written against c789ec4.
-#![allow(
-    deprecated,
-    unused_imports,
-    dead_code,
-    reason = "the paths are named, not used"
-)]
+#![allow(deprecated, reason = "deprecated items are released too")]
 
-/// Names the items of a module.
-macro_rules! items {
-    ($module:path => $($name:ident),+) => { const _: () = { use $module::{$($name as _),+}; }; };
+use std::marker::PhantomData;
+
+/// Checks that two types are the same.
+macro_rules! same {
+    ($left:ty, $right:ty) => {
+        let _: std::marker::PhantomData<$left> = std::marker::PhantomData::<$right>;
+    };
 }
 
-/// Names the variants of an enum.
+/// Checks the type of a constant or a static. A raw pointer rules out deref coercion.
+macro_rules! constant {
+    ($constant:path: $type:ty) => {
+        let found = &$constant;
+        let _: *const $type = found;
+    };
+}
+
+/// Checks the types of some fields of a struct or a variant.
+macro_rules! some_fields {
+    ($type:ty, $path:path { $($name:tt: $field:ty),* }) => {
+        $(if let $path { $name: found, .. } = &any::<$type>() {
+            let _: *const $field = found;
+        })*
+    };
+}
+
+/// Checks the types of the fields of a struct or a variant, and that it has no others.
+macro_rules! all_fields {
+    ($type:ty, $path:path { $($name:tt: $field:ty),* }) => {
+        if let $path { $($name: _),* } = any::<$type>() {}
+        some_fields!($type, $path { $($name: $field),* });
+    };
+}
+
+/// Checks that a pattern covers all variants of an enum.
 macro_rules! variants {
-    ($enum:path => $($name:ident),+) => { items!($enum => $($name),+); };
+    ($type:ty: $pattern:pat) => {
+        let ($pattern) = any::<$type>();
+    };
 }
 
-/// Names the fields of a struct.
-macro_rules! fields {
-    ($type:ty => $($name:tt),+) => { const _: fn(&$type) = |value| { $(let _ = &value.$name;)+ }; };
+/// Checks that a type implements traits. Generic parameters and their conditions come first, as in
+/// `implements!([T] where [T: Send] Vec<T>: Send)`.
+macro_rules! implements {
+    ([$($generics:tt)*] where [$($conditions:tt)*] $type:ty: $($traits:tt)+) => {{
+        fn check<'value, $($generics)*>(value: &'value $type) -> &'value (impl ?Sized + $($traits)+)
+        where
+            $($conditions)*
+        {
+            value
+        }
+    }};
+    ([$($generics:tt)*] $type:ty: $($traits:tt)+) => {
+        implements!([$($generics)*] where [] $type: $($traits)+)
+    };
+    ($type:ty: $($traits:tt)+) => {
+        implements!([] where [] $type: $($traits)+)
+    };
 }
 
-/// Names the methods and associated constants of a type.
-macro_rules! methods {
-    ($type:ty => $($name:ident),+) => { const _: fn() = || { $(let _ = <$type>::$name;)+ }; };
-}
-
-/// Names the methods of a trait.
-macro_rules! trait_methods {
-    ($trait:path => $($name:ident),+) => { const _: () = { fn name<T: $trait>() { $(let _ = <T as $trait>::$name;)+ } }; };
-}
-
-mod compat;
 mod generic;
-mod repl;
-mod root;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "generated code, which is compiled but never run")]
+mod signatures;
 mod wrappers;
+
+/// Implements each trait with only its required methods. Since `T` is unknown, it has no supertrait
+/// that the implementation does not ask for.
+#[allow(dead_code, reason = "it is never constructed")]
+struct Minimal<T>(PhantomData<T>);
+
+/// Implements each trait with all its methods.
+#[allow(dead_code, reason = "it is never constructed")]
+struct Complete<T>(PhantomData<T>);
+
+/// Stands for a value of any type.
+const fn any<T>() -> T {
+    panic!("the checks are compiled but never run")
+}
+
+/// Checks that a future is `Send`.
+const fn require_send<T: Send>(future: T) -> T {
+    future
+}
