@@ -148,23 +148,75 @@ impl HttpApi {
     }
 
     fn check_libp2p(&self) -> Result<(), String> {
-        let n_set = [
-            self.id.is_some(),
-            self.private_key.is_some(),
-            !self.libp2p_listen_multiaddress.is_empty(),
-        ];
-        if !n_set.contains(&true) {
+        let has_addrs = !self.libp2p_listen_multiaddress.is_empty();
+        let is_configured = self.id.is_some() || self.private_key.is_some() || has_addrs;
+        if !is_configured {
             return Ok(());
         }
-        let (Some(id), Some(key), true) = (&self.id, &self.private_key, n_set[2]) else {
+
+        let (Some(id), Some(key), true) = (&self.id, &self.private_key, has_addrs) else {
             return Err(
                 "all ID, private_key and libp2p_listen_multiaddress should be set".to_owned(),
             );
         };
+
         require(
             key.public().to_peer_id() == *id,
             &format!("{}.ID does not match private_key", self.key),
         )
+    }
+
+    /// Applies the timeouts and `cors_max_age` from `table`.
+    fn apply_durations(&mut self, table: &HttpApiTable) -> Result<(), String> {
+        let key = self.key;
+        let set = |name: &str, text: &str, slot: &mut Duration| {
+            set_duration(&format_args!("{key}.{name}"), text, slot)
+        };
+
+        set("read_timeout", &table.read_timeout, &mut self.read_timeout)?;
+        set(
+            "read_header_timeout",
+            &table.read_header_timeout,
+            &mut self.read_header_timeout,
+        )?;
+        set(
+            "write_timeout",
+            &table.write_timeout,
+            &mut self.write_timeout,
+        )?;
+        set("idle_timeout", &table.idle_timeout, &mut self.idle_timeout)?;
+
+        let cors_max_age = if table.cors_max_age.is_empty() {
+            "0s"
+        } else {
+            &table.cors_max_age
+        };
+        set("cors_max_age", cors_max_age, &mut self.cors_max_age)
+    }
+
+    /// Applies the addresses and the identity of the API's own libp2p host from `table`.
+    fn apply_libp2p(&mut self, table: &HttpApiTable) -> Result<(), String> {
+        let key = self.key;
+        if !table.libp2p_listen_multiaddress.0.is_empty() {
+            let context = format!("error parsing {key}.libp2p_listen_multiaddress");
+            self.libp2p_listen_multiaddress =
+                parse_addrs(&context, &table.libp2p_listen_multiaddress.0)?;
+        }
+
+        if !table.private_key.is_empty() {
+            let bytes = decode_base64(&table.private_key)
+                .map_err(|reason| format!("error decoding {key}.private_key: {reason}"))?;
+            let pair = decode_key(&bytes)
+                .map_err(|reason| format!("error parsing {key}.private_key ID: {reason}"))?;
+            self.private_key = Some(pair);
+        }
+
+        if !table.id.is_empty() {
+            let id = parse_peer_id(&table.id)
+                .map_err(|reason| format!("error parsing {key}.ID: {reason}"))?;
+            self.id = Some(id);
+        }
+        Ok(())
     }
 }
 
@@ -175,8 +227,10 @@ pub(super) fn tls_paths(
     certificate: &str,
     key: &str,
 ) -> Option<(PathBuf, PathBuf)> {
-    (!certificate.is_empty() || !key.is_empty())
-        .then(|| (join(config_dir, certificate), join(config_dir, key)))
+    if certificate.is_empty() && key.is_empty() {
+        return None;
+    }
+    Some((join(config_dir, certificate), join(config_dir, key)))
 }
 
 /// Joins paths as Go does: an empty `name` gives `config_dir` without a trailing slash.
@@ -232,6 +286,7 @@ impl TableMapping for HttpApi {
             .private_key
             .as_ref()
             .and_then(|key| key.to_protobuf_encoding().ok());
+
         HttpApiTable {
             http_listen_multiaddress: StringOrList(addr_texts(&self.http_listen_multiaddress)),
             ssl_cert_file: self.ssl_cert_file.clone(),
@@ -268,13 +323,18 @@ impl TableMapping for HttpApi {
             self.http_listen_multiaddress =
                 parse_addrs(&context, &table.http_listen_multiaddress.0)?;
         }
+
         if !table.ssl_cert_file.is_empty() || !table.ssl_key_file.is_empty() {
-            self.ssl_cert_file = table.ssl_cert_file;
-            self.ssl_key_file = table.ssl_key_file;
+            self.ssl_cert_file.clone_from(&table.ssl_cert_file);
+            self.ssl_key_file.clone_from(&table.ssl_key_file);
         }
         if let Some((certificate, private_key)) = self.tls_paths(config_dir) {
             check_keys(&certificate, &private_key)?;
         }
+
+        self.apply_durations(&table)?;
+        self.apply_libp2p(&table)?;
+
         self.max_header_bytes = match table.max_header_bytes {
             0 => MIN_MAX_HEADER_BYTES,
             n_bytes => n_bytes,
@@ -284,49 +344,6 @@ impl TableMapping for HttpApi {
         self.cors_allowed_headers = table.cors_allowed_headers;
         self.cors_exposed_headers = table.cors_exposed_headers;
         self.cors_allow_credentials = table.cors_allow_credentials;
-        let cors_max_age = if table.cors_max_age.is_empty() {
-            "0s"
-        } else {
-            &table.cors_max_age
-        };
-        for (name, text, slot) in [
-            (
-                "read_timeout",
-                table.read_timeout.as_str(),
-                &mut self.read_timeout,
-            ),
-            (
-                "read_header_timeout",
-                &table.read_header_timeout,
-                &mut self.read_header_timeout,
-            ),
-            (
-                "write_timeout",
-                &table.write_timeout,
-                &mut self.write_timeout,
-            ),
-            ("idle_timeout", &table.idle_timeout, &mut self.idle_timeout),
-            ("cors_max_age", cors_max_age, &mut self.cors_max_age),
-        ] {
-            set_duration(&format_args!("{key}.{name}"), text, slot)?;
-        }
-        if !table.libp2p_listen_multiaddress.0.is_empty() {
-            let context = format!("error parsing {key}.libp2p_listen_multiaddress");
-            self.libp2p_listen_multiaddress =
-                parse_addrs(&context, &table.libp2p_listen_multiaddress.0)?;
-        }
-        if !table.private_key.is_empty() {
-            let bytes = decode_base64(&table.private_key)
-                .map_err(|reason| format!("error decoding {key}.private_key: {reason}"))?;
-            let pair = decode_key(&bytes)
-                .map_err(|reason| format!("error parsing {key}.private_key ID: {reason}"))?;
-            self.private_key = Some(pair);
-        }
-        if !table.id.is_empty() {
-            let id = parse_peer_id(&table.id)
-                .map_err(|reason| format!("error parsing {key}.ID: {reason}"))?;
-            self.id = Some(id);
-        }
         self.basic_auth_credentials = table.basic_auth_credentials;
         self.http_log_file = table.http_log_file;
         self.headers = table.headers.unwrap_or_default();
@@ -351,12 +368,14 @@ impl Component for HttpApi {
         ] {
             require(span >= Duration::ZERO, &format!("{}.{name}", self.key))?;
         }
+
         let key = self.key;
         let enough = self.max_header_bytes >= MIN_MAX_HEADER_BYTES;
         require(
             enough,
             &format!("{key}.max_header_bytes must be not less then {MIN_MAX_HEADER_BYTES}"),
         )?;
+
         let no_users = self
             .basic_auth_credentials
             .as_ref()
@@ -365,6 +384,7 @@ impl Component for HttpApi {
             !no_users,
             &format!("{key}.basic_auth_creds should be null or have at least one entry"),
         )?;
+
         require(
             self.cors_max_age >= Duration::ZERO,
             &format!("{key}.cors_max_age is invalid"),

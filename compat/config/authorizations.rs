@@ -43,18 +43,24 @@ impl Authorizations {
         for (name, entry) in &self.0 {
             let invalid =
                 |reason: String| Err(format!("ipfsproxy.authorizations.{name}: {reason}"));
+
             let header = entry.secret.header().unwrap_or_default();
-            if !matches!(header.split_once(' '), Some(("Bearer" | "Basic", secret)) if !secret.is_empty())
-            {
+            let is_supported = match header.split_once(' ') {
+                Some(("Bearer" | "Basic", secret)) => !secret.is_empty(),
+                _ => false,
+            };
+            if !is_supported {
                 return invalid(
                     "AuthSecret must be bearer:TOKEN, basic:USER:PASSWORD or a token without a \
-                     colon"
+                    colon"
                         .into(),
                 );
             }
+
             if let Some(other) = names_by_header.insert(header, name) {
                 return invalid(format!("it has the same AuthSecret as {other}"));
             }
+
             if let Some(path) = entry
                 .allowed_paths
                 .iter()
@@ -77,15 +83,17 @@ impl Value for Authorizations {
             Kind::Null => return Ok(()),
             other => return Err(mismatch(other, path, "map[string]*RPCAuthScope")),
         };
+
         for (name, value) in entries {
             let path = format!("{path}.{name}");
             let Kind::Object(keys) = &value.kind else {
                 return Err(mismatch(&value.kind, &path, "RPCAuthScope"));
             };
+
             let mut entry = Entry::default();
             for (key, value) in keys {
-                let slot: &mut dyn Value = match key.replace('_', "").to_ascii_lowercase().as_str()
-                {
+                let normalized = key.replace('_', "").to_ascii_lowercase();
+                let slot: &mut dyn Value = match normalized.as_str() {
                     "authsecret" => &mut entry.secret.0,
                     "allowedpaths" => &mut entry.allowed_paths,
                     _ => {
@@ -105,6 +113,7 @@ impl Value for Authorizations {
         let Some(text) = env.get(name) else {
             return Ok(());
         };
+
         let text = if text.trim().is_empty() { "null" } else { text };
         let json =
             json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;

@@ -55,6 +55,7 @@ impl Component for Blockstore {
                 !path.as_os_str().is_empty(),
                 "blockstore.directories has an entry without a path",
             )?;
+
             let parts: Vec<_> = path
                 .components()
                 .filter(|part| *part != path::Component::CurDir)
@@ -64,6 +65,7 @@ impl Component for Blockstore {
                 &format!("blockstore.directories lists {path:?} more than once"),
             )?;
         }
+
         require(
             (1..=100).contains(&self.gc_watermark),
             &format!(
@@ -71,6 +73,7 @@ impl Component for Blockstore {
                 self.gc_watermark
             ),
         )?;
+
         for (key, value) in [
             ("gc_grace", self.gc_grace),
             ("scrub_interval", self.scrub_interval),
@@ -123,6 +126,7 @@ impl Value for Vec<BlockDirectory> {
             self.clear();
             return Ok(());
         }
+
         let json =
             json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;
         Value::read(self, &json, "", name)
@@ -157,6 +161,7 @@ fn read_directory(json: &Json<'_>) -> Result<BlockDirectory, String> {
             json.raw
         ));
     };
+
     let mut path = String::new();
     let mut max_bytes = None::<Size>;
     for (name, value) in entries {
@@ -173,6 +178,7 @@ fn read_directory(json: &Json<'_>) -> Result<BlockDirectory, String> {
             }
         }
     }
+
     let Size(max_bytes) = max_bytes.ok_or_else(|| {
         format!("{KEY}: {path:?} has no max_bytes; give its limit, such as \"4TB\"")
     })?;

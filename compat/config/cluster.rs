@@ -197,19 +197,21 @@ impl Cluster {
 /// Parses a cluster secret of 64 hexadecimal digits. An empty string gives `None` (an unprotected
 /// network) and logs a warning.
 pub fn parse_secret(text: &str) -> Result<Option<[u8; 32]>, String> {
-    let secret = match hex::decode(text) {
-        Ok(secret) => secret,
-        Err(_) => return Err(bad_hex(text)),
+    let Ok(secret) = hex::decode(text) else {
+        return Err(bad_hex(text));
     };
     if secret.is_empty() {
-        tracing::warn!(target: "cluster", "Cluster secret is empty, cluster will start on unprotected network.");
+        tracing::warn!(
+            target: "cluster",
+            "Cluster secret is empty, cluster will start on unprotected network."
+        );
         return Ok(None);
     }
+
     let n_bytes = secret.len();
-    let secret = secret.try_into();
-    secret
-        .map(Some)
-        .map_err(|_| format!("input secret is {n_bytes} bytes, cluster secret should be 32"))
+    let secret = <[u8; 32]>::try_from(secret)
+        .map_err(|_| format!("input secret is {n_bytes} bytes, cluster secret should be 32"))?;
+    Ok(Some(secret))
 }
 
 /// Returns Go's error for invalid hexadecimal text. Go reports an invalid byte before an odd
@@ -240,8 +242,7 @@ impl Codec<Option<[u8; 32]>> for Secret {
         value: &mut Option<[u8; 32]>,
         _at: KeyLocation<'_>,
     ) -> Result<(), String> {
-        let secret = parse_secret(&stored);
-        *value = secret
+        *value = parse_secret(&stored)
             .map_err(|reason| format!("error loading cluster secret from config: {reason}"))?;
         Ok(())
     }
@@ -257,55 +258,35 @@ impl Component for Cluster {
     }
 
     fn validate(&self) -> Result<(), String> {
-        let manager = &self.connection_manager;
         require(
             !self.listen_multiaddress.is_empty(),
             "cluster.listen_multiaddress is undefined",
         )?;
-        require(
-            manager.low_water > 0,
-            "cluster.connection_manager.low_water is invalid",
-        )?;
-        require(
-            manager.high_water > 0,
-            "cluster.connection_manager.high_water is invalid",
-        )?;
-        let in_order = manager.low_water <= manager.high_water;
-        require(
-            in_order,
-            "cluster.connection_manager.low_water is greater than high_water",
-        )?;
-        let grace_period = manager.grace_period;
-        require(
-            grace_period != Duration::ZERO,
-            "cluster.connection_manager.grace_period is invalid",
-        )?;
-        for (name, span) in [
-            ("pubsub.seen_message_ttl", self.pubsub.seen_messages_ttl),
-            ("pubsub.heartbeat_interval", self.pubsub.heartbeat_interval),
-            ("pubsub.d_factor", Duration(self.pubsub.d_factor)),
-            (
-                "pubsub.history_gossip",
-                Duration(self.pubsub.history_gossip),
-            ),
-            (
-                "pubsub.history_length",
-                Duration(self.pubsub.history_length),
-            ),
-            ("dial_peer_timeout", self.dial_peer_timeout),
-            ("state_sync_interval", self.state_sync_interval),
-            ("pin_recover_interval", self.pin_recover_interval),
-            ("monitoring_interval", self.monitor_ping_interval),
-            ("peer_watch_interval", self.peer_watch_interval),
+        check_connection_manager(&self.connection_manager)?;
+
+        let pubsub = &self.pubsub;
+        for (name, number) in [
+            ("pubsub.seen_message_ttl", pubsub.seen_messages_ttl.0),
+            ("pubsub.heartbeat_interval", pubsub.heartbeat_interval.0),
+            ("pubsub.d_factor", pubsub.d_factor),
+            ("pubsub.history_gossip", pubsub.history_gossip),
+            ("pubsub.history_length", pubsub.history_length),
+            ("dial_peer_timeout", self.dial_peer_timeout.0),
+            ("state_sync_interval", self.state_sync_interval.0),
+            ("pin_recover_interval", self.pin_recover_interval.0),
+            ("monitoring_interval", self.monitor_ping_interval.0),
+            ("peer_watch_interval", self.peer_watch_interval.0),
         ] {
-            require(span > Duration::ZERO, &format!("cluster.{name} is invalid"))?;
+            require(number > 0, &format!("cluster.{name} is invalid"))?;
         }
+
         let is_limit_valid = self.memory_limit == 0 || self.memory_limit >= MIN_MEMORY_LIMIT;
         let least = exact_bytes(MIN_MEMORY_LIMIT);
         require(
             is_limit_valid,
             &format!("cluster.memory_limit is invalid: it is 0 or at least {least}"),
         )?;
+
         require(
             self.repair.grace_period >= Duration::ZERO,
             "cluster.repair.grace_period is invalid",
@@ -314,20 +295,42 @@ impl Component for Cluster {
             !(self.pin_only_on_trusted_peers && self.pin_only_on_untrusted_peers),
             "cluster.pin_only_on_trusted_peers and pin_only_on_untrusted_peers cannot both be true",
         )?;
-        let min = self.replication_factor_min;
-        let max = self.replication_factor_max;
-        require(
-            min != 0 && max != 0,
-            "cluster.replication_factor_min and max must be set",
-        )?;
-        require(
-            min <= max,
-            "cluster.replication_factor_min is larger than max",
-        )?;
-        require(min >= -1, "cluster.replication_factor_min is wrong")?;
-        require(
-            (min == -1) == (max == -1),
-            "cluster.replication_factor_min and max must be -1 when one of them is",
-        )
+
+        check_replication_factors(self.replication_factor_min, self.replication_factor_max)
     }
+}
+
+fn check_connection_manager(manager: &ConnectionManager) -> Result<(), String> {
+    require(
+        manager.low_water > 0,
+        "cluster.connection_manager.low_water is invalid",
+    )?;
+    require(
+        manager.high_water > 0,
+        "cluster.connection_manager.high_water is invalid",
+    )?;
+    require(
+        manager.low_water <= manager.high_water,
+        "cluster.connection_manager.low_water is greater than high_water",
+    )?;
+    require(
+        manager.grace_period != Duration::ZERO,
+        "cluster.connection_manager.grace_period is invalid",
+    )
+}
+
+fn check_replication_factors(min: i64, max: i64) -> Result<(), String> {
+    require(
+        min != 0 && max != 0,
+        "cluster.replication_factor_min and max must be set",
+    )?;
+    require(
+        min <= max,
+        "cluster.replication_factor_min is larger than max",
+    )?;
+    require(min >= -1, "cluster.replication_factor_min is wrong")?;
+    require(
+        (min == -1) == (max == -1),
+        "cluster.replication_factor_min and max must be -1 when one of them is",
+    )
 }

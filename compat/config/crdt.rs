@@ -129,7 +129,8 @@ impl TableMapping for Crdt {
                 .map(|peer| peer.to_base58())
                 .collect()
         };
-        let unless = |text: String, default: &str| {
+
+        let unless_default = |text: String, default: &str| {
             if text == default && !include_defaults {
                 String::new()
             } else {
@@ -138,6 +139,8 @@ impl TableMapping for Crdt {
         };
         let max_queue_size = self.batching.max_queue_size;
         let is_queue_left_out = max_queue_size == MAX_QUEUE_SIZE && !include_defaults;
+        let has_compaction = include_defaults || self.compaction != Compaction::default();
+
         CrdtTable {
             cluster_name: self.cluster_name.clone(),
             trusted_peers,
@@ -147,28 +150,25 @@ impl TableMapping for Crdt {
                 max_queue_size: if is_queue_left_out { 0 } else { max_queue_size },
             }),
             repair_interval: self.repair_interval.to_string(),
-            rebroadcast_interval: unless(
+            rebroadcast_interval: unless_default(
                 self.rebroadcast_interval.to_string(),
                 &REBROADCAST_INTERVAL.to_string(),
             ),
-            peerset_metric: unless(self.peerset_metric.clone(), PEERSET_METRIC),
-            datastore_namespace: unless(self.datastore_namespace.clone(), NAMESPACE),
-            compaction: (include_defaults || self.compaction != Compaction::default())
-                .then(|| Nested(self.compaction.to_table(include_defaults))),
+            peerset_metric: unless_default(self.peerset_metric.clone(), PEERSET_METRIC),
+            datastore_namespace: unless_default(self.datastore_namespace.clone(), NAMESPACE),
+            compaction: has_compaction.then(|| Nested(self.compaction.to_table(include_defaults))),
         }
     }
 
     fn apply(&mut self, table: CrdtTable, path: &str, config_dir: &Path) -> Result<(), String> {
-        Subsection.apply(
-            table.compaction,
-            &mut self.compaction,
-            KeyLocation {
-                path,
-                key: "compaction",
-                config_dir,
-            },
-        )?;
+        let at = KeyLocation {
+            path,
+            key: "compaction",
+            config_dir,
+        };
+        Subsection.apply(table.compaction, &mut self.compaction, at)?;
         set_text(table.cluster_name, &mut self.cluster_name);
+
         self.trust_all = false;
         self.trusted_peers.clear();
         for peer in &table.trusted_peers {
@@ -181,6 +181,7 @@ impl TableMapping for Crdt {
                 .map_err(|reason| format!("error parsing trusted peers: {reason}"))?;
             self.trusted_peers.push(peer);
         }
+
         self.batching.max_batch_size = table.batching.0.max_batch_size;
         set_number(
             table.batching.0.max_queue_size,
@@ -188,6 +189,7 @@ impl TableMapping for Crdt {
         );
         set_text(table.peerset_metric, &mut self.peerset_metric);
         set_text(table.datastore_namespace, &mut self.datastore_namespace);
+
         // As in the Go implementation, an invalid duration is not an error: that key and the
         // duration keys after it keep their defaults.
         for (key, text, slot) in [
@@ -242,6 +244,7 @@ impl Component for Crdt {
             self.batching.max_queue_size > 0,
             "crdt.batching.max_queue_size is invalid",
         )?;
+
         let Compaction {
             check_interval,
             delay,
@@ -254,6 +257,7 @@ impl Component for Crdt {
             delay >= Duration::ZERO,
             &format!("crdt.compaction.delay must be 0s or more, not {delay}"),
         )?;
+
         require(
             self.repair_interval >= Duration::ZERO,
             "crdt.repair_interval is invalid",

@@ -48,6 +48,7 @@ impl Datastore {
             .into_iter()
             .filter(|(name, present, _)| *present && *name != "lmdb");
         let names: Vec<&'static str> = folders.map(|(name, _, _)| name).collect();
+
         match &names[..] {
             [] if self.lmdb.present => Ok("lmdb"),
             [name] => Ok(name),
@@ -210,6 +211,7 @@ impl Component for Pebble {
     fn validate(&self) -> Result<(), String> {
         let options = &self.pebble_options;
         let mut lines = String::new();
+
         let stop = options.l0_stop_writes_threshold;
         let compaction = options.l0_compaction_threshold;
         if stop != 0 && stop < compaction {
@@ -217,18 +219,22 @@ impl Component for Pebble {
                 "L0StopWritesThreshold ({stop}) must be >= L0CompactionThreshold ({compaction})\n"
             );
         }
+
         let size = options.mem_table_size;
         if size >= u64::from(u32::MAX) {
             lines += &format!("MemTableSize ({size}) must be < {}\n", u32::MAX);
         }
+
         let memtables = options.mem_table_stop_writes_threshold;
         if memtables != 0 && memtables < 2 {
             lines += &format!("MemTableStopWritesThreshold ({memtables}) must be >= 2\n");
         }
+
         let version = options.format_major_version;
         if version != 0 && !FORMAT_MAJOR_VERSIONS.contains(&version) {
             lines += &format!("FormatMajorVersion ({version}) must be between 13 and 24\n");
         }
+
         if lines.is_empty() { Ok(()) } else { Err(lines) }
     }
 }

@@ -17,14 +17,17 @@ pub fn read_text(path: &Path) -> Result<String, String> {
 /// could not be created.
 pub fn make_folder(dir: &Path) -> Result<(), String> {
     use std::os::unix::fs::DirBuilderExt as _;
+
     match std::fs::metadata(dir) {
         Ok(found) if found.is_dir() => return Ok(()),
         Ok(_) => return Err(format!("mkdir {}: a file is in the way", dir.display())),
         Err(_) => {}
     }
+
     if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         make_folder(parent)?;
     }
+
     match std::fs::DirBuilder::new().mode(0o700).create(dir) {
         // Another process has created the directory in the meantime.
         Err(reason) if reason.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(()),
@@ -40,45 +43,52 @@ pub fn make_folder(dir: &Path) -> Result<(), String> {
 /// If no temporary file can be created next to it, or it cannot be replaced (for example a bind
 /// mount), the file is overwritten in place.
 pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
-    use std::io::Write as _;
-    use std::os::unix::fs::OpenOptionsExt as _;
+    let failed = |reason: std::io::Error| go_error("open", path, &reason);
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut temp_path = target.clone().into_os_string();
     temp_path.push(".new");
-    let open = |path: &Path| {
-        std::fs::File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(path)
-    };
-    let fill = |mut file: std::fs::File| {
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
-    };
-    let failed = |reason: std::io::Error| go_error("open", path, &reason);
-    let filled = open(Path::new(&temp_path)).map(fill);
-    let has_write_failed = matches!(filled, Ok(Err(_)));
-    let replaced = filled
-        .and_then(|written| written)
-        .and_then(|()| std::fs::rename(&temp_path, &target));
-    let Err(reason) = replaced else {
+
+    let temp_file = create_private(Path::new(&temp_path));
+    let was_created = temp_file.is_ok();
+    let written = temp_file.and_then(|file| write_and_sync(file, text));
+    let has_write_failed = was_created && written.is_err();
+    let Err(reason) = written.and_then(|()| std::fs::rename(&temp_path, &target)) else {
         return sync_parent(&target).map_err(failed);
     };
+
     // Removing the temporary file is best effort, because it may never have been created.
     let _ = std::fs::remove_file(&temp_path);
+
     // If the disk is full or failing, overwriting in place would destroy the old content.
-    if has_write_failed
-        || matches!(
-            reason.kind(),
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded
-        )
-    {
+    let is_full = matches!(
+        reason.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    );
+    if has_write_failed || is_full {
         return Err(failed(reason));
     }
-    open(&target)
-        .and_then(fill)
+
+    create_private(&target)
+        .and_then(|file| write_and_sync(file, text))
         .and_then(|()| sync_parent(&target))
         .map_err(failed)
+}
+
+/// Creates a file with mode 0600, or truncates the existing one.
+fn create_private(path: &Path) -> std::io::Result<std::fs::File> {
+    use std::os::unix::fs::OpenOptionsExt as _;
+
+    std::fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
+}
+
+fn write_and_sync(mut file: std::fs::File, text: &str) -> std::io::Result<()> {
+    use std::io::Write as _;
+
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
 }

@@ -15,6 +15,7 @@ pub fn with_storage_limit(text: &str, bytes: u64) -> Option<String> {
     let json = json::parse(text).ok()?;
     let section = SECTIONS.iter().position(|name| *name == CONNECTOR)?;
     Document::new(&json).ok()?.component(section, "embedded")?;
+
     with_connector_value(text, "embedded", "storage_max_bytes", &bytes.to_string())
 }
 
@@ -23,9 +24,11 @@ pub fn with_storage_limit(text: &str, bytes: u64) -> Option<String> {
 /// `source` URL.
 pub fn with_connector_value(text: &str, component: &str, key: &str, value: &str) -> Option<String> {
     let json = json::parse(text).ok()?;
-    Document::new(&json)
-        .ok()
-        .filter(|document| document.source.is_empty())?;
+    let document = Document::new(&json).ok()?;
+    if !document.source.is_empty() {
+        return None;
+    }
+
     let (old, new) = replacement(&json, &[CONNECTOR, component, key], value)?;
     // `old` is a slice of `text`.
     let start = old.as_ptr().addr().checked_sub(text.as_ptr().addr())?;
@@ -35,29 +38,33 @@ pub fn with_connector_value(text: &str, component: &str, key: &str, value: &str)
 /// Returns the piece of `json` that must be replaced to set the value at `path`, and its
 /// replacement.
 fn replacement<'a>(json: &'a Json<'a>, path: &[&str], value: &str) -> Option<(&'a str, String)> {
-    let nested = |path: &[&str]| {
-        path.iter().rev().fold(value.to_owned(), |inner, key| {
-            format!("{{\"{key}\": {inner}}}")
-        })
-    };
     let (Some((key, rest)), Kind::Object(entries)) = (path.split_first(), &json.kind) else {
-        return Some((json.raw, nested(path)));
+        return Some((json.raw, nest(path, value)));
     };
+
     // Of duplicate keys, the last one counts.
-    match entries
+    let existing = entries
         .iter()
         .rev()
-        .find(|(name, _)| name.eq_ignore_ascii_case(key))
-    {
-        Some((_, inner)) => replacement(inner, rest, value),
-        None => {
-            let comma = if entries.is_empty() { "" } else { "," };
-            Some((
-                json.raw.get(..1)?,
-                format!("{{\"{key}\": {}{comma}", nested(rest)),
-            ))
-        }
+        .find(|(name, _)| name.eq_ignore_ascii_case(key));
+    if let Some((_, inner)) = existing {
+        return replacement(inner, rest, value);
     }
+
+    // A missing key becomes the first entry of the object.
+    let opening_brace = json.raw.get(..1)?;
+    let comma = if entries.is_empty() { "" } else { "," };
+    Some((
+        opening_brace,
+        format!("{{\"{key}\": {}{comma}", nest(rest, value)),
+    ))
+}
+
+/// Wraps the JSON text `value` in one object for each key of `path`.
+fn nest(path: &[&str], value: &str) -> String {
+    path.iter().rev().fold(value.to_owned(), |inner, key| {
+        format!("{{\"{key}\": {inner}}}")
+    })
 }
 
 #[cfg(test)]

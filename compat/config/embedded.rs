@@ -113,23 +113,11 @@ impl Embedded {
     /// the public network must not reveal the CIDs that it looks for.
     pub fn router_urls(&self) -> Result<Vec<Url>, String> {
         let is_public = self.bootstrap.iter().any(is_default_bootstrap_node);
-        let texts = self
-            .delegated_routers
+        self.delegated_routers
             .iter()
-            .filter(|text| is_public || *text != AUTO);
-        let parse = |text: &String| {
-            let url = Url::parse(if text == AUTO { PUBLIC_ROUTER } else { text }).ok();
-            url.filter(|url| {
-                matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none()
-            })
-            .ok_or_else(|| {
-                format!(
-                    "embedded.delegated_routers: {text:?} is neither \"auto\" \
-                    nor an HTTP or HTTPS URL without a query"
-                )
-            })
-        };
-        texts.map(parse).collect()
+            .filter(|text| is_public || *text != AUTO)
+            .map(|text| parse_router_url(text))
+            .collect()
     }
 
     /// Returns the effective gateway settings per host name. `localhost` is a subdomain gateway
@@ -139,17 +127,36 @@ impl Embedded {
     }
 }
 
+/// Parses one entry of `delegated_routers`.
+fn parse_router_url(text: &str) -> Result<Url, String> {
+    let is_usable = |url: &Url| {
+        matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none()
+    };
+
+    match Url::parse(if text == AUTO { PUBLIC_ROUTER } else { text }) {
+        Ok(url) if is_usable(&url) => Ok(url),
+        _ => Err(format!(
+            "embedded.delegated_routers: {text:?} is neither \"auto\" nor an HTTP or HTTPS URL \
+            without a query"
+        )),
+    }
+}
+
 /// Whether an address has the peer ID of a default bootstrap node, or is the name that stands for
 /// all of them.
 fn is_default_bootstrap_node(addr: &Multiaddr) -> bool {
     let text = addr.to_string();
-    let mut ids = BOOTSTRAP
-        .iter()
-        .filter_map(|known| known.rsplit('/').next());
-    matches!(
+    if matches!(
         &*text,
         "/dnsaddr/bootstrap.libp2p.io" | "/dnsaddr/bootstrap.ipni.io"
-    ) || ids.any(|id| text.ends_with(id))
+    ) {
+        return true;
+    }
+
+    BOOTSTRAP
+        .iter()
+        .filter_map(|known| known.rsplit('/').next())
+        .any(|id| text.ends_with(id))
 }
 
 /// The codec of `provide_strategy`: words joined by `+`.
@@ -216,9 +223,11 @@ impl Component for Embedded {
             self.storage_max_bytes > 0,
             "embedded.storage_max_bytes is invalid",
         )?;
+
         self.router_urls()?;
         gateways::check(&self.public_gateways)?;
         gateways::check_links(&self.dnslinks)?;
+
         let open = self
             .api_listen_multiaddress
             .iter()

@@ -185,6 +185,7 @@ impl Value for Nanos {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
+
         let span = Duration::parse(value).map_err(|details| {
             format!(
                 "envconfig.Process: assigning {name} to {}: converting '{value}' to type \
@@ -233,8 +234,12 @@ impl Value for Option<Vec<f64>> {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
-        let items = value.split(',').filter(|_| !value.trim().is_empty());
-        let numbers: Result<Vec<f64>, _> = items.map(str::parse).collect();
+        if value.trim().is_empty() {
+            *self = Some(Vec::new());
+            return Ok(());
+        }
+
+        let numbers: Result<Vec<f64>, _> = value.split(',').map(str::parse).collect();
         let numbers = numbers.map_err(|_| {
             format!(
                 "envconfig.Process: assigning {name} to {}: converting '{value}' to type \
@@ -251,6 +256,7 @@ impl Value for Option<Vec<f64>> {
         let Some(numbers) = self else {
             return out.plain("null");
         };
+
         out.open('[');
         for number in numbers {
             out.item();

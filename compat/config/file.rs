@@ -42,6 +42,7 @@ impl<'a> Document<'a> {
                 ));
             }
         };
+
         for (name, value) in entries {
             let name = name.to_ascii_lowercase();
             if name == "source" {
@@ -67,6 +68,7 @@ impl<'a> Document<'a> {
                 }
             }
         }
+
         Ok(document)
     }
 

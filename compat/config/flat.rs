@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use cluster_types::go::time::Duration;
-use cluster_types::{Multiaddr, multiaddr_peer, parse_multiaddr};
+use cluster_types::{Multiaddr, PeerId, multiaddr_peer, parse_multiaddr};
 
 use super::file::flat_key;
 use super::informer::DiskMetric;
@@ -94,7 +94,45 @@ pub fn convert(
     let json = parse_json(text, None)?;
     let mut table = FlatTable::default();
     read_table(&mut table, &json, "").map_err(Error::Json)?;
+
     let mut config = Config::defaults(consensus, engine, config_dir);
+    apply_settings(&table, &mut config)?;
+
+    let mut dropped = dropped(&json);
+    match table.allocation_strategy.as_str() {
+        "" => {}
+        "reposize" => {
+            config.disk.metric_type = DiskMetric::Reposize;
+            config.balanced.allocate_by = vec!["tag:group".to_owned(), "reposize".to_owned()];
+        }
+        _ => dropped.push("allocation_strategy".to_owned()),
+    }
+
+    let identity = if table.id.is_empty() && table.private_key.is_empty() {
+        None
+    } else {
+        Some(Identity::from_json(&json).map_err(Error::Value)?)
+    };
+
+    let peers = other_peers(&table, identity.as_ref().map(|identity| identity.id))?;
+    if consensus == Consensus::Raft {
+        for peer in peers.iter().filter_map(multiaddr_peer) {
+            if !config.raft.init_peerset.contains(&peer) {
+                config.raft.init_peerset.push(peer);
+            }
+        }
+    }
+
+    Ok(Converted {
+        config,
+        identity,
+        peers,
+        dropped,
+    })
+}
+
+/// Copies the secret, addresses, intervals and replication factor of a flat file into `config`.
+fn apply_settings(table: &FlatTable, config: &mut Config) -> Result<(), Error> {
     let cluster = &mut config.cluster;
     cluster.secret = parse_secret(&table.cluster_secret).map_err(at("cluster_secret"))?;
     cluster.leave_on_shutdown = table.leave_on_shutdown;
@@ -105,6 +143,7 @@ pub fn convert(
         cluster.replication_factor_min = table.replication_factor;
         cluster.replication_factor_max = table.replication_factor;
     }
+
     if let Some(period) = seconds("state_sync_seconds", table.state_sync_seconds)? {
         cluster.state_sync_interval = period;
     }
@@ -114,6 +153,7 @@ pub fn convert(
     )? {
         config.pubsubmon.check_interval = period;
     }
+
     if let Some(addr) = addr("api_listen_multiaddress", &table.api_listen_multiaddress)? {
         config.restapi.http_listen_multiaddress = vec![addr];
     }
@@ -127,20 +167,11 @@ pub fn convert(
         config.ipfsproxy.node_multiaddress = addr.clone();
         config.ipfshttp.node_multiaddress = addr;
     }
-    let mut dropped = dropped(&json);
-    match table.allocation_strategy.as_str() {
-        "" => {}
-        "reposize" => {
-            config.disk.metric_type = DiskMetric::Reposize;
-            config.balanced.allocate_by = vec!["tag:group".to_owned(), "reposize".to_owned()];
-        }
-        _ => dropped.push("allocation_strategy".to_owned()),
-    }
-    let identity = match (table.id.as_str(), table.private_key.as_str()) {
-        ("", "") => None,
-        _ => Some(Identity::from_json(&json).map_err(Error::Value)?),
-    };
-    let own = identity.as_ref().map(|identity| identity.id);
+    Ok(())
+}
+
+/// Returns the distinct addresses in `cluster_peers` and `bootstrap`, without those of `own_id`.
+fn other_peers(table: &FlatTable, own_id: Option<PeerId>) -> Result<Vec<Multiaddr>, Error> {
     let mut peers = Vec::new();
     for (key, texts) in [
         ("cluster_peers", &table.cluster_peers),
@@ -153,24 +184,13 @@ pub fn convert(
             let Some(peer) = multiaddr_peer(&addr) else {
                 return Err(Error::Value(format!("{key}: {text} names no peer")));
             };
-            if Some(peer) != own && !peers.contains(&addr) {
+
+            if Some(peer) != own_id && !peers.contains(&addr) {
                 peers.push(addr);
             }
         }
     }
-    if consensus == Consensus::Raft {
-        for peer in peers.iter().filter_map(multiaddr_peer) {
-            if !config.raft.init_peerset.contains(&peer) {
-                config.raft.init_peerset.push(peer);
-            }
-        }
-    }
-    Ok(Converted {
-        config,
-        identity,
-        peers,
-        dropped,
-    })
+    Ok(peers)
 }
 
 fn at(key: &str) -> impl Fn(String) -> Error {
@@ -201,12 +221,14 @@ fn dropped(json: &Json<'_>) -> Vec<String> {
     let Kind::Object(entries) = &json.kind else {
         return Vec::new();
     };
+
     let is_known = |name: &str| KEYS.iter().any(|key| key.eq_ignore_ascii_case(name));
     let is_empty = |json: &Json<'_>| match &json.kind {
         Kind::Null => true,
         Kind::String(text) => text.is_empty(),
         _ => false,
     };
+
     let left = entries
         .iter()
         .filter(|(name, json)| !is_known(name) && !is_empty(json));

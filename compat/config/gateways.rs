@@ -60,6 +60,7 @@ impl PublicGateway {
         out.open('{');
         out.key("paths");
         self.paths.clone().write(out, false);
+
         let switches = [
             ("use_subdomains", self.use_subdomains),
             ("no_dnslink", self.no_dnslink),
@@ -92,6 +93,7 @@ impl Value for Gateways {
             }
             other => return Err(mismatch(other, path, "map[string]*PublicGateway")),
         };
+
         for (host, value) in hosts {
             let path = format!("{path}.{host}");
             let keys = match &value.kind {
@@ -102,6 +104,7 @@ impl Value for Gateways {
                 }
                 other => return Err(mismatch(other, &path, "PublicGateway")),
             };
+
             let mut gateway = PublicGateway::default();
             for (name, value) in keys {
                 let known = gateway.key(name);
@@ -117,6 +120,7 @@ impl Value for Gateways {
         let Some(text) = env.get(name) else {
             return Ok(());
         };
+
         let mut read = Self::default();
         if !text.trim().is_empty() {
             let json = json::parse(text)
@@ -151,6 +155,7 @@ pub(super) fn known(configured: &PublicGateways) -> BTreeMap<String, PublicGatew
         ..PublicGateway::default()
     };
     let mut known = BTreeMap::from([("localhost".to_owned(), local)]);
+
     for (host, gateway) in configured {
         let host = host.to_ascii_lowercase();
         match gateway {
@@ -168,15 +173,16 @@ pub(super) fn check(gateways: &PublicGateways) -> Result<(), String> {
         if host.is_empty() || host.contains(['/', ' ', '@']) {
             return wrong("is no name of a host");
         }
+
         let Some(gateway) = gateway else { continue };
         let name = host
             .rsplit_once(':')
             .map_or(host.as_str(), |(name, _)| name);
-        if gateway.use_subdomains
-            && (name.parse::<IpAddr>().is_ok() || host.parse::<IpAddr>().is_ok())
-        {
+        let is_address = name.parse::<IpAddr>().is_ok() || host.parse::<IpAddr>().is_ok();
+        if gateway.use_subdomains && is_address {
             return wrong("is an address: use_subdomains needs a name");
         }
+
         if let Some(path) = gateway.paths.iter().find(|path| !path.starts_with('/')) {
             return wrong(&format!(
                 "has the path {path:?}, which does not begin with a slash"
@@ -194,13 +200,15 @@ pub(super) fn check_links(links: &BTreeMap<String, String>) -> Result<(), String
                 "embedded.dnslinks: {domain:?} leads to {path:?}, {why}"
             ))
         };
-        let root = |rest: &str| rest.split('/').next().unwrap_or_default().to_owned();
-        match (path.strip_prefix("/ipfs/"), path.strip_prefix("/ipns/")) {
-            (Some(rest), _) => match parse_cid(&root(rest)) {
-                Ok(_) => {}
-                Err(cause) => return wrong(&format!("which begins with no CID: {cause}")),
-            },
-            (_, Some(rest)) if !root(rest).is_empty() => {}
+
+        let mut segments = path.split('/');
+        match (segments.next(), segments.next(), segments.next()) {
+            (Some(""), Some("ipfs"), Some(root)) => {
+                if let Err(cause) = parse_cid(root) {
+                    return wrong(&format!("which begins with no CID: {cause}"));
+                }
+            }
+            (Some(""), Some("ipns"), Some(name)) if !name.is_empty() => {}
             _ => return wrong("which is no path of content: /ipfs/CID or /ipns/NAME"),
         }
     }

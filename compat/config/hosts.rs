@@ -18,6 +18,7 @@ pub(super) fn check_hosts(key: &str, hosts: &[String]) -> Result<(), String> {
         name.parse::<IpAddr>().is_ok()
             || (name.parse::<Authority>().is_ok() && !name.contains(['*', '@']))
     };
+
     match hosts.iter().find(|host| !is_valid(host)) {
         Some(host) => Err(format!(
             "{key}: {} is not a host name; write it as cluster.example.org or *.example.org",

@@ -67,9 +67,11 @@ impl Identity {
             .map_err(|reason| format!("error decoding private_key: {reason}"))?;
         let keypair = decode_key(&bytes)
             .map_err(|reason| format!("error parsing private_key ID: {reason}"))?;
+
         if keypair.public().to_peer_id() != id {
             return Err("identity ID does not match the private_key".to_owned());
         }
+
         Ok(Self {
             id,
             keypair,
@@ -131,6 +133,7 @@ impl Identity {
                     ))
                 })?
         };
+
         let identity = identity.with_env(env).map_err(|reason| {
             Error::Value(format!(
                 "error applying environment variables to the identity: {reason}"
@@ -144,6 +147,7 @@ impl Identity {
         let text = super::read_text(service_json)?;
         let json =
             parse(&text).map_err(|cause| cause.in_file(&service_json.display().to_string()))?;
+
         match super::file::cluster_section(&json) {
             Some(section) => Self::from_json(section),
             None => Self::from_table(&IdentityTable::default()),

@@ -60,8 +60,11 @@ impl ApiAuth {
     /// secret is empty. (Go: Kubo `config/api.go`)
     pub fn header(&self) -> Option<String> {
         let text = self.0.trim();
+        if text.is_empty() {
+            return None;
+        }
+
         let value = match text.split_once(':') {
-            _ if text.is_empty() => return None,
             None => format!("Bearer {text}"),
             Some(("bearer", token)) => format!("Bearer {token}"),
             Some(("basic", user)) if user.contains(':') => {

@@ -245,6 +245,7 @@ impl Config {
         if source.is_empty() {
             return Self::parse_named(&text, Some(&name), config_dir, env);
         }
+
         let fetched = source::fetch(&source).await?;
         Self::parse_remote(&fetched, &source, config_dir, env).await
     }
@@ -271,6 +272,7 @@ impl Config {
             source::fetch(&nested).await?;
             return Err(Error::NestedSource);
         }
+
         let mut config = Self::parse_named(text, Some(name.as_str()), config_dir, env)?;
         config.source = Some(source.to_owned());
         Ok(config)
@@ -292,58 +294,64 @@ impl Config {
     ) -> Result<Self, Error> {
         let json = parse_json(text, name)?;
         let document = Document::new(&json).map_err(not_a_config)?;
+
         let mut config = Self::absent(config_dir);
-        match document.cluster {
-            Some(json) => {
-                section::load(&mut config.cluster, json, config_dir).map_err(Error::Value)?;
-            }
-            None => {
-                if let Some(key) = file::flat_key(&json) {
-                    return Err(Error::FlatLayout(key));
-                }
-                config.cluster = Cluster::undefined();
-            }
+        if let Some(cluster) = document.cluster {
+            section::load(&mut config.cluster, cluster, config_dir).map_err(Error::Value)?;
+        } else if let Some(key) = file::flat_key(&json) {
+            return Err(Error::FlatLayout(key));
+        } else {
+            config.cluster = Cluster::undefined();
         }
+
         if let Some(name) = name {
             let shape = config.shape();
             unknown::check_access_keys(&json, &shape, name).map_err(Error::Value)?;
             unknown::warn(&json, &shape, name);
         }
-        let config_dir = config_dir.to_owned();
-        let mut known: Vec<(usize, &'static str)> = Vec::new();
-        for (section, component) in config.components_mut() {
-            known.push((section, component.key()));
-            let json = document.component(section, component.key());
-            component.set_present(json.is_some());
-            if let Some(json) = json {
-                component.load(json, &config_dir).map_err(|reason| {
-                    tracing::error!(target: "config", "{reason}");
-                    Error::Value(reason)
-                })?;
-            }
-        }
-        for section in 0..SECTIONS.len() {
-            for (name, json) in document.components(section) {
-                if !known.contains(&(section, *name)) {
-                    let unknown = UnknownComponent {
-                        section,
-                        name: (*name).to_owned(),
-                        json: json.raw.to_owned(),
-                    };
-                    config.unknown_components.push(unknown);
-                }
-            }
-        }
+
+        config.load_components(&document, config_dir)?;
         config.validate()?;
         config.apply_env(env, false)?;
         config
             .names
             .check_against(&config.embedded)
             .map_err(Error::Value)?;
+
         if !config.balanced.present {
             config.balanced.value = Balanced::when_absent();
         }
         Ok(config)
+    }
+
+    /// Loads every component that `document` contains, and keeps the JSON of unknown ones.
+    fn load_components(&mut self, document: &Document<'_>, config_dir: &Path) -> Result<(), Error> {
+        let mut known: Vec<(usize, &'static str)> = Vec::new();
+        for (section, component) in self.components_mut() {
+            known.push((section, component.key()));
+
+            let json = document.component(section, component.key());
+            component.set_present(json.is_some());
+            if let Some(json) = json {
+                component.load(json, config_dir).map_err(|reason| {
+                    tracing::error!(target: "config", "{reason}");
+                    Error::Value(reason)
+                })?;
+            }
+        }
+
+        for section in 0..SECTIONS.len() {
+            for (name, json) in document.components(section) {
+                if !known.contains(&(section, *name)) {
+                    self.unknown_components.push(UnknownComponent {
+                        section,
+                        name: (*name).to_owned(),
+                        json: json.raw.to_owned(),
+                    });
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the configuration that `init` writes: [`Self::defaults`] with the environment
@@ -364,6 +372,7 @@ impl Config {
     pub fn defaults(consensus: Consensus, engine: Engine, config_dir: &Path) -> Self {
         let mut config = Self::absent(config_dir);
         config.cluster = Cluster::with_new_secret();
+
         for (_, component) in config.components_mut() {
             component.set_present(true);
         }
@@ -374,25 +383,18 @@ impl Config {
         config.verify.present = false;
         config.undo.present = false;
         config.limits.present = false;
+
         config.raft.present = consensus == Consensus::Raft;
         config.crdt.present = consensus == Consensus::Crdt;
-        let chosen = |other| config.crdt.present && engine == other;
-        let present = [
-            Engine::Badger,
-            Engine::Badger3,
-            Engine::Leveldb,
-            Engine::Lmdb,
-            Engine::Pebble,
-        ]
-        .map(chosen);
+
+        let chosen = (consensus == Consensus::Crdt).then_some(engine);
         let datastore = &mut config.datastore;
-        [
-            datastore.badger.present,
-            datastore.badger3.present,
-            datastore.leveldb.present,
-            datastore.lmdb.present,
-            datastore.pebble.present,
-        ] = present;
+        datastore.badger.present = chosen == Some(Engine::Badger);
+        datastore.badger3.present = chosen == Some(Engine::Badger3);
+        datastore.leveldb.present = chosen == Some(Engine::Leveldb);
+        datastore.lmdb.present = chosen == Some(Engine::Lmdb);
+        datastore.pebble.present = chosen == Some(Engine::Pebble);
+
         config
     }
 
@@ -407,6 +409,7 @@ impl Config {
                     .map_err(Error::Value)?;
             }
         }
+
         if only_present && !self.datastore.lmdb.present {
             // Data is stored in LMDB whichever datastore section the file has. So if the
             // environment changes an `lmdb` setting, the section is marked as present in order to
@@ -417,6 +420,7 @@ impl Config {
                 .map_err(Error::Value)?;
             self.datastore.lmdb.present = self.datastore.lmdb.value != Lmdb::default();
         }
+
         section::apply_env(&mut self.cluster, env, &config_dir).map_err(Error::Value)
     }
 
@@ -426,6 +430,7 @@ impl Config {
             let component = component.to_owned();
             |reason| Error::Invalid { component, reason }
         };
+
         section::Component::validate(&self.cluster).map_err(invalid("cluster section"))?;
         for (_, component) in self.components_mut() {
             component.validate().map_err(invalid(component.key()))?;
@@ -472,46 +477,11 @@ impl Config {
         out.open('{');
         out.key("cluster");
         section::write_table(&mut self.cluster.to_table(false), out, display);
+
         let mut components = self.components_mut();
         components.retain(|(_, component)| display || component.is_present());
-        for (at, section) in SECTIONS.iter().enumerate() {
-            let mut names: Vec<&str> = components
-                .iter()
-                .filter(|(of, _)| *of == at)
-                .map(|(_, component)| component.key())
-                .collect();
-            names.extend(
-                unknown_components
-                    .iter()
-                    .filter(|unknown| unknown.section == at)
-                    .map(|unknown| unknown.name.as_str()),
-            );
-            names.sort_unstable();
-            names.dedup();
-            if names.is_empty() {
-                continue;
-            }
-            out.key(section);
-            out.open('{');
-            for name in names {
-                out.key(name);
-                if let Some((_, component)) = components
-                    .iter()
-                    .find(|(of, component)| *of == at && component.key() == name)
-                {
-                    component.write(out, display);
-                    continue;
-                }
-                let text = unknown_components
-                    .iter()
-                    .rev()
-                    .find(|unknown| unknown.section == at && unknown.name == name);
-                // This JSON was parsed when it was loaded, so parsing it again cannot fail.
-                if let Some(json) = text.and_then(|unknown| json::parse(&unknown.json).ok()) {
-                    out.reindent(&json);
-                }
-            }
-            out.close('}');
+        for at in 0..SECTIONS.len() {
+            write_section(at, &components, &unknown_components, out, display);
         }
         out.close('}');
     }
@@ -577,6 +547,7 @@ impl Config {
                 .1
                 .push((component.key(), component.shape()));
         }
+
         let sections = sections.into_iter().map(|(name, components)| {
             if components.is_empty() {
                 (name, Shape::Any)
@@ -584,6 +555,7 @@ impl Config {
                 (name, Shape::Components(components))
             }
         });
+
         let cluster = section::shape_of(&mut self.cluster.to_table(false));
         Shape::Keys(
             [("source", Shape::Any), ("cluster", cluster)]
@@ -625,6 +597,48 @@ impl Config {
             (9, &mut datastore.pebble),
         ]
     }
+}
+
+/// Writes the components of the section with index `at` in [`SECTIONS`], sorted by name. Writes
+/// nothing if the section has no component.
+fn write_section(
+    at: usize,
+    components: &[(usize, &mut dyn DynComponent)],
+    unknown_components: &[UnknownComponent],
+    out: &mut Writer,
+    display: bool,
+) {
+    let known = || components.iter().filter(move |(section, _)| *section == at);
+    let unknown = || {
+        unknown_components
+            .iter()
+            .filter(move |component| component.section == at)
+    };
+
+    let mut names: Vec<&str> = known().map(|(_, component)| component.key()).collect();
+    names.extend(unknown().map(|component| component.name.as_str()));
+    names.sort_unstable();
+    names.dedup();
+    if names.is_empty() {
+        return;
+    }
+
+    out.key(SECTIONS[at]);
+    out.open('{');
+    for name in names {
+        out.key(name);
+        if let Some((_, component)) = known().find(|(_, component)| component.key() == name) {
+            component.write(out, display);
+            continue;
+        }
+
+        let last = unknown().rfind(|component| component.name == name);
+        // This JSON was parsed when it was loaded, so parsing it again cannot fail.
+        if let Some(json) = last.and_then(|component| json::parse(&component.json).ok()) {
+            out.reindent(&json);
+        }
+    }
+    out.close('}');
 }
 
 /// Parses JSON. If `name` is given, errors include it as the file name.

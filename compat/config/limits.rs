@@ -59,28 +59,25 @@ impl Value for TokenLimits {
             Kind::Null => return Ok(()),
             other => return Err(mismatch(other, path, "map[string]limits")),
         };
+
         for (name, value) in entries {
             let path = format!("{path}.{name}");
             let Kind::Object(keys) = &value.kind else {
                 return Err(mismatch(&value.kind, &path, "limits"));
             };
+
             let limits = self.0.entry(name.clone()).or_default();
             for (key, value) in keys {
-                let Some(key) = [RATE, CONCURRENCY]
-                    .into_iter()
-                    .find(|known| *known == key.as_str())
-                else {
+                let mut known_keys = [RATE, CONCURRENCY].into_iter();
+                let Some(key) = known_keys.find(|known| *known == key.as_str()) else {
                     return Err(format!(
                         "{path}: unknown key {key:?}; there are {RATE} and {CONCURRENCY}"
                     ));
                 };
+
                 if !matches!(value.kind, Kind::Null) {
-                    Value::read(
-                        limits.entry(key).or_default(),
-                        value,
-                        table,
-                        &format!("{path}.{key}"),
-                    )?;
+                    let limit = limits.entry(key).or_default();
+                    Value::read(limit, value, table, &format!("{path}.{key}"))?;
                 }
             }
         }
@@ -91,6 +88,7 @@ impl Value for TokenLimits {
         let Some(text) = env.get(name) else {
             return Ok(());
         };
+
         let text = if text.trim().is_empty() { "null" } else { text };
         let json =
             json::parse(text).map_err(|error| format!("{name} is not JSON: {}", error.reason))?;

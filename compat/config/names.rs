@@ -42,12 +42,15 @@ impl Names {
         let gateways = embedded
             .public_gateways
             .iter()
-            .filter(|(_, gateway)| gateway.is_some());
-        for (key, host) in links.chain(gateways.map(|(host, _)| ("public_gateways", host))) {
+            .filter(|(_, gateway)| gateway.is_some())
+            .map(|(host, _)| ("public_gateways", host));
+
+        for (key, host) in links.chain(gateways) {
+            let domain = host.trim_end_matches('.');
             if self
                 .hosts
                 .keys()
-                .any(|own| own.eq_ignore_ascii_case(host.trim_end_matches('.')))
+                .any(|own| own.eq_ignore_ascii_case(domain))
             {
                 return Err(format!(
                     "names.hosts: {host:?} is also in embedded.{key}; remove one of the two"
@@ -66,11 +69,11 @@ pub fn is_domain(host: &str) -> bool {
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
     };
-    host.len() <= MAX_HOST_BYTES
-        && host.split('.').all(is_label)
-        && host
-            .rsplit_once('.')
-            .is_some_and(|(_, last)| !last.bytes().all(|byte| byte.is_ascii_digit()))
+    let has_top_level_name = host
+        .rsplit_once('.')
+        .is_some_and(|(_, last)| !last.bytes().all(|byte| byte.is_ascii_digit()));
+
+    host.len() <= MAX_HOST_BYTES && host.split('.').all(is_label) && has_top_level_name
 }
 
 impl Component for Names {
@@ -98,11 +101,13 @@ impl Component for Names {
             check_published_name(name)
                 .map_err(|cause| format!("names.hosts: {host:?}: {cause}"))?;
         }
+
         require(
             self.listen_multiaddress.is_empty() || !self.hosts.is_empty(),
             "names.listen_multiaddress is set, but names.hosts is empty, so the listener would \
              serve nothing",
         )?;
+
         let mut keys = BTreeMap::new();
         for (name, key) in &self.ipns_keys {
             check_published_name(name).map_err(|cause| format!("names.ipns_keys: {cause}"))?;
@@ -117,6 +122,7 @@ impl Component for Names {
                 ));
             }
         }
+
         require(
             (Duration::from_secs(1)..=MAX_IPNS_TTL).contains(&self.ipns_ttl),
             &format!("names.ipns_ttl {} is not between 1s and 24h", self.ipns_ttl),

@@ -120,6 +120,7 @@ impl Component for NodeNetwork {
             !self.denylists.iter().any(String::is_empty),
             "network.denylists has an empty path",
         )?;
+
         let has_both = self.ssl_cert_file.is_empty() == self.ssl_key_file.is_empty();
         require(
             has_both,

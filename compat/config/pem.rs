@@ -28,6 +28,7 @@ struct Block {
 pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
     let chain = chain(blocks(certificate))?;
     let key = signing_key(blocks(key))?;
+
     let pair = CertifiedKey::new(chain, key);
     match pair.keys_match() {
         // If the public key cannot be derived from the private key, a mismatch only shows in the
@@ -53,6 +54,7 @@ fn chain(blocks: Vec<Block>) -> Result<Vec<CertificateDer<'static>>, String> {
     if !found.is_empty() {
         return Ok(found.into_iter().map(|block| block.bytes.into()).collect());
     }
+
     Err(match &others[..] {
         [] => "tls: failed to find any PEM data in certificate input".into(),
         [one] if one.label.ends_with("PRIVATE KEY") => {
@@ -74,6 +76,7 @@ fn signing_key(mut blocks: Vec<Block>) -> Result<Arc<dyn SigningKey>, String> {
     if let Some(at) = blocks.iter().position(is_key) {
         return parse(&blocks.swap_remove(at));
     }
+
     Err(match &blocks[..] {
         [] => "tls: failed to find any PEM data in key input".into(),
         [one] if one.label == CERTIFICATE => {
@@ -95,18 +98,21 @@ fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
         PrivatePkcs8KeyDer::from(der()).into(),
         PrivateSec1KeyDer::from(der()).into(),
     ];
+
     let key = forms
         .iter()
         .find_map(|form| aws_lc_rs::sign::any_supported_type(form).ok());
-    key.ok_or_else(|| {
-        let why = if block.is_encrypted || block.label.starts_with("ENCRYPTED") {
-            "it is encrypted; store it without a passphrase"
-        } else {
-            "it is no RSA key of 2048 to 8192 bits, no ECDSA key on P-256, P-384 or P-521, and \
-             no Ed25519 key"
-        };
-        format!("tls: failed to parse private key: {why}")
-    })
+    if let Some(key) = key {
+        return Ok(key);
+    }
+
+    let why = if block.is_encrypted || block.label.starts_with("ENCRYPTED") {
+        "it is encrypted; store it without a passphrase"
+    } else {
+        "it is no RSA key of 2048 to 8192 bits, no ECDSA key on P-256, P-384 or P-521, and no \
+        Ed25519 key"
+    };
+    Err(format!("tls: failed to parse private key: {why}"))
 }
 
 fn labels(blocks: &[Block]) -> String {
@@ -122,11 +128,13 @@ fn blocks(pem: &[u8]) -> Vec<Block> {
     let text = String::from_utf8_lossy(pem);
     let mut blocks = Vec::new();
     let mut open: Option<(Block, String)> = None;
+
     for line in text.split(['\n', '\r']).map(str::trim_end) {
         let framed = |start| {
             line.strip_prefix(start)
                 .and_then(|rest: &str| rest.strip_suffix("-----"))
         };
+
         if let Some(label) = framed("-----BEGIN ") {
             let block = Block {
                 label: label.to_owned(),

@@ -65,24 +65,22 @@ impl FromStr for ProvideStrategy {
                 }
             }
         }
-        let Self {
-            has_all,
-            has_pinned,
-            has_roots,
-            has_files,
-            is_by_entity,
-            is_unique,
-        } = strategy;
-        if has_all && (has_pinned || has_roots || has_files || is_by_entity || is_unique) {
+
+        let has_selector = strategy.has_pinned || strategy.has_roots || strategy.has_files;
+        let has_modifier = strategy.is_by_entity || strategy.is_unique;
+        if strategy.has_all && (has_selector || has_modifier) {
             return Err(format!(
                 "\"all\" strategy cannot be combined with other strategies: {text:?}"
             ));
         }
-        if (is_by_entity || is_unique) && (has_roots || !(has_pinned || has_files)) {
+
+        let allows_modifier = (strategy.has_pinned || strategy.has_files) && !strategy.has_roots;
+        if has_modifier && !allows_modifier {
             return Err(format!(
                 "+unique/+entities must combine with pinned and/or mfs alone: {text:?}"
             ));
         }
+
         Ok(strategy)
     }
 }
@@ -97,6 +95,7 @@ impl fmt::Display for ProvideStrategy {
             (self.is_unique, "unique"),
             (self.is_by_entity, "entities"),
         ];
+
         let words: Vec<&str> = words
             .into_iter()
             .filter(|(is_set, _)| *is_set)

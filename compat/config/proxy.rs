@@ -101,20 +101,24 @@ impl Component for Proxy {
     fn validate(&self) -> Result<(), String> {
         check_allowed_hosts(self.key(), &self.allowed_hosts)?;
         self.authorizations.check()?;
+
         let modes = format!(
             "ipfsproxy.mode is {:?}, but it must be \"kubo\" or be left out",
             self.mode
         );
         require(self.mode.is_empty() || self.is_kubo_mode(), &modes)?;
+
         let has_both = self.ssl_cert_file.is_empty() == self.ssl_key_file.is_empty();
         require(
             has_both,
             "ipfsproxy.ssl_cert_file and ipfsproxy.ssl_key_file must be set together",
         )?;
+
         let enough = self.max_header_bytes >= MIN_MAX_HEADER_BYTES;
         let limit =
             format!("ipfsproxy.max_header_size must be greater or equal to {MIN_MAX_HEADER_BYTES}");
         require(enough, &limit)?;
+
         require(
             self.extract_headers_ttl >= Duration::ZERO,
             "ipfsproxy.extract_headers_ttl is invalid",

@@ -111,7 +111,6 @@ impl Component for Raft {
     }
 
     fn validate(&self) -> Result<(), String> {
-        let tick = Duration::from_millis(5);
         require(
             self.wait_for_leader_timeout > Duration::ZERO,
             "wait_for_leader_timeout <= 0",
@@ -129,6 +128,8 @@ impl Component for Raft {
             self.backups_rotate > 0,
             "backups_rotate should be larger than 0",
         )?;
+
+        let tick = Duration::from_millis(5);
         require(
             self.heartbeat_timeout >= tick,
             "HeartbeatTimeout is too low",
@@ -138,6 +139,7 @@ impl Component for Raft {
             self.commit_timeout >= Duration::from_millis(1),
             "CommitTimeout is too low",
         )?;
+
         require(
             self.max_append_entries > 0,
             "MaxAppendEntries must be positive",
@@ -146,6 +148,7 @@ impl Component for Raft {
             self.max_append_entries <= 1024,
             "MaxAppendEntries is too large",
         )?;
+
         require(
             self.snapshot_interval >= tick,
             "SnapshotInterval is too low",
@@ -154,6 +157,7 @@ impl Component for Raft {
             self.leader_lease_timeout >= tick,
             "LeaderLeaseTimeout is too low",
         )?;
+
         require(
             self.leader_lease_timeout <= self.heartbeat_timeout,
             &format!(

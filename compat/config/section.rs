@@ -291,19 +291,21 @@ pub(super) fn read_table<T: Table>(
     let entries = match &json.kind {
         Kind::Object(entries) => entries,
         Kind::Null => return Ok(()),
-        other => {
-            return Err(if path.is_empty() {
-                format!(
-                    "json: cannot unmarshal {} into Go value of type {}",
-                    other.go_type_name(),
-                    T::GO_TYPE
-                )
-            } else {
-                mismatch(other, path, T::GO_TYPE)
-            });
+        other if path.is_empty() => {
+            return Err(format!(
+                "json: cannot unmarshal {} into Go value of type {}",
+                other.go_type_name(),
+                T::GO_TYPE
+            ));
         }
+        other => return Err(mismatch(other, path, T::GO_TYPE)),
     };
+
+    // Go names a field by the innermost struct, followed by all keys that lead to the field.
     let (_, table_name) = T::GO_TYPE.rsplit_once('.').unwrap_or(("", T::GO_TYPE));
+    let prefix = path.split_once('.').map_or("", |(_, keys)| keys);
+    let dot = if prefix.is_empty() { "" } else { "." };
+
     let mut keys = table.keys();
     for (name, value) in entries {
         let exact = keys.iter().position(|(key, _)| key.name == name);
@@ -314,13 +316,9 @@ pub(super) fn read_table<T: Table>(
         let Some((key, slot)) = found.and_then(|at| keys.get_mut(at)) else {
             continue;
         };
-        let prefix = path.split_once('.').map_or("", |(_, keys)| keys);
-        let dot = if prefix.is_empty() { "" } else { "." };
-        slot.read(
-            value,
-            table_name,
-            &format!("{table_name}.{prefix}{dot}{}", key.name),
-        )?;
+
+        let field_path = format!("{table_name}.{prefix}{dot}{}", key.name);
+        slot.read(value, table_name, &field_path)?;
     }
     Ok(())
 }
@@ -357,6 +355,7 @@ pub(super) fn write_table<T: Table>(table: &mut T, out: &mut Writer, display: bo
         if key.omit_empty && !display && value.is_empty() {
             continue;
         }
+
         out.key(key.name);
         if key.hidden && display {
             out.string("XXX_hidden_XXX");

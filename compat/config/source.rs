@@ -15,6 +15,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     let shown = display_source(url);
     tracing::info!(target: "config", "loading configuration from {shown}");
+
     let unreachable = |reason: reqwest::Error| {
         tracing::error!(target: "config", "{reason}");
         Error::Fetch(url.to_owned())
@@ -28,6 +29,7 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
         .send()
         .await
         .map_err(unreachable)?;
+
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(unreachable)? {
         body.extend_from_slice(&chunk);
@@ -37,6 +39,7 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
             )));
         }
     }
+
     let body = cluster_types::text::decode(body, &shown);
     let status = response.status().as_u16();
     if status >= 300 {

@@ -41,13 +41,17 @@ impl CachedConfig {
             fetched_at: Time::now().truncate_to_secs(),
             text: text.to_owned(),
         };
+
         let path = Self::path(config_dir);
         let written = disk::make_folder(path.parent().unwrap_or(config_dir))
             .and_then(|()| serde_json::to_string(&cached).map_err(|cause| cause.to_string()))
             .and_then(|json| disk::write_private(&path, &json));
         if let Err(cause) = written {
             let shown = super::display_source(source);
-            tracing::warn!(target: "config", "keeping a copy of the configuration from {shown}: {cause}");
+            tracing::warn!(
+                target: "config",
+                "keeping a copy of the configuration from {shown}: {cause}"
+            );
         }
     }
 }
@@ -63,22 +67,23 @@ impl Config {
         if url.is_empty() {
             return Self::load(path, env).await;
         }
+
         let cached = CachedConfig::read(config_dir, &url);
-        let sourced = async {
-            let text = match &cached {
-                None => source::fetch(&url).await?,
-                Some(_) => {
-                    let fetched =
-                        tokio::time::timeout(FETCH_TIMEOUT_WITH_CACHE, source::fetch(&url)).await;
-                    fetched.unwrap_or_else(|_| Err(Error::Fetch(url.clone())))?
-                }
-            };
-            Ok((
-                Self::parse_remote(&text, &url, config_dir, env).await?,
-                text,
-            ))
+        let fetched = if cached.is_some() {
+            tokio::time::timeout(FETCH_TIMEOUT_WITH_CACHE, source::fetch(&url))
+                .await
+                .unwrap_or_else(|_| Err(Error::Fetch(url.clone())))
+        } else {
+            source::fetch(&url).await
         };
-        match (sourced.await, cached) {
+        let parsed = match fetched {
+            Ok(text) => Self::parse_remote(&text, &url, config_dir, env)
+                .await
+                .map(|config| (config, text)),
+            Err(cause) => Err(cause),
+        };
+
+        match (parsed, cached) {
             (Ok((config, text)), cached) => {
                 if cached.is_none_or(|cached| cached.text != text) {
                     CachedConfig::write(config_dir, &url, &text);

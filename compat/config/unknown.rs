@@ -72,11 +72,23 @@ pub(super) enum Shape {
     Components(Vec<(&'static str, Shape)>),
 }
 
+impl Shape {
+    /// Returns the key of this object that `name` stands for, and the shape of its value.
+    fn lookup(&self, name: &str) -> Option<&(&'static str, Shape)> {
+        match self {
+            Self::Any => None,
+            Self::Keys(keys) => keys.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)),
+            Self::Components(keys) => keys.iter().find(|(key, _)| *key == name),
+        }
+    }
+}
+
 /// Fails if a key that restricts access has a value, and a repetition of the key or of its section
 /// removes it.
 pub(super) fn check_access_keys(json: &Json<'_>, shape: &Shape, file: &str) -> Result<(), String> {
     let mut emptied = BTreeMap::new();
     collect_emptied(json, shape, "", &mut emptied);
+
     match emptied.into_iter().find(|(_, is_emptied)| *is_emptied) {
         Some((path, _)) => Err(format!(
             "{file}: {path} restricts access, but a repetition of it or of its section removes \
@@ -94,42 +106,35 @@ fn collect_emptied(
     prefix: &str,
     emptied: &mut BTreeMap<String, bool>,
 ) {
-    let (Shape::Keys(keys) | Shape::Components(keys)) = shape else {
-        return;
-    };
     let Kind::Object(entries) = &json.kind else {
         return;
     };
-    let any_case = matches!(shape, Shape::Keys(_));
+
     for (name, value) in entries {
-        let is_it = |key: &str| {
-            if any_case {
-                key.eq_ignore_ascii_case(name)
-            } else {
-                key == name
-            }
-        };
-        let Some((key, inner)) = keys.iter().find(|(key, _)| is_it(key)) else {
+        let Some((key, inner)) = shape.lookup(name) else {
             continue;
         };
+
         let path = format!("{prefix}{key}");
         if ACCESS_KEYS.contains(key) {
             let is_empty = is_empty_value(value);
             if !is_empty || emptied.contains_key(&path) {
                 emptied.insert(path, is_empty);
             }
-        } else {
-            let prefix = format!("{path}.");
-            // A repeated component replaces the earlier one. A repeated section is merged with it,
-            // unless it is null.
-            if matches!(inner, Shape::Keys(_)) || matches!(value.kind, Kind::Null) {
-                let replaced = emptied
-                    .iter_mut()
-                    .filter(|(earlier, _)| earlier.starts_with(&prefix));
-                replaced.for_each(|(_, is_emptied)| *is_emptied = true);
-            }
-            collect_emptied(value, inner, &prefix, emptied);
+            continue;
         }
+
+        // A repeated component replaces the earlier one. A repeated section is merged with it,
+        // unless it is null.
+        let prefix = format!("{path}.");
+        if matches!(inner, Shape::Keys(_)) || matches!(value.kind, Kind::Null) {
+            for (earlier, is_emptied) in emptied.iter_mut() {
+                if earlier.starts_with(&prefix) {
+                    *is_emptied = true;
+                }
+            }
+        }
+        collect_emptied(value, inner, &prefix, emptied);
     }
 }
 
@@ -149,8 +154,13 @@ pub(super) fn warn(json: &Json<'_>, shape: &Shape, file: &str) {
     for line in found.iter().take(MAX_LOGGED) {
         tracing::warn!(target: "config", "{file}: {line}");
     }
+
     if found.len() > MAX_LOGGED {
-        tracing::warn!(target: "config", "{file}: {} more keys are not known or are repeated", found.len() - MAX_LOGGED);
+        tracing::warn!(
+            target: "config",
+            "{file}: {} more keys are not known or are repeated",
+            found.len() - MAX_LOGGED
+        );
     }
 }
 
@@ -158,6 +168,7 @@ pub(super) fn warn(json: &Json<'_>, shape: &Shape, file: &str) {
 fn find(json: &Json<'_>, shape: &Shape) -> Vec<String> {
     let mut known = Vec::new();
     list(shape, "", &mut known);
+
     let mut lines = Vec::new();
     collect_unknown(json, shape, "", &known, &mut lines);
     lines
@@ -174,6 +185,7 @@ fn list(shape: &Shape, prefix: &str, paths: &mut Vec<String>) {
     }
 }
 
+/// Appends a warning to `lines` for each unknown or repeated key in `json`, whose path is `prefix`.
 fn collect_unknown(
     json: &Json<'_>,
     shape: &Shape,
@@ -181,53 +193,56 @@ fn collect_unknown(
     known: &[String],
     lines: &mut Vec<String>,
 ) {
-    let (keys, any_case) = match shape {
-        Shape::Any => return,
-        Shape::Keys(keys) => (keys, true),
-        Shape::Components(keys) => (keys, false),
-    };
+    if matches!(shape, Shape::Any) {
+        return;
+    }
     let entries = match &json.kind {
         Kind::Object(entries) => entries,
         Kind::Array(items) => {
-            return items
-                .iter()
-                .for_each(|item| collect_unknown(item, shape, prefix, known, lines));
+            for item in items {
+                collect_unknown(item, shape, prefix, known, lines);
+            }
+            return;
         }
         _ => return,
     };
+
     let mut seen = BTreeSet::new();
     for (name, value) in entries {
-        let path = format!("{prefix}{name}");
-        let is_it = |key: &str| {
-            if any_case {
-                key.eq_ignore_ascii_case(name)
-            } else {
-                key == name
-            }
+        let Some((key, inner)) = shape.lookup(name) else {
+            lines.extend(unknown_key_warning(name, prefix, known));
+            continue;
         };
-        match keys.iter().find(|(key, _)| is_it(key)) {
-            Some((key, inner)) => {
-                if !seen.insert(*key) {
-                    lines.push(format!(
-                        "{path} is repeated, which can undo its earlier value; keep only one"
-                    ));
-                }
-                collect_unknown(value, inner, &format!("{prefix}{key}."), known, lines);
-            }
-            // Keys that do not start with a letter or digit are treated as comments: "_comment",
-            // "//", "$schema".
-            None if !name.starts_with(char::is_alphanumeric) => {}
-            None if OBSOLETE_KEYS
-                .iter()
-                .any(|former| former.eq_ignore_ascii_case(&path)) => {}
-            None => lines.push(match suggestion(name, prefix, known) {
-                Some(suggestion) => {
-                    format!("{path} is not known and has no effect; did you mean {suggestion}?")
-                }
-                None => format!("{path} is not known and has no effect"),
-            }),
+
+        if !seen.insert(*key) {
+            lines.push(format!(
+                "{prefix}{name} is repeated, which can undo its earlier value; keep only one"
+            ));
         }
+        collect_unknown(value, inner, &format!("{prefix}{key}."), known, lines);
     }
+}
+
+/// Returns the warning for the unknown key `name` in the object at `prefix`, unless the key is a
+/// comment or obsolete.
+fn unknown_key_warning(name: &str, prefix: &str, known: &[String]) -> Option<String> {
+    let path = format!("{prefix}{name}");
+    // Keys that do not start with a letter or digit are treated as comments: "_comment", "//",
+    // "$schema".
+    let is_comment = !name.starts_with(char::is_alphanumeric);
+    let is_obsolete = OBSOLETE_KEYS
+        .iter()
+        .any(|former| former.eq_ignore_ascii_case(&path));
+    if is_comment || is_obsolete {
+        return None;
+    }
+
+    Some(match suggestion(name, prefix, known) {
+        Some(suggestion) => {
+            format!("{path} is not known and has no effect; did you mean {suggestion}?")
+        }
+        None => format!("{path} is not known and has no effect"),
+    })
 }
 
 /// Suggests a valid key for the unknown key `name` in the object at `prefix`. The candidates are,
@@ -235,29 +250,31 @@ fn collect_unknown(
 /// same name elsewhere.
 fn suggestion<'a>(name: &str, prefix: &str, known: &'a [String]) -> Option<&'a String> {
     let name = name.to_ascii_lowercase().replace('-', "_");
-    let siblings = || {
-        let keys = known
-            .iter()
-            .filter_map(|path| Some((path.strip_prefix(prefix)?, path)));
-        keys.filter(|(key, _)| !key.contains('.'))
-    };
-    let distances = siblings().map(|(key, path)| (strsim::damerau_levenshtein(&name, key), path));
-    let nearest = distances.min_by_key(|(distance, _)| *distance);
-    let is_near = |distance: usize| distance <= 1 + name.len() / 4;
-    let near = nearest
-        .filter(|(distance, _)| is_near(*distance))
-        .map(|(_, path)| path);
-    let longer = || {
-        siblings()
-            .find(|(key, _)| name.len() > 3 && key.starts_with(&name))
-            .map(|(_, path)| path)
-    };
-    let elsewhere = || {
-        known
-            .iter()
-            .find(|path| path.rsplit('.').next() == Some(&name))
-    };
-    near.or_else(longer).or_else(elsewhere)
+    let siblings: Vec<(&str, &'a String)> = known
+        .iter()
+        .filter_map(|path| Some((path.strip_prefix(prefix)?, path)))
+        .filter(|(key, _)| !key.contains('.'))
+        .collect();
+
+    let nearest = siblings
+        .iter()
+        .map(|&(key, path)| (strsim::damerau_levenshtein(&name, key), path))
+        .min_by_key(|(distance, _)| *distance);
+    if let Some((distance, path)) = nearest
+        && distance <= 1 + name.len() / 4
+    {
+        return Some(path);
+    }
+
+    if name.len() > 3
+        && let Some(&(_, path)) = siblings.iter().find(|(key, _)| key.starts_with(&name))
+    {
+        return Some(path);
+    }
+
+    known
+        .iter()
+        .find(|path| path.rsplit('.').next() == Some(name.as_str()))
 }
 
 #[cfg(test)]

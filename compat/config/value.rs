@@ -125,6 +125,7 @@ impl Value for bool {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
+
         *self = match value {
             "1" | "t" | "T" | "true" | "TRUE" | "True" => true,
             "0" | "f" | "F" | "false" | "FALSE" | "False" => false,
@@ -213,6 +214,7 @@ impl Value for Size {
             Kind::Null => return Ok(()),
             other => return Err(mismatch(other, path, "string")),
         };
+
         self.0 = parse_bytes(text).ok_or_else(|| format!("{path}: {}: {SIZES}", quote(text)))?;
         Ok(())
     }
@@ -238,16 +240,12 @@ impl Value for f64 {
     fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
             Kind::Number(text) => {
-                *self = text
-                    .parse()
-                    .ok()
-                    .filter(|number: &Self| number.is_finite())
-                    .ok_or_else(|| {
-                        format!(
-                            "json: cannot unmarshal number {text} into Go struct field {path} of \
-                         type float64"
-                        )
-                    })?;
+                *self = parse_finite(text).ok_or_else(|| {
+                    format!(
+                        "json: cannot unmarshal number {text} into Go struct field {path} of \
+                        type float64"
+                    )
+                })?;
             }
             Kind::Null => {}
             other => return Err(mismatch(other, path, "float64")),
@@ -259,18 +257,14 @@ impl Value for f64 {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
-        // Infinity and NaN are rejected, because they could not be written back as JSON.
-        *self = value
-            .parse()
-            .ok()
-            .filter(|number: &Self| number.is_finite())
-            .ok_or_else(|| {
-                let details = format!(
-                    "strconv.ParseFloat: parsing {}: invalid syntax",
-                    quote(value)
-                );
-                env_error(name, key, value, "float64", &details)
-            })?;
+
+        *self = parse_finite(value).ok_or_else(|| {
+            let details = format!(
+                "strconv.ParseFloat: parsing {}: invalid syntax",
+                quote(value)
+            );
+            env_error(name, key, value, "float64", &details)
+        })?;
         Ok(())
     }
 
@@ -281,6 +275,11 @@ impl Value for f64 {
     fn is_empty(&self) -> bool {
         *self == 0.0
     }
+}
+
+/// Parses a float. Infinity and NaN are rejected, because they could not be written back as JSON.
+fn parse_finite(text: &str) -> Option<f64> {
+    text.parse::<f64>().ok().filter(|number| number.is_finite())
 }
 
 /// Splits an environment variable at commas without trimming the items. A blank value has no items.
@@ -412,6 +411,7 @@ impl<T: MapItem> Value for Map<T> {
         let Some(value) = env.get(name) else {
             return Ok(());
         };
+
         let mut map = BTreeMap::new();
         for pair in env_items(value) {
             match pair.split_once(':') {
@@ -429,6 +429,7 @@ impl<T: MapItem> Value for Map<T> {
                 }
             }
         }
+
         *self = Some(map);
         Ok(())
     }
@@ -437,6 +438,7 @@ impl<T: MapItem> Value for Map<T> {
         let Some(map) = self else {
             return out.plain("null");
         };
+
         out.open('{');
         for (key, item) in map {
             out.key(key);
@@ -482,7 +484,6 @@ impl<T: Table + Default> Value for Nested<T> {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Nested<T>(pub(super) T);
 
-/// Reads and writes a nested JSON object that the configuration file may omit.
 /// A value that can be absent, so that a missing key differs from `false` or an empty list.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Optional<T>(pub(super) Option<T>);
@@ -496,9 +497,10 @@ impl<T: Value + Default> Value for Optional<T> {
     }
 
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String> {
-        env.get(name).map_or(Ok(()), |_| {
-            self.0.get_or_insert_default().read_env(name, key, env)
-        })
+        if env.get(name).is_none() {
+            return Ok(());
+        }
+        self.0.get_or_insert_default().read_env(name, key, env)
     }
 
     fn write(&mut self, out: &mut Writer, display: bool) {
@@ -513,6 +515,7 @@ impl<T: Value + Default> Value for Optional<T> {
     }
 }
 
+/// Reads and writes a nested JSON object that the configuration file may omit.
 impl<T: Table + Default> Value for Option<Nested<T>> {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match json.kind {

@@ -30,13 +30,14 @@ impl Component for Verify {
 
     fn validate(&self) -> Result<(), String> {
         let interval = self.interval;
-        let budget = self.daily_budget;
         let is_off = interval == Duration::ZERO;
         let is_long = interval >= Duration::from_secs(1);
         require(
             is_off || is_long,
             &format!("verify.interval {interval} is neither 0s nor a second or more"),
         )?;
+
+        let budget = self.daily_budget;
         let day = Duration::from_hours(24);
         let is_part = (Duration::ZERO..=day).contains(&budget);
         require(
