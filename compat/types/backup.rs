@@ -101,15 +101,14 @@ impl Encoder {
         created_at: Time,
         warning: String,
     ) -> serde_json::Result<(Self, Line)> {
-        let peer = peer.to_string();
-        let created_at = created_at.truncate_to_secs().to_string();
         let header = Header {
             ipfs_cluster_backup: VERSION,
-            peer,
-            created_at,
+            peer: peer.to_string(),
+            created_at: created_at.truncate_to_secs().to_string(),
             warning,
         };
         let header = Line(serde_json::value::to_raw_value(&header)?);
+
         let mut totals = Totals::default();
         totals.add(header.as_bytes());
         Ok((Self(totals), header))
@@ -184,6 +183,7 @@ impl Verifier {
         if self.has_ended {
             return Err(Error::Damaged("more text follows its last line".into()));
         }
+
         if self.header.is_none() {
             let header: Header = parse(line, "first")?;
             if header.ipfs_cluster_backup != VERSION {
@@ -193,11 +193,13 @@ impl Verifier {
             self.totals.add(line);
             return Ok(false);
         }
+
         if !line.starts_with(TRAILER) {
             self.totals.add(line);
             self.totals.n_pins += 1;
             return Ok(true);
         }
+
         let written: Trailer = parse(line, "last")?;
         let found = self.totals.trailer();
         if written.pins != found.pins {
@@ -211,6 +213,7 @@ impl Verifier {
                 "its content does not match its checksum".into(),
             ));
         }
+
         self.has_ended = true;
         Ok(false)
     }
@@ -218,11 +221,11 @@ impl Verifier {
     /// Checks that the backup is complete. Call this after the last line.
     pub fn finish(&self) -> Result<Summary, Error> {
         let n_pins = self.totals.n_pins;
-        let header = self
-            .header
-            .as_ref()
-            .filter(|_| self.has_ended)
-            .ok_or(Error::Incomplete(n_pins))?;
+        let header = match &self.header {
+            Some(header) if self.has_ended => header,
+            _ => return Err(Error::Incomplete(n_pins)),
+        };
+
         Ok(Summary {
             n_pins,
             warning: header.warning.clone(),
@@ -234,28 +237,30 @@ impl Verifier {
 /// for every regular file that is neither empty nor a complete backup without pins. Performs
 /// blocking I/O.
 pub fn may_hold_pins(path: &Path) -> bool {
-    let Some(n_bytes) = path
-        .metadata()
-        .ok()
-        .filter(|file| file.is_file())
-        .map(|file| file.len())
-    else {
-        return false;
+    let n_bytes = match path.metadata() {
+        Ok(file) if file.is_file() => file.len(),
+        _ => return false,
     };
+    if n_bytes > MAX_EMPTY_BYTES {
+        return true;
+    }
+
     let mut bytes = Vec::new();
-    if n_bytes > MAX_EMPTY_BYTES
-        || File::open(path)
-            .and_then(|file| file.take(MAX_EMPTY_BYTES).read_to_end(&mut bytes))
-            .is_err()
-    {
+    let read = File::open(path).and_then(|file| file.take(MAX_EMPTY_BYTES).read_to_end(&mut bytes));
+    if read.is_err() {
         return n_bytes > 0;
     }
+
     let text = bytes.trim_ascii();
+    !text.is_empty() && !is_backup_without_pins(text)
+}
+
+fn is_backup_without_pins(text: &[u8]) -> bool {
     let mut verifier = Verifier::default();
     let has_no_pins = text
         .split(|byte| *byte == b'\n')
         .all(|line| matches!(verifier.check(line), Ok(false)));
-    !(text.is_empty() || has_no_pins && verifier.finish().is_ok())
+    has_no_pins && verifier.finish().is_ok()
 }
 
 fn parse<'a, T: Deserialize<'a>>(line: &'a [u8], which: &str) -> Result<T, Error> {

@@ -24,18 +24,16 @@ pub(crate) fn escaped_byte(character: char) -> Option<u8> {
 /// Converts bytes to text without loss.
 pub fn from_bytes(bytes: &[u8]) -> String {
     let escape = |byte: &u8| char::from_u32(FIRST_ESCAPE + u32::from(*byte));
+
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
-            match escaped_byte(character) {
-                None => text.push(character),
-                Some(_) => text.extend(
-                    character
-                        .encode_utf8(&mut [0; 4])
-                        .as_bytes()
-                        .iter()
-                        .filter_map(escape),
-                ),
+            if escaped_byte(character).is_some() {
+                let mut buffer = [0; 4];
+                let encoded = character.encode_utf8(&mut buffer);
+                text.extend(encoded.as_bytes().iter().filter_map(escape));
+            } else {
+                text.push(character);
             }
         }
         text.extend(chunk.invalid().iter().filter_map(escape));

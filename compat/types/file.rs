@@ -41,6 +41,7 @@ impl AtomicFile {
         {
             return Err(io::Error::other("it is not a regular file"));
         }
+
         let mut temporary = target.clone().into_os_string();
         temporary.push(format!(".{:08x}.tmp", rand::random::<u32>()));
         let mode = if is_private { PRIVATE_MODE } else { 0o666 };
@@ -49,12 +50,12 @@ impl AtomicFile {
             .create_new(true)
             .mode(mode)
             .open(&temporary)?;
-        let file = BufWriter::with_capacity(BUFFER_BYTES, file);
         let this = Self {
-            file,
+            file: BufWriter::with_capacity(BUFFER_BYTES, file),
             temporary: temporary.into(),
             target,
         };
+
         if let Some(existing) = existing
             && !(is_private && is_open_to_all(&existing))
             && existing.permissions() != this.file.get_ref().metadata()?.permissions()
@@ -97,11 +98,12 @@ impl Drop for AtomicFile {
 /// mode too, but one that is shared only with a group keeps its mode. Performs blocking I/O.
 pub fn open_private(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     let file = options.create(true).mode(PRIVATE_MODE).open(path)?;
+
     // Devices and symbolic links keep their mode, because `/dev/stdout` leads to a file that
     // belongs to the caller.
-    if fs::symlink_metadata(path).is_ok_and(|found| found.is_file() && is_open_to_all(&found))
-        && let Err(cause) = file.set_permissions(Permissions::from_mode(PRIVATE_MODE))
-    {
+    let is_exposed =
+        fs::symlink_metadata(path).is_ok_and(|found| found.is_file() && is_open_to_all(&found));
+    if is_exposed && let Err(cause) = file.set_permissions(Permissions::from_mode(PRIVATE_MODE)) {
         tracing::warn!(
             "other users can open {}; run chmod 600 on it: {cause}",
             path.display()

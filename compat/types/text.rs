@@ -28,6 +28,7 @@ pub fn to_utf8(mut bytes: Vec<u8>) -> Vec<u8> {
         bytes.drain(..mark);
         return bytes;
     };
+
     let mut text = Vec::with_capacity(bytes.len());
     utf16.push(&bytes[mark..], &mut text);
     utf16.finish(&mut text);
@@ -57,17 +58,16 @@ pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
     if !text.contains(is_harmful) {
         return Cow::Borrowed(text);
     }
-    Cow::Owned(
-        text.chars()
-            .fold(String::with_capacity(text.len() + 8), |mut out, c| {
-                if is_harmful(c) {
-                    out.extend(c.escape_default());
-                } else {
-                    out.push(c);
-                }
-                out
-            }),
-    )
+
+    let mut out = String::with_capacity(text.len() + 8);
+    for c in text.chars() {
+        if is_harmful(c) {
+            out.extend(c.escape_default());
+        } else {
+            out.push(c);
+        }
+    }
+    Cow::Owned(out)
 }
 
 /// Decodes the content of a text file. Invalid UTF-8 becomes U+FFFD, as in Go's JSON decoder, and a
@@ -122,6 +122,7 @@ impl Utf16 {
                 self.byte = Some(*byte);
                 continue;
             };
+
             let unit = (self.unit)([first, *byte]);
             if let Some(high) = self.high.take() {
                 if let Some(Ok(character)) = char::decode_utf16([high, unit]).next() {
@@ -130,6 +131,7 @@ impl Utf16 {
                 }
                 write(char::REPLACEMENT_CHARACTER, text);
             }
+
             match char::from_u32(unit.into()) {
                 Some(character) => write(character, text),
                 None if (0xd800..0xdc00).contains(&unit) => self.high = Some(unit),
@@ -180,6 +182,7 @@ impl<R: Read> Utf8Reader<R> {
             .take(MARK_BYTES as u64)
             .read_to_end(&mut start)?;
         self.has_begun = true;
+
         let (encoding, mark) = detect(&start);
         self.encoding = encoding;
         match &mut self.encoding {
@@ -195,20 +198,18 @@ impl<R: Read> Read for Utf8Reader<R> {
         if !self.has_begun {
             self.begin()?;
         }
+
         while self.at == self.ready.len() {
             let Some(utf16) = &mut self.encoding else {
                 return self.reader.read(out);
             };
+
             self.ready.clear();
             self.at = 0;
+
             let mut chunk = Vec::new();
-            if self
-                .reader
-                .by_ref()
-                .take(CHUNK_BYTES as u64)
-                .read_to_end(&mut chunk)?
-                == 0
-            {
+            let mut limited = self.reader.by_ref().take(CHUNK_BYTES as u64);
+            if limited.read_to_end(&mut chunk)? == 0 {
                 utf16.finish(&mut self.ready);
                 if self.ready.is_empty() {
                     return Ok(0);
@@ -216,6 +217,7 @@ impl<R: Read> Read for Utf8Reader<R> {
             }
             utf16.push(&chunk, &mut self.ready);
         }
+
         let n = out.len().min(self.ready.len() - self.at);
         out[..n].copy_from_slice(&self.ready[self.at..self.at + n]);
         self.at += n;
@@ -230,6 +232,7 @@ pub fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     file.take(MAX_FILE_BYTES + 1)
         .read_to_end(&mut bytes)
         .map_err(|reason| go_error("read", path, &reason))?;
+
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(format!(
             "read {}: more than {MAX_FILE_BYTES} bytes",

@@ -78,44 +78,53 @@ pub fn find_peer(text: &str, names: &HashMap<PeerId, String>) -> Result<PeerId, 
     if let Ok(peer) = parse_peer_id(text) {
         return Ok(peer);
     }
-    let abbreviates = |id: &PeerId| {
-        text.split_once('…').is_some_and(|(start, end)| {
-            let id = id.to_string();
-            start.len() + end.len() > 0 && id.starts_with(start) && id.ends_with(end)
-        })
-    };
+
     let matches: Vec<PeerId> = names
         .iter()
-        .filter(|(id, name)| *name == text || abbreviates(id))
+        .filter(|(id, name)| *name == text || abbreviates(text, id))
         .map(|(id, _)| *id)
         .collect();
+
     let text = one_line(&excerpt(text)).into_owned();
     match matches[..] {
         [peer] => Ok(peer),
-        [] if names.is_empty() => Err(PeerError::Unknown {
+        [] => Err(PeerError::Unknown {
             text,
-            advice: "run \"peers ls\" to list the peers".to_owned(),
+            advice: advice_on_names(names),
         }),
-        [] => {
-            let mut known: Vec<_> = names.values().map(|name| one_line(name)).collect();
-            known.sort_unstable();
-            let more = if known.len() > MAX_OFFERED {
-                " and more"
-            } else {
-                ""
-            };
-            known.truncate(MAX_OFFERED);
-            Err(PeerError::Unknown {
-                text,
-                advice: format!("choose from {}{more}", known.join(", ")),
-            })
-        }
         _ => {
             let mut ids: Vec<String> = matches.iter().map(PeerId::to_string).collect();
             ids.sort_unstable();
             Err(PeerError::Ambiguous { text, ids })
         }
     }
+}
+
+/// Returns whether `text` is `id` with a part replaced by `…`.
+fn abbreviates(text: &str, id: &PeerId) -> bool {
+    let Some((start, end)) = text.split_once('…') else {
+        return false;
+    };
+
+    let id = id.to_string();
+    start.len() + end.len() > 0 && id.starts_with(start) && id.ends_with(end)
+}
+
+/// Tells a user who has named an unknown peer which names there are.
+fn advice_on_names(names: &HashMap<PeerId, String>) -> String {
+    if names.is_empty() {
+        return "run \"peers ls\" to list the peers".to_owned();
+    }
+
+    let mut known: Vec<_> = names.values().map(|name| one_line(name)).collect();
+    known.sort_unstable();
+    let more = if known.len() > MAX_OFFERED {
+        " and more"
+    } else {
+        ""
+    };
+    known.truncate(MAX_OFFERED);
+    format!("choose from {}{more}", known.join(", "))
 }
 
 /// Returns the peers that have a name in their `ping` metric, with that name.

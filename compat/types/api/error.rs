@@ -161,5 +161,8 @@ pub fn split_reason(message: &str) -> (&str, &str) {
     let reason = message
         .strip_prefix(NO_DESTINATION)
         .and_then(|rest| rest.strip_prefix(": "));
-    reason.map_or((message, ""), |reason| (NO_DESTINATION, reason))
+    match reason {
+        Some(reason) => (NO_DESTINATION, reason),
+        None => (message, ""),
+    }
 }

@@ -46,18 +46,22 @@ impl SpaceRemedy {
     /// Returns the remedy for `peer`, which is one of `peers`, or `None` if it is not even nearly
     /// full.
     pub fn of(peer: &HealthPeer, peers: &[HealthPeer]) -> Option<Self> {
-        let can_take = |other: &HealthPeer| {
-            has_room(other)
-                && other
-                    .pins
-                    .zip(peer.pins)
-                    .is_some_and(|(its, own)| its < own)
+        if !is_nearly_full(peer) {
+            return None;
+        }
+        if peer.pins == Some(0) && peer.used_bytes != Some(0) {
+            return Some(Self::Collect);
+        }
+
+        let can_take = |other: &HealthPeer| match (other.pins, peer.pins) {
+            (Some(its), Some(own)) => its < own && has_room(other),
+            _ => false,
         };
-        is_nearly_full(peer).then(|| match peer.pins {
-            Some(0) if peer.used_bytes != Some(0) => Self::Collect,
-            _ if peers.iter().any(can_take) => Self::Rebalance,
-            _ => Self::Grow,
-        })
+        if peers.iter().any(can_take) {
+            Some(Self::Rebalance)
+        } else {
+            Some(Self::Grow)
+        }
     }
 
     /// Returns the advice as complete sentences.
@@ -107,44 +111,50 @@ pub fn no_space_message(health: Option<&HealthSummary>) -> String {
     let advice = full
         .map_or(SpaceRemedy::Grow, |(_, remedy)| remedy)
         .advice();
-    let is_everywhere = peers.len() == 1
-        || peers
+
+    let is_everywhere = match peers {
+        [] => false,
+        [_] => true,
+        _ => peers
             .iter()
-            .all(|peer| peer.drained || is_nearly_full(peer));
-    match full {
-        _ if is_everywhere && !peers.is_empty() => format!("{NO_SPACE}. {advice}"),
-        Some((peer, _)) => {
-            let name = if peer.name.is_empty() {
-                peer.id.to_string()
-            } else {
-                peer.name.clone()
-            };
-            format!("{NO_SPACE_ON_PEER}: {name:?} is full or nearly full. {advice}")
-        }
-        None => format!("{NO_SPACE_ON_PEER}. {advice}"),
+            .all(|peer| peer.drained || is_nearly_full(peer)),
+    };
+    if is_everywhere {
+        return format!("{NO_SPACE}. {advice}");
     }
+
+    let Some((peer, _)) = full else {
+        return format!("{NO_SPACE_ON_PEER}. {advice}");
+    };
+    let name = if peer.name.is_empty() {
+        peer.id.to_string()
+    } else {
+        peer.name.clone()
+    };
+    format!("{NO_SPACE_ON_PEER}: {name:?} is full or nearly full. {advice}")
 }
 
 /// Returns whether the full peers would have been enough for an allocation that has failed with
 /// `message`.
 pub fn lacks_only_space(message: &str, peers: &[HealthPeer]) -> bool {
-    let number = |label: &str| {
-        message
-            .split_once(label)?
-            .1
-            .split('.')
-            .next()?
-            .parse::<usize>()
-            .ok()
+    let Some(n_needed) = number_after("Needed at least: ", message) else {
+        return false;
     };
+    let Some(n_available) = number_after("Available candidates: ", message) else {
+        return false;
+    };
+
     let n_full = peers
         .iter()
         .filter(|peer| !peer.drained && is_nearly_full(peer))
         .count();
-    let counts = number("Needed at least: ").zip(number("Available candidates: "));
-    counts.is_some_and(|(n_needed, n_available)| {
-        n_full > 0 && n_available.saturating_add(n_full) >= n_needed
-    })
+    n_full > 0 && n_available.saturating_add(n_full) >= n_needed
+}
+
+/// Returns the number between `label` and the next full stop in `message`.
+fn number_after(label: &str, message: &str) -> Option<usize> {
+    let (_, rest) = message.split_once(label)?;
+    rest.split('.').next()?.parse().ok()
 }
 
 #[cfg(test)]

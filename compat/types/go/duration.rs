@@ -64,7 +64,6 @@ impl Duration {
 
     /// Like [`Self::parse`], with further units and their lengths in nanoseconds.
     pub(crate) fn parse_with_units(text: &str, further: &[(&str, u64)]) -> Result<Self, String> {
-        let invalid = || format!("time: invalid duration {}", quote_bytes(text));
         let (negative, mut rest) = match text.as_bytes().first() {
             Some(b'-') => (true, &text[1..]),
             Some(b'+') => (false, &text[1..]),
@@ -74,63 +73,34 @@ impl Duration {
             return Ok(Self(0));
         }
         if rest.is_empty() {
-            return Err(invalid());
+            return Err(invalid_duration(text));
         }
+
         let mut total: u64 = 0;
         while !rest.is_empty() {
-            if !rest.starts_with(|c: char| c == '.' || c.is_ascii_digit()) {
-                return Err(invalid());
-            }
-            let (integer, n_digits, after) = leading_int(rest).ok_or_else(invalid)?;
-            rest = after;
-            let mut fraction = (0, 1.0);
-            let mut n_decimals = 0;
-            if let Some(after) = rest.strip_prefix('.') {
-                let end = after
-                    .find(|c: char| !c.is_ascii_digit())
-                    .unwrap_or(after.len());
-                n_decimals = end;
-                fraction = leading_fraction(&after[..end]);
-                rest = &after[end..];
-            }
-            if n_digits == 0 && n_decimals == 0 {
-                return Err(invalid());
-            }
-            let end = rest
+            let (number, after_number) =
+                leading_decimal(rest).ok_or_else(|| invalid_duration(text))?;
+
+            let unit_len = after_number
                 .find(|c: char| c == '.' || c.is_ascii_digit())
-                .unwrap_or(rest.len());
-            let unit = &rest[..end];
-            if unit.is_empty() {
-                return Err(format!(
-                    "time: missing unit in duration {}",
-                    quote_bytes(text)
-                ));
-            }
-            let Some((_, nanos)) = UNITS.iter().chain(further).find(|(name, _)| *name == unit)
-            else {
-                return Err(format!(
-                    "time: unknown unit {} in duration {}",
-                    quote_bytes(unit),
-                    quote_bytes(text)
-                ));
-            };
-            rest = &rest[end..];
-            let mut part = integer
-                .checked_mul(*nanos)
-                .filter(|n| *n <= MAX_MAGNITUDE)
-                .ok_or_else(invalid)?;
-            if fraction.0 > 0 {
-                part += (fraction.0 as f64 * (*nanos as f64 / fraction.1)) as u64;
-            }
-            total = total
-                .checked_add(part)
-                .filter(|n| *n <= MAX_MAGNITUDE)
-                .ok_or_else(invalid)?;
+                .unwrap_or(after_number.len());
+            let (unit, after_unit) = after_number.split_at(unit_len);
+            let unit_nanos = unit_nanos(unit, further, text)?;
+
+            total = number
+                .times(unit_nanos)
+                .and_then(|part| total.checked_add(part))
+                .filter(|sum| *sum <= MAX_MAGNITUDE)
+                .ok_or_else(|| invalid_duration(text))?;
+            rest = after_unit;
         }
+
         if negative {
             return Ok(Self(0i64.wrapping_sub_unsigned(total)));
         }
-        i64::try_from(total).map(Self).map_err(|_| invalid())
+        i64::try_from(total)
+            .map(Self)
+            .map_err(|_| invalid_duration(text))
     }
 }
 
@@ -144,6 +114,7 @@ impl fmt::Display for Duration {
         if self.0 < 0 {
             out.write_str("-")?;
         }
+
         let small = match nanos {
             0..1_000 => Some((1, "ns")),
             1_000..1_000_000 => Some((1_000, "\u{b5}s")),
@@ -153,6 +124,7 @@ impl fmt::Display for Duration {
         if let Some((unit, name)) = small {
             return write_decimal(out, nanos, unit, name);
         }
+
         let mins = nanos / 60_000_000_000;
         if mins >= 60 {
             write!(out, "{}h", mins / 60)?;
@@ -175,14 +147,78 @@ fn write_decimal(out: &mut fmt::Formatter<'_>, nanos: u64, unit: u64, name: &str
     out.write_str(name)
 }
 
-/// Parses the leading digits of `text`. Returns their value, their count and the remaining text, or
-/// `None` on overflow.
-fn leading_int(text: &str) -> Option<(u64, usize, &str)> {
+fn invalid_duration(text: &str) -> String {
+    format!("time: invalid duration {}", quote_bytes(text))
+}
+
+/// Returns the length of `unit` in nanoseconds. Errors quote `text`, the whole duration.
+fn unit_nanos(unit: &str, further: &[(&str, u64)], text: &str) -> Result<u64, String> {
+    if unit.is_empty() {
+        return Err(format!(
+            "time: missing unit in duration {}",
+            quote_bytes(text)
+        ));
+    }
+
+    match UNITS.iter().chain(further).find(|(name, _)| *name == unit) {
+        Some((_, nanos)) => Ok(*nanos),
+        None => Err(format!(
+            "time: unknown unit {} in duration {}",
+            quote_bytes(unit),
+            quote_bytes(text)
+        )),
+    }
+}
+
+/// The number `integer + numerator / denominator`.
+struct Decimal {
+    integer: u64,
+    numerator: u64,
+    denominator: f64,
+}
+
+impl Decimal {
+    /// Multiplies by the length of a unit, with Go's rounding. Returns `None` on overflow.
+    fn times(&self, unit_nanos: u64) -> Option<u64> {
+        let whole = self
+            .integer
+            .checked_mul(unit_nanos)
+            .filter(|nanos| *nanos <= MAX_MAGNITUDE)?;
+        let fraction = self.numerator as f64 * (unit_nanos as f64 / self.denominator);
+        Some(whole + fraction as u64)
+    }
+}
+
+/// Parses a leading number such as `1`, `1.`, `.5` or `1.5`, and returns it with the remaining
+/// text. Returns `None` if there is no digit, and on overflow.
+fn leading_decimal(text: &str) -> Option<(Decimal, &str)> {
+    let (integer_digits, rest) = split_digits(text);
+    let (fraction_digits, rest) = rest.strip_prefix('.').map_or(("", rest), split_digits);
+    if integer_digits.is_empty() && fraction_digits.is_empty() {
+        return None;
+    }
+
+    let (numerator, denominator) = leading_fraction(fraction_digits);
+    let number = Decimal {
+        integer: parse_magnitude(integer_digits)?,
+        numerator,
+        denominator,
+    };
+    Some((number, rest))
+}
+
+/// Splits `text` after its leading digits.
+fn split_digits(text: &str) -> (&str, &str) {
     let end = text
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(text.len());
+    text.split_at(end)
+}
+
+/// Returns the value of `digits`, which may be empty, or `None` on overflow.
+fn parse_magnitude(digits: &str) -> Option<u64> {
     let mut value: u64 = 0;
-    for digit in text[..end].bytes() {
+    for digit in digits.bytes() {
         value = value
             .checked_mul(10)?
             .checked_add(u64::from(digit - b'0'))?;
@@ -190,7 +226,7 @@ fn leading_int(text: &str) -> Option<(u64, usize, &str)> {
             return None;
         }
     }
-    Some((value, end, &text[end..]))
+    Some(value)
 }
 
 /// Parses fractional digits as a numerator and a power of ten. As in Go, digits that would overflow
@@ -206,6 +242,7 @@ fn leading_fraction(digits: &str) -> (u64, f64) {
         if next > MAX_MAGNITUDE {
             break;
         }
+
         value = next;
         scale *= 10.0;
     }

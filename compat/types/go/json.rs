@@ -68,6 +68,7 @@ fn may_need_escapes(bytes: &[u8]) -> bool {
             .iter()
             .fold(0, |word, byte| word << 8 | u64::from(*byte)),
     };
+
     words
         .iter()
         .any(|word| has_special(u64::from_le_bytes(*word)))
@@ -83,6 +84,7 @@ const fn has_special(word: u64) -> bool {
         let differs = word ^ (ONES * byte as u64);
         differs.wrapping_sub(ONES) & !differs & HIGH
     }
+
     // `<` and `>` differ only in bit 1, so setting that bit lets one comparison find both.
     let merged = word | (ONES * 2);
     has(merged, b'>') | has(merged, b'&') | has(word, 0xe2) != 0
@@ -94,6 +96,7 @@ fn write_fragment<W: ?Sized + Write>(writer: &mut W, fragment: &str) -> io::Resu
     if !may_need_escapes(bytes) {
         return writer.write_all(bytes);
     }
+
     let mut start = 0;
     let mut i = 0;
     while i < bytes.len() {
@@ -108,6 +111,7 @@ fn write_fragment<W: ?Sized + Write>(writer: &mut W, fragment: &str) -> io::Resu
                 continue;
             }
         };
+
         writer.write_all(&bytes[start..i])?;
         writer.write_all(escape)?;
         i += width;
@@ -120,14 +124,16 @@ fn write_fragment<W: ?Sized + Write>(writer: &mut W, fragment: &str) -> io::Resu
 /// from 1e21.
 fn write_float<W: ?Sized + Write>(writer: &mut W, value: f64) -> io::Result<()> {
     let size = value.abs();
-    if value != 0.0 && !(1e-6..1e21).contains(&size) {
-        let text = format!("{value:e}");
-        return match text.split_once("e-") {
-            Some(_) => writer.write_all(text.as_bytes()),
-            None => writer.write_all(text.replace('e', "e+").as_bytes()),
-        };
+    if value == 0.0 || (1e-6..1e21).contains(&size) {
+        return write!(writer, "{value}");
     }
-    write!(writer, "{value}")
+
+    let text = format!("{value:e}");
+    if text.contains("e-") {
+        writer.write_all(text.as_bytes())
+    } else {
+        writer.write_all(text.replace('e', "e+").as_bytes())
+    }
 }
 
 struct Compact;

@@ -19,6 +19,7 @@ pub fn parse_integer<T: TryFrom<i128>>(text: &str, is_signed: bool) -> Result<T,
         Some(b'+') if is_signed => (false, &text[1..]),
         _ => (false, text),
     };
+
     let lower = digits.to_ascii_lowercase();
     let (base, body) = match lower.as_bytes() {
         [b'0', b'x', ..] => (16, &lower[2..]),
@@ -27,6 +28,7 @@ pub fn parse_integer<T: TryFrom<i128>>(text: &str, is_signed: bool) -> Result<T,
         [b'0', _, ..] => (8, &lower[1..]),
         _ => (10, &lower[..]),
     };
+
     // An underscore is only valid between two digits, or between the base prefix and a digit.
     let is_misplaced =
         body.ends_with('_') || body.contains("__") || (base == 10 && body.starts_with('_'));
@@ -34,6 +36,7 @@ pub fn parse_integer<T: TryFrom<i128>>(text: &str, is_signed: bool) -> Result<T,
     if is_misplaced || body.is_empty() || !body.chars().all(|c| c.is_digit(base)) {
         return Err(NumberError::Syntax);
     }
+
     let magnitude = i128::from_str_radix(&body, base).map_err(|_| NumberError::Range)?;
     T::try_from(if is_negative { -magnitude } else { magnitude }).map_err(|_| NumberError::Range)
 }

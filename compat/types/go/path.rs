@@ -25,6 +25,7 @@ impl<'a, R> ContentPath<'a, R> {
         read: impl FnOnce(&str) -> Result<R, String>,
     ) -> Result<Self, String> {
         let invalid = |why: &str| format!("{}: {why}", quote(&excerpt(text)));
+
         let mut segments: Vec<&str> = Vec::new();
         for segment in text.split('/') {
             match segment {
@@ -35,21 +36,23 @@ impl<'a, R> ContentPath<'a, R> {
                 segment => segments.push(segment),
             }
         }
+
         // The length limit applies to the first two segments, because the root CID is the second
         // segment of `/ipfs/CID` and the first one if the namespace is missing.
-        segments
-            .iter()
-            .take(2)
-            .try_for_each(check_id_length)
-            .map_err(|why| invalid(&why))?;
+        for segment in segments.iter().take(2) {
+            check_id_length(segment).map_err(|why| invalid(&why))?;
+        }
+
         let ([namespace, root, ..], true) = (&segments[..], text.starts_with('/')) else {
             return Err(invalid("path does not have enough components"));
         };
+
         let root = match *namespace {
             "ipfs" | "ipld" => Some(read(root).map_err(|why| invalid(&why))?),
             "ipns" => None,
             other => return Err(invalid(&format!("unknown namespace: {}", quote(other)))),
         };
+
         Ok(Self {
             segments,
             root,
@@ -60,9 +63,9 @@ impl<'a, R> ContentPath<'a, R> {
 
 impl<R> fmt::Display for ContentPath<'_, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.segments
-            .iter()
-            .try_for_each(|segment| write!(f, "/{segment}"))?;
+        for segment in &self.segments {
+            write!(f, "/{segment}")?;
+        }
         f.write_str(if self.has_slash { "/" } else { "" })
     }
 }
@@ -74,15 +77,15 @@ pub fn from_uri(text: &str) -> Cow<'_, str> {
     let Some((scheme, rest)) = text.split_once(':') else {
         return text.into();
     };
-    match ["ipfs", "ipns", "ipld"]
+    let namespace = ["ipfs", "ipns", "ipld"]
         .into_iter()
-        .find(|namespace| namespace.eq_ignore_ascii_case(scheme))
-    {
-        Some(namespace) => {
-            format!("/{namespace}/{}", rest.strip_prefix("//").unwrap_or(rest)).into()
-        }
-        None => text.into(),
-    }
+        .find(|namespace| namespace.eq_ignore_ascii_case(scheme));
+    let Some(namespace) = namespace else {
+        return text.into();
+    };
+
+    let rest = rest.strip_prefix("//").unwrap_or(rest);
+    format!("/{namespace}/{rest}").into()
 }
 
 /// Parses `text` as a content path or, failing that, as `/ipfs/` followed by `text`, and returns
@@ -94,6 +97,7 @@ pub fn parse_below_ipfs<R>(
     read: impl Fn(&str) -> Result<R, String>,
 ) -> Result<String, String> {
     let path = |text: &str| ContentPath::parse(text, &read).map(|path| path.to_string());
+
     // For overlong input, report the error of the attempt without the `/ipfs/` prefix. The other
     // error would not say that the root CID is too long.
     let is_first = is_first || text.len() > MAX_ID_BYTES;

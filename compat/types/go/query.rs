@@ -24,10 +24,11 @@ impl Query {
 
     fn parse_with(raw: &str, text: fn(&[u8]) -> String) -> Self {
         let mut query = Self::default();
-        for pair in raw
-            .split('&')
-            .filter(|pair| !pair.is_empty() && !pair.contains(';'))
-        {
+        for pair in raw.split('&') {
+            if pair.is_empty() || pair.contains(';') {
+                continue;
+            }
+
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             let (Some(key), Some(value)) = (
                 unescape_bytes(key.as_bytes()),
@@ -35,6 +36,7 @@ impl Query {
             ) else {
                 continue;
             };
+
             let is_altered =
                 std::str::from_utf8(&key).is_err() || std::str::from_utf8(&value).is_err();
             let key = text(&key);
@@ -101,6 +103,7 @@ impl Query {
     pub fn encode(&self) -> String {
         let mut pairs: Vec<_> = self.pairs.iter().collect();
         pairs.sort_by(|a, b| a.0.cmp(&b.0));
+
         let mut out = String::new();
         for (key, value) in pairs {
             if !out.is_empty() {

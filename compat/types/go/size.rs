@@ -22,33 +22,34 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
         .find(|c: char| !c.is_ascii_digit() && c != '.')
         .unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
-    let unit = unit.trim().to_ascii_lowercase();
-    let unit_factor = |base: u64, units: [&str; 12]| {
-        let at = units.iter().position(|known| *known == unit)?;
-        base.checked_pow(u32::try_from(at / 2).ok()? + 1)
-    };
-    let factor = match unit.as_str() {
-        "" | "b" => 1,
-        _ => unit_factor(
-            1000,
-            [
-                "k", "kb", "m", "mb", "g", "gb", "t", "tb", "p", "pb", "e", "eb",
-            ],
-        )
-        .or_else(|| {
-            unit_factor(
-                1024,
-                [
-                    "ki", "kib", "mi", "mib", "gi", "gib", "ti", "tib", "pi", "pib", "ei", "eib",
-                ],
-            )
-        })?,
-    };
+    let factor = unit_factor(&unit.trim().to_ascii_lowercase())?;
+
     if let Ok(integer) = number.parse::<u64>() {
         return integer.checked_mul(factor);
     }
+
     let size = number.parse::<f64>().ok()? * factor as f64;
     (size < u64::MAX as f64).then_some(size as u64)
+}
+
+/// Returns the number of bytes in a unit, which is given in lower case.
+fn unit_factor(unit: &str) -> Option<u64> {
+    Some(match unit {
+        "" | "b" => 1,
+        "k" | "kb" => 1000,
+        "m" | "mb" => 1000_u64.pow(2),
+        "g" | "gb" => 1000_u64.pow(3),
+        "t" | "tb" => 1000_u64.pow(4),
+        "p" | "pb" => 1000_u64.pow(5),
+        "e" | "eb" => 1000_u64.pow(6),
+        "ki" | "kib" => 1 << 10,
+        "mi" | "mib" => 1 << 20,
+        "gi" | "gib" => 1 << 30,
+        "ti" | "tib" => 1 << 40,
+        "pi" | "pib" => 1 << 50,
+        "ei" | "eib" => 1 << 60,
+        _ => return None,
+    })
 }
 
 /// Formats a size without rounding, in the largest unit up to GiB that divides it. [`parse_bytes`]
@@ -62,22 +63,25 @@ pub fn exact_bytes(size: u64) -> String {
         (1 << 10, "KiB"),
         (1000, "kB"),
     ];
+
     let unit = UNITS
         .iter()
         .find(|(unit, _)| size > 0 && size.is_multiple_of(*unit));
-    unit.map_or_else(
-        || size.to_string(),
-        |(unit, name)| format!("{}{name}", size / unit),
-    )
+    match unit {
+        Some((unit, name)) => format!("{}{name}", size / unit),
+        None => size.to_string(),
+    }
 }
 
 fn humanise(size: u64, base: f64, units: &[&str; 7]) -> String {
     if size < 10 {
         return format!("{size} B");
     }
+
     let exponent = ((size as f64).ln() / base.ln()).floor();
     let value = (size as f64 / base.powf(exponent) * 10.0 + 0.5).floor() / 10.0;
     let unit = units[(exponent as usize).min(6)];
+
     if value < 10.0 {
         format!("{value:.1} {unit}")
     } else {

@@ -52,6 +52,22 @@ pub struct SyntaxError {
 }
 
 impl SyntaxError {
+    /// Creates an error at the position that follows the text `before`.
+    fn after(before: &[u8], reason: String) -> Self {
+        let line_start = before
+            .iter()
+            .rposition(|byte| *byte == b'\n')
+            .map_or(0, |end| end + 1);
+
+        Self {
+            reason,
+            line: 1 + before.iter().filter(|byte| **byte == b'\n').count(),
+            column: 1 + String::from_utf8_lossy(&before[line_start..])
+                .chars()
+                .count(),
+        }
+    }
+
     /// Formats the error with a file name, line and column.
     pub fn in_file(&self, file: &str) -> String {
         format!(
@@ -74,38 +90,24 @@ impl fmt::Display for SyntaxError {
 /// Parses a JSON document that must contain exactly one value.
 pub fn parse(text: &str) -> Result<Json<'_>, SyntaxError> {
     let mut parser = Parser { text, at: 0 };
-    let value = parser.value(0).and_then(|value| {
-        parser.skip_space();
-        match parser.peek() {
-            None => Ok(value),
-            Some(byte) => Err(unexpected(byte, "after top-level value")),
-        }
-    });
-    value.map_err(|reason| {
+    parser.document().map_err(|reason| {
         let before = &text.as_bytes()[..parser.at.min(text.len())];
-        let start = before
-            .iter()
-            .rposition(|byte| *byte == b'\n')
-            .map_or(0, |end| end + 1);
-        let column = 1 + String::from_utf8_lossy(&before[start..]).chars().count();
-        SyntaxError {
-            reason,
-            line: 1 + before.iter().filter(|byte| **byte == b'\n').count(),
-            column,
-        }
+        SyntaxError::after(before, reason)
     })
 }
 
 /// Parses the first JSON value of `text` and ignores the rest, like Go's `json.Decoder`.
 pub fn parse_first(text: &str) -> Result<Json<'_>, String> {
     let mut parser = Parser { text, at: 0 };
-    parser
-        .value(0)
-        .map_err(|error| match parser.at < text.len() {
-            true => error,
-            false if text.trim_ascii().is_empty() => "EOF".to_owned(),
-            false => "unexpected EOF".to_owned(),
-        })
+    parser.value(0).map_err(|error| {
+        if parser.at < text.len() {
+            error
+        } else if text.trim_ascii().is_empty() {
+            "EOF".to_owned()
+        } else {
+            "unexpected EOF".to_owned()
+        }
+    })
 }
 
 /// Returns the syntax error that Go's `encoding/json` reports for `text`, or `None` if it is valid.
@@ -142,10 +144,22 @@ impl<'a> Parser<'a> {
         self.peek().ok_or_else(end_of_input)
     }
 
+    /// Parses a value after which only whitespace may follow.
+    fn document(&mut self) -> Result<Json<'a>, String> {
+        let value = self.value(0)?;
+
+        self.skip_space();
+        match self.peek() {
+            None => Ok(value),
+            Some(byte) => Err(unexpected(byte, "after top-level value")),
+        }
+    }
+
     fn value(&mut self, depth: usize) -> Result<Json<'a>, String> {
         if depth > MAX_DEPTH {
             return Err("exceeded max depth".to_owned());
         }
+
         let first = self.next_token()?;
         let start = self.at;
         let kind = match first {
@@ -158,6 +172,7 @@ impl<'a> Parser<'a> {
             b'-' | b'0'..=b'9' => self.number()?,
             other => return Err(unexpected(other, "looking for beginning of value")),
         };
+
         Ok(Json {
             raw: &self.text[start..self.at],
             kind,
@@ -171,22 +186,23 @@ impl<'a> Parser<'a> {
             self.at += 1;
             return Ok(Kind::Object(entries));
         }
+
         loop {
-            match self.next_token()? {
-                b'"' => {}
-                other => {
-                    return Err(unexpected(
-                        other,
-                        "looking for beginning of object key string",
-                    ));
-                }
+            let next = self.next_token()?;
+            if next != b'"' {
+                return Err(unexpected(
+                    next,
+                    "looking for beginning of object key string",
+                ));
             }
             let key = self.string()?;
+
             match self.next_token()? {
                 b':' => self.at += 1,
                 other => return Err(unexpected(other, "after object key")),
             }
             entries.push((key, self.value(depth + 1)?));
+
             match self.next_token()? {
                 b',' => self.at += 1,
                 b'}' => {
@@ -205,6 +221,7 @@ impl<'a> Parser<'a> {
             self.at += 1;
             return Ok(Kind::Array(items));
         }
+
         loop {
             items.push(self.value(depth + 1)?);
             match self.next_token()? {
@@ -241,10 +258,12 @@ impl<'a> Parser<'a> {
             Some(b'0') => self.at += 1,
             _ => self.digits("in numeric literal")?,
         }
+
         if self.peek() == Some(b'.') {
             self.at += 1;
             self.digits("after decimal point in numeric literal")?;
         }
+
         if matches!(self.peek(), Some(b'e' | b'E')) {
             self.at += 1;
             if matches!(self.peek(), Some(b'+' | b'-')) {
@@ -252,6 +271,7 @@ impl<'a> Parser<'a> {
             }
             self.digits("in exponent of numeric literal")?;
         }
+
         Ok(Kind::Number(&self.text[start..self.at]))
     }
 
@@ -261,6 +281,7 @@ impl<'a> Parser<'a> {
             b'0'..=b'9' => {}
             other => return Err(unexpected(other, context)),
         }
+
         while matches!(self.peek(), Some(b'0'..=b'9')) {
             self.at += 1;
         }
@@ -279,6 +300,7 @@ impl<'a> Parser<'a> {
                 self.at += 1;
             }
             decoded.push_str(&self.text[plain..self.at]);
+
             match self.peek().ok_or_else(end_of_input)? {
                 b'"' => {
                     self.at += 1;
@@ -294,6 +316,7 @@ impl<'a> Parser<'a> {
         self.at += 1;
         let byte = self.peek().unwrap_or(b' ');
         self.at += 1;
+
         Ok(match byte {
             b'b' => '\u{8}',
             b'f' => '\u{c}',
@@ -301,26 +324,32 @@ impl<'a> Parser<'a> {
             b'r' => '\r',
             b't' => '\t',
             b'\\' | b'/' | b'"' => char::from(byte),
-            b'u' => {
-                let high = self.hex4()?;
-                if !(0xd800..0xdc00).contains(&high) || !self.text[self.at..].starts_with("\\u") {
-                    return Ok(char::from_u32(high).unwrap_or(char::REPLACEMENT_CHARACTER));
-                }
-                let before_low = self.at;
-                self.at += 2;
-                let low = self.hex4()?;
-                if !(0xdc00..0xe000).contains(&low) {
-                    self.at = before_low;
-                    return Ok(char::REPLACEMENT_CHARACTER);
-                }
-                let point = 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00);
-                char::from_u32(point).unwrap_or(char::REPLACEMENT_CHARACTER)
-            }
+            b'u' => self.unicode_escape()?,
             other => {
                 self.at -= 1;
                 return Err(unexpected(other, "in string escape code"));
             }
         })
+    }
+
+    /// Parses the digits after `\u`, and the second half of a surrogate pair if one follows. A lone
+    /// surrogate becomes U+FFFD.
+    fn unicode_escape(&mut self) -> Result<char, String> {
+        let high = self.hex4()?;
+        if !(0xd800..0xdc00).contains(&high) || !self.text[self.at..].starts_with("\\u") {
+            return Ok(char::from_u32(high).unwrap_or(char::REPLACEMENT_CHARACTER));
+        }
+
+        let before_low = self.at;
+        self.at += 2;
+        let low = self.hex4()?;
+        if !(0xdc00..0xe000).contains(&low) {
+            self.at = before_low;
+            return Ok(char::REPLACEMENT_CHARACTER);
+        }
+
+        let point = 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00);
+        Ok(char::from_u32(point).unwrap_or(char::REPLACEMENT_CHARACTER))
     }
 
     fn hex4(&mut self) -> Result<u32, String> {

@@ -12,16 +12,18 @@ pub use self::error_text as words;
 pub fn error_text(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();
+
     let mut rest = text.chars();
-    match rest.next() {
-        Some(first)
-            if !rest
-                .as_str()
-                .starts_with(|next: char| next.is_ascii_uppercase()) =>
-        {
-            format!("{}{}", first.to_ascii_lowercase(), rest.as_str())
-        }
-        _ => text.to_owned(),
+    let Some(first) = rest.next() else {
+        return String::new();
+    };
+    let rest = rest.as_str();
+
+    let is_abbreviation = rest.starts_with(|next: char| next.is_ascii_uppercase());
+    if is_abbreviation {
+        text.to_owned()
+    } else {
+        format!("{}{rest}", first.to_ascii_lowercase())
     }
 }
 

@@ -7,6 +7,7 @@
 use std::cell::Cell;
 use std::cmp::Ordering;
 use std::fmt::{self, Write as _};
+use std::ops::RangeInclusive;
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -43,6 +44,7 @@ impl Time {
         if let Some(simulated) = crate::testing::clock::now() {
             return simulated;
         }
+
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -118,6 +120,7 @@ impl Time {
             i128::from(self.secs) * 1_000_000_000 + i128::from(self.nanos) + i128::from(span.0);
         let secs = total.div_euclid(1_000_000_000);
         let secs = i64::try_from(secs).unwrap_or(if secs < 0 { i64::MIN } else { i64::MAX });
+
         Self {
             secs,
             nanos: total.rem_euclid(1_000_000_000) as u32,
@@ -151,52 +154,16 @@ impl Time {
         let local = self.secs.saturating_add(i64::from(self.offset_secs));
         let days = local.div_euclid(86_400);
         let second = local.rem_euclid(86_400) as u32;
-        let (year, month, day) = civil_from_days(days);
+
         let mut out = TimeText {
             bytes: [0; 64],
             len: 0,
         };
-        if (0..10_000).contains(&year) {
-            out.digits(year as u32, 4);
-        } else {
-            // Writing to the fixed buffer cannot fail, because the longest year has 16 characters.
-            let _ = write!(out, "{year:04}");
-        }
-        out.push(b'-');
-        out.digits(month, 2);
-        out.push(b'-');
-        out.digits(day, 2);
+        out.date(days);
         out.push(b'T');
-        out.digits(second / 3600, 2);
-        out.push(b':');
-        out.digits(second / 60 % 60, 2);
-        out.push(b':');
-        out.digits(second % 60, 2);
-        if self.nanos != 0 {
-            let mut fraction = self.nanos;
-            let mut width = 9;
-            while fraction.is_multiple_of(10) {
-                fraction /= 10;
-                width -= 1;
-            }
-            out.push(b'.');
-            out.digits(fraction, width);
-        }
-        // Go truncates the offset to whole minutes.
-        let minutes = self.offset_secs / 60;
-        if minutes == 0 {
-            // A non-zero offset below one minute is written as `+00:00`, not as `Z`.
-            out.extend(if self.offset_secs == 0 {
-                b"Z"
-            } else {
-                b"+00:00"
-            });
-        } else {
-            out.push(if minutes < 0 { b'-' } else { b'+' });
-            out.digits(minutes.unsigned_abs() / 60, 2);
-            out.push(b':');
-            out.digits(minutes.unsigned_abs() % 60, 2);
-        }
+        out.time_of_day(second);
+        out.fraction(self.nanos);
+        out.offset(self.offset_secs);
         out
     }
 }
@@ -241,7 +208,9 @@ impl TimeText {
     }
 
     fn extend(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.push(*byte));
+        for byte in bytes {
+            self.push(*byte);
+        }
     }
 
     fn digits(&mut self, mut value: u32, width: usize) {
@@ -251,6 +220,61 @@ impl TimeText {
             value /= 10;
         }
         self.len = end;
+    }
+
+    /// Appends the date that is `days` after 1970-01-01.
+    fn date(&mut self, days: i64) {
+        let (year, month, day) = civil_from_days(days);
+        if (0..10_000).contains(&year) {
+            self.digits(year as u32, 4);
+        } else {
+            // Writing to the fixed buffer cannot fail, because the longest year has 16 characters.
+            let _ = write!(self, "{year:04}");
+        }
+
+        self.push(b'-');
+        self.digits(month, 2);
+        self.push(b'-');
+        self.digits(day, 2);
+    }
+
+    fn time_of_day(&mut self, second: u32) {
+        self.digits(second / 3600, 2);
+        self.push(b':');
+        self.digits(second / 60 % 60, 2);
+        self.push(b':');
+        self.digits(second % 60, 2);
+    }
+
+    /// Appends a point and the nanoseconds without trailing zeros, or nothing if they are zero.
+    fn fraction(&mut self, nanos: u32) {
+        if nanos == 0 {
+            return;
+        }
+
+        let mut fraction = nanos;
+        let mut width = 9;
+        while fraction.is_multiple_of(10) {
+            fraction /= 10;
+            width -= 1;
+        }
+
+        self.push(b'.');
+        self.digits(fraction, width);
+    }
+
+    fn offset(&mut self, offset_secs: i32) {
+        if offset_secs == 0 {
+            self.push(b'Z');
+            return;
+        }
+
+        // Go truncates the offset to whole minutes, so one below a minute is written as `+00:00`.
+        let minutes = offset_secs / 60;
+        self.push(if minutes < 0 { b'-' } else { b'+' });
+        self.digits(minutes.unsigned_abs() / 60, 2);
+        self.push(b':');
+        self.digits(minutes.unsigned_abs() % 60, 2);
     }
 }
 
@@ -271,6 +295,7 @@ fn civil_from_days(days: i64) -> (i64, u32, u32) {
     let year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+
     let shifted_month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
     let month = if shifted_month < 10 {
@@ -278,6 +303,7 @@ fn civil_from_days(days: i64) -> (i64, u32, u32) {
     } else {
         shifted_month - 9
     };
+
     let year = i64::from(year_of_era) + era * 400 + i64::from(month <= 2);
     (year, month, day)
 }
@@ -314,12 +340,16 @@ struct ZoneSpan {
 fn local_offset(secs: i64) -> i32 {
     static ZONE: OnceLock<TimeZone> = OnceLock::new();
     thread_local! {
-        static LAST: Cell<ZoneSpan> = const { Cell::new(ZoneSpan { from: 0, until: 0, offset_secs: 0 }) };
+        static LAST: Cell<ZoneSpan> = const {
+            Cell::new(ZoneSpan { from: 0, until: 0, offset_secs: 0 })
+        };
     }
+
     let last = LAST.get();
     if (last.from..last.until).contains(&secs) {
         return last.offset_secs;
     }
+
     let span = zone_span(ZONE.get_or_init(TimeZone::system), secs);
     LAST.set(span);
     span.offset_secs
@@ -336,6 +366,7 @@ fn zone_span(zone: &TimeZone, secs: i64) -> ZoneSpan {
         };
     };
     let offset_secs = zone.to_offset(instant).seconds();
+
     // The search for the previous offset change excludes its starting time, so it starts one second
     // later to include a change exactly at `secs`.
     let next = Timestamp::new(secs.saturating_add(1), 0).unwrap_or(instant);
@@ -347,6 +378,7 @@ fn zone_span(zone: &TimeZone, secs: i64) -> ZoneSpan {
         .following(instant)
         .next()
         .map_or(Timestamp::MAX, |change| change.timestamp());
+
     ZoneSpan {
         from: from.as_second(),
         until: until.as_second(),
@@ -366,28 +398,22 @@ impl<'a> Parser<'a> {
         let year = self.year()?;
         self.literal("-")?;
         let month = self.number("01", true)?;
-        if !(1..=12).contains(&month) {
-            return Err(self.out_of_range("month"));
-        }
+        self.check_range("month", month, 1..=12)?;
         self.literal("-")?;
         let day = self.number("02", true)?;
+
         self.literal("T")?;
         let hour = self.number("15", false)?;
-        if hour > 23 {
-            return Err(self.out_of_range("hour"));
-        }
+        self.check_range("hour", hour, 0..=23)?;
         self.literal(":")?;
         let minute = self.number("04", true)?;
-        if minute > 59 {
-            return Err(self.out_of_range("minute"));
-        }
+        self.check_range("minute", minute, 0..=59)?;
         self.literal(":")?;
         let second = self.number("05", true)?;
-        if second > 59 {
-            return Err(self.out_of_range("second"));
-        }
+        self.check_range("second", second, 0..=59)?;
         let nanos = self.fraction();
         let offset_secs = self.zone()?;
+
         if !self.rest.is_empty() {
             return Err(format!(
                 "parsing time {}: extra text: {}",
@@ -395,9 +421,8 @@ impl<'a> Parser<'a> {
                 quote_bytes(self.rest)
             ));
         }
-        if day < 1 || day > days_in(month, year) {
-            return Err(self.out_of_range("day"));
-        }
+        self.check_range("day", day, 1..=days_in(month, year))?;
+
         let secs = days_from_civil(year, month, day) * 86_400
             + i64::from(hour * 3600 + minute * 60 + second);
         Ok(Time {
@@ -459,6 +484,7 @@ impl<'a> Parser<'a> {
         if !self.rest.starts_with(['.', ',']) || self.digit(1).is_none() {
             return 0;
         }
+
         let digits = self.rest.as_bytes()[1..]
             .iter()
             .take_while(|b| b.is_ascii_digit())
@@ -476,6 +502,7 @@ impl<'a> Parser<'a> {
             self.rest = rest;
             return Ok(0);
         }
+
         let zone_text = self.rest;
         let pair = |at: usize| Some(self.digit(at)? * 10 + self.digit(at + 1)?);
         let bytes = zone_text.as_bytes();
@@ -483,12 +510,10 @@ impl<'a> Parser<'a> {
             return Err(self.cannot_parse(zone_text, LAYOUT));
         };
         self.rest = &zone_text[6..];
-        if hours > 24 {
-            return Err(self.out_of_range("time zone offset hour"));
-        }
-        if minutes > 60 {
-            return Err(self.out_of_range("time zone offset minute"));
-        }
+
+        self.check_range("time zone offset hour", hours, 0..=24)?;
+        self.check_range("time zone offset minute", minutes, 0..=60)?;
+
         let offset = ((hours * 60 + minutes) * 60) as i32;
         match bytes[0] {
             b'+' => Ok(offset),
@@ -506,11 +531,19 @@ impl<'a> Parser<'a> {
         )
     }
 
-    fn out_of_range(&self, what: &str) -> String {
-        format!(
+    fn check_range(
+        &self,
+        what: &str,
+        value: u32,
+        range: RangeInclusive<u32>,
+    ) -> Result<(), String> {
+        if range.contains(&value) {
+            return Ok(());
+        }
+        Err(format!(
             "parsing time {}: {what} out of range",
             quote_bytes(self.input)
-        )
+        ))
     }
 }
 

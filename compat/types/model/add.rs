@@ -119,6 +119,7 @@ impl AddParams {
             options,
             ..Self::default()
         };
+
         params.layout = match query.get("layout") {
             "" | "balanced" => Layout::Balanced,
             "trickle" => Layout::Trickle,
@@ -134,20 +135,24 @@ impl AddParams {
             "car" => Format::Car,
             _ => return Err("format parameter is invalid".into()),
         };
+
         params.local = parse_bool(query, "local", false)?;
         params.recursive = parse_bool(query, "recursive", false)?;
         params.hidden = parse_bool(query, "hidden", false)?;
         params.wrap_with_directory = parse_bool(query, "wrap-with-directory", false)?;
         params.shard = parse_bool(query, "shard", false)?;
         params.progress = parse_bool(query, "progress", false)?;
+
         params.cid_version = parse_int("cid-version", query.get("cid-version"))?.unwrap_or(0);
         // As in Kubo, a non-default hash function implies CIDv1.
         let is_version_1 =
             params.cid_version > 0 || !params.hash.eq_ignore_ascii_case(DEFAULT_HASH);
         params.raw_leaves = parse_bool(query, "raw-leaves", is_version_1)?;
+
         params.stream_channels = parse_bool(query, "stream-channels", true)?;
         params.no_copy = parse_bool(query, "nocopy", false)?;
         params.no_pin = parse_bool(query, "no-pin", false)?;
+
         // As in Go, an explicit `shard-size=0` is kept, although no block fits into such a shard.
         if params.shard && query.get("shard-size").is_empty() {
             params.options.shard_size = DEFAULT_SHARD_SIZE;
@@ -167,6 +172,7 @@ impl AddParams {
             Format::UnixFs => "unixfs",
             Format::Car => "car",
         };
+
         query.set("shard", self.shard.to_string());
         query.set("local", self.local.to_string());
         query.set("recursive", self.recursive.to_string());

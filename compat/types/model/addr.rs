@@ -44,14 +44,14 @@ fn parse_error(text: &str, error: &str) -> String {
 fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
     let text = text.trim_end_matches('/');
     let failed = |error: String| parse_error(text, &error);
+    // Input that consists only of slashes is empty after trimming.
+    if text.is_empty() {
+        return Err(failed("empty multiaddr".into()));
+    }
     let Some(rest) = text.strip_prefix('/') else {
-        // Input that consists only of slashes is empty after trimming.
-        return Err(failed(if text.is_empty() {
-            "empty multiaddr".into()
-        } else {
-            "must begin with /".into()
-        }));
+        return Err(failed("must begin with /".into()));
     };
+
     let mut addr = Multiaddr::empty();
     let mut parts = rest.split('/');
     while let Some(name) = parts.next() {
@@ -59,12 +59,14 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
             addr.push(protocol);
             continue;
         }
+
         if !takes_value(name) {
             return Err(failed(format!("unknown protocol {name}")));
         }
         let Some(first) = parts.next() else {
             return Err(failed("unexpected end of multiaddr".into()));
         };
+
         if name == "unix" {
             // A Unix path consumes all remaining components.
             let path = parts
@@ -80,6 +82,7 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
             addr.push(Protocol::Unix(path.into()));
             break;
         }
+
         let name = if name == "ipfs" { "p2p" } else { name };
         let protocol = parse_value(name, first).map_err(|error| {
             failed(format!(
@@ -95,11 +98,15 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
 /// Returns the ID of the peer that an address leads to. In a relayed address, that is the ID after
 /// `/p2p-circuit`.
 pub fn multiaddr_peer(addr: &Multiaddr) -> Option<PeerId> {
-    addr.iter().fold(None, |found, protocol| match protocol {
-        Protocol::P2p(peer) => found.or(Some(peer)),
-        Protocol::P2pCircuit => None,
-        _ => found,
-    })
+    let mut found = None;
+    for protocol in addr {
+        match protocol {
+            Protocol::P2p(peer) => found = found.or(Some(peer)),
+            Protocol::P2pCircuit => found = None,
+            _ => {}
+        }
+    }
+    found
 }
 
 /// Parses a multiaddress protocol that takes no value.
@@ -125,7 +132,7 @@ fn parse_flag(name: &str) -> Option<Protocol<'static>> {
 }
 
 fn takes_value(name: &str) -> bool {
-    const NAMES: [&str; 22] = [
+    const NAMES: [&str; 23] = [
         "ip4",
         "tcp",
         "dns",
@@ -148,8 +155,9 @@ fn takes_value(name: &str) -> bool {
         "ipfs",
         "unix",
         "sni",
+        "memory",
     ];
-    NAMES.contains(&name) || name == "memory"
+    NAMES.contains(&name)
 }
 
 fn parse_value(name: &str, value: &str) -> Result<Protocol<'static>, String> {
@@ -211,6 +219,7 @@ fn parse_uint(value: &str, max: u64) -> Result<u64, String> {
     if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(failed("invalid syntax"));
     }
+
     value
         .parse()
         .ok()
@@ -229,6 +238,7 @@ fn parse_p2p(value: &str) -> Result<PeerId, String> {
         }
         *cid.hash()
     };
+
     if hash.code() == 0x12 && hash.size() != 32 {
         return Err(format!(
             "invalid digest length {} for sha256 addr: expected 32",
@@ -248,11 +258,14 @@ struct AddrText<'a>(&'a Multiaddr);
 
 impl fmt::Display for AddrText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|protocol| match protocol {
-            Protocol::P2p(peer) => write!(f, "/p2p/{}", &*peer_text(&peer)),
-            Protocol::HttpPath(path) => write!(f, "/http-path/{}", escape(&path)),
-            protocol => write!(f, "{protocol}"),
-        })
+        for protocol in self.0 {
+            match protocol {
+                Protocol::P2p(peer) => write!(f, "/p2p/{}", &*peer_text(&peer))?,
+                Protocol::HttpPath(path) => write!(f, "/http-path/{}", escape(&path))?,
+                protocol => write!(f, "{protocol}")?,
+            }
+        }
+        Ok(())
     }
 }
 

@@ -72,18 +72,19 @@ impl AuditPeer {
     /// Creates the entry for an allocated peer that reported no status.
     fn silent(peer: PeerId, missing: &[MissingPeer]) -> Self {
         let offline = missing.iter().find(|offline| offline.id == peer);
+        let error = if offline.is_some() {
+            "the peer is offline"
+        } else {
+            "the peer is not a member at present"
+        };
+
         Self {
             peer,
             peername: offline
                 .map(|offline| offline.peername.clone())
                 .unwrap_or_default(),
             status: TrackerStatus::CLUSTER_ERROR,
-            error: if offline.is_some() {
-                "the peer is offline"
-            } else {
-                "the peer is not a member at present"
-            }
-            .into(),
+            error: error.into(),
             missing_since: offline.map(|offline| offline.missing_since),
             retained: None,
         }
@@ -123,46 +124,54 @@ impl AuditRow {
         if pin.pin_type == PinType::Meta {
             return row;
         }
+
         let mut n_allocated = 0;
         let mut n_unwanted = 0;
         for (id, short) in info.peer_map.iter() {
             let Ok(peer) = parse_peer_id(id) else {
                 continue;
             };
+
             let replica = Replica::of(short);
-            if !pin.is_remote(&peer) {
-                n_allocated += 1;
-                if replica.counts() {
-                    row.held += 1;
-                    continue;
+            if pin.is_remote(&peer) {
+                if matches!(replica, Replica::Confirmed | Replica::Retained) {
+                    n_unwanted += 1;
+                    row.peers.push(AuditPeer::reported(peer, short, missing));
                 }
-            } else if matches!(replica, Replica::Confirmed | Replica::Retained) {
-                n_unwanted += 1;
-            } else {
                 continue;
             }
-            row.peers.push(AuditPeer::reported(peer, short, missing));
+
+            n_allocated += 1;
+            if replica.counts() {
+                row.held += 1;
+            } else {
+                row.peers.push(AuditPeer::reported(peer, short, missing));
+            }
         }
+
+        // An allocated peer that has reported no status lacks its replica too.
         let is_everywhere = pin.is_pin_everywhere();
-        let silent: Vec<PeerId> = if is_everywhere {
+        let expected: Vec<PeerId> = if is_everywhere {
             missing.iter().map(|offline| offline.id).collect()
         } else {
             pin.allocations.clone().unwrap_or_default()
         };
-        for peer in silent
-            .into_iter()
-            .filter(|peer| !info.peer_map.contains_key(&peer.to_string()))
-        {
-            n_allocated += 1;
-            row.peers.push(AuditPeer::silent(peer, missing));
+        for peer in expected {
+            if !info.peer_map.contains_key(&peer.to_string()) {
+                n_allocated += 1;
+                row.peers.push(AuditPeer::silent(peer, missing));
+            }
         }
-        (row.min, row.max) = if is_everywhere {
-            (n_allocated, n_allocated)
+
+        if is_everywhere {
+            row.min = n_allocated;
+            row.max = n_allocated;
         } else {
-            let factor = |factor| u64::try_from(factor).unwrap_or(0);
-            let min = factor(pin.options.replication_factor_min);
-            (min, factor(pin.options.replication_factor_max).max(min))
-        };
+            let (min, max) = pin.options.factors();
+            row.min = u64::try_from(min).unwrap_or(0);
+            row.max = u64::try_from(max).unwrap_or(0).max(row.min);
+        }
+
         if !pin.awaits_removal_at(now) {
             row.missing = Replica::n_needed(n_allocated, row.min, row.max).saturating_sub(row.held);
             row.surplus = row.held.saturating_sub(row.max) + n_unwanted;
@@ -175,12 +184,15 @@ impl AuditRow {
     /// those of the least replicated shard.
     pub fn combine<'a>(&mut self, shards: impl Iterator<Item = &'a Self>) {
         for (n, shard) in shards.enumerate() {
-            if n == 0 || (shard.missing, self.held) > (self.missing, shard.held) {
+            let is_less_replicated = shard.missing > self.missing
+                || (shard.missing == self.missing && shard.held < self.held);
+            if n == 0 || is_less_replicated {
                 self.min = shard.min;
                 self.max = shard.max;
                 self.held = shard.held;
                 self.missing = shard.missing;
             }
+
             self.surplus = self.surplus.max(shard.surplus);
             self.shared_zone |= shard.shared_zone;
             for peer in &shard.peers {

@@ -43,6 +43,7 @@ impl Text {
     /// Appends `prefix`, then `bytes` in lower-case base32 without padding.
     pub(crate) fn push_base32(&mut self, prefix: u8, bytes: &[u8]) {
         self.push(prefix);
+
         let (groups, rest) = bytes.as_chunks::<5>();
         let n_group_digits = groups.len() * 8;
         if let Some(slots) = self.bytes.get_mut(self.len..self.len + n_group_digits) {
@@ -54,9 +55,11 @@ impl Text {
             }
             self.len += n_group_digits;
         }
+
         if rest.is_empty() {
             return;
         }
+
         let mut padded = [0; 8];
         padded[3..3 + rest.len()].copy_from_slice(rest);
         let bits = u64::from_be_bytes(padded);
@@ -69,7 +72,11 @@ impl Text {
     /// Appends at most 96 bytes in base58 (Bitcoin alphabet).
     pub(crate) fn push_base58(&mut self, bytes: &[u8]) {
         let n_zeros = bytes.iter().take_while(|byte| **byte == 0).count();
-        (0..n_zeros).for_each(|_| self.push(b'1'));
+        for _ in 0..n_zeros {
+            self.push(b'1');
+        }
+
+        // The number is held in 32-bit words, most significant first.
         let rest = &bytes[n_zeros..];
         let mut limbs = [0u32; 24];
         let n_limbs = rest.len().div_ceil(4).min(limbs.len());
@@ -78,6 +85,7 @@ impl Text {
                 .iter()
                 .fold(0, |limb, byte| limb << 8 | u32::from(*byte));
         }
+
         // Repeated division yields the least significant digit first.
         let mut digits = [0u8; 144];
         let mut n_digits = 0;
@@ -89,6 +97,7 @@ impl Text {
                 *limb = (value / BASE58_STEP) as u32;
                 remainder = value % BASE58_STEP;
             }
+
             let n_done = limbs.iter().take_while(|limb| **limb == 0).count();
             limbs = &mut limbs[n_done..];
             for slot in digits.iter_mut().skip(n_digits).take(5) {
@@ -97,6 +106,7 @@ impl Text {
             }
             n_digits = (n_digits + 5).min(digits.len());
         }
+
         let n_leading = digits[..n_digits]
             .iter()
             .rev()
@@ -130,6 +140,7 @@ pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
     {
         check_id_length(text)?;
     }
+
     let prefix = text
         .utf8_chunks()
         .next()
@@ -137,6 +148,7 @@ pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
     let Some(prefix) = prefix else {
         return Err("selected encoding not supported".into());
     };
+
     let rest = &text[prefix.len_utf8()..];
     match prefix {
         '\0' => Ok(rest.to_vec()),
@@ -168,6 +180,7 @@ fn decode_base58_with(text: &[u8], alphabet: &[u8; 58]) -> Result<Vec<u8>, Strin
     if text.is_empty() {
         return Err("zero length string".into());
     }
+
     let digit = |byte: u8| match alphabet.iter().position(|c| *c == byte) {
         Some(digit) => Ok(digit as u32),
         None if byte > 127 => Err("high-bit set on invalid digit".to_string()),
@@ -176,6 +189,7 @@ fn decode_base58_with(text: &[u8], alphabet: &[u8; 58]) -> Result<Vec<u8>, Strin
             quote_char(char::from(byte))
         )),
     };
+
     let n_zeros = text.iter().take_while(|byte| **byte == alphabet[0]).count();
     from_digits(&text[n_zeros..], n_zeros, 58, digit)
 }
@@ -184,6 +198,7 @@ fn decode_base36(text: &[u8]) -> Result<Vec<u8>, String> {
     if text.is_empty() {
         return Err("can not decode zero-length string".into());
     }
+
     // Go iterates over runes, so its error shows the entire invalid character instead of one byte.
     if let Some(bad) = String::from_utf8_lossy(text)
         .chars()
@@ -191,6 +206,7 @@ fn decode_base36(text: &[u8]) -> Result<Vec<u8>, String> {
     {
         return Err(format!("invalid base36 character ({})", quote_char(bad)));
     }
+
     let digit = |byte: u8| {
         char::from(byte)
             .to_digit(36)
@@ -209,6 +225,7 @@ fn from_digits(
 ) -> Result<Vec<u8>, String> {
     // The number is held in 32-bit words, least significant first.
     let mut limbs: Vec<u32> = Vec::with_capacity(text.len() / 4 + 1);
+
     // Digits are processed five at a time, because five digits of base 58 or less fit into 32 bits.
     for digits in text.chunks(5) {
         let mut carry = 0u64;
@@ -217,6 +234,7 @@ fn from_digits(
             carry = carry * u64::from(base) + u64::from(digit(byte)?);
             factor *= u64::from(base);
         }
+
         for limb in &mut limbs {
             let value = u64::from(*limb) * factor + carry;
             *limb = value as u32;
@@ -226,6 +244,7 @@ fn from_digits(
             limbs.push(carry as u32);
         }
     }
+
     let mut out = vec![0; n_zeros];
     out.extend(
         limbs
@@ -240,6 +259,7 @@ fn from_digits(
 fn decode_binary(text: &[u8]) -> Result<Vec<u8>, String> {
     let mut padded = vec![b'0'; (8 - text.len() % 8) % 8];
     padded.extend_from_slice(text);
+
     padded
         .chunks(8)
         .map(|bits| {
@@ -255,31 +275,30 @@ fn decode_binary(text: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 fn decode_hex(text: &[u8]) -> Result<Vec<u8>, String> {
-    let digit = |byte: u8| {
-        char::from(byte)
-            .to_digit(16)
-            .map(|digit| digit as u8)
-            .ok_or_else(|| {
-                let c = char::from(byte);
-                let shown = quote_char(c);
-                // Go's `%#U` format includes the character only if it is printable.
-                let shown = if shown.contains('\\') && c != '\\' && c != '\'' {
-                    String::new()
-                } else {
-                    format!(" '{c}'")
-                };
-                format!("encoding/hex: invalid byte: U+{byte:04X}{shown}")
-            })
-    };
     let mut out = Vec::with_capacity(text.len() / 2);
     for pair in text.chunks(2) {
-        let high = digit(pair[0])?;
+        let high = hex_digit(pair[0])?;
         match pair.get(1) {
-            Some(low) => out.push(high << 4 | digit(*low)?),
+            Some(low) => out.push(high << 4 | hex_digit(*low)?),
             None => return Err("encoding/hex: odd length hex string".into()),
         }
     }
     Ok(out)
+}
+
+fn hex_digit(byte: u8) -> Result<u8, String> {
+    let c = char::from(byte);
+    if let Some(digit) = c.to_digit(16) {
+        return Ok(digit as u8);
+    }
+
+    // Go's `%#U` format includes the character only if it is printable.
+    let is_printable = matches!(c, '\\' | '\'') || !quote_char(c).contains('\\');
+    if is_printable {
+        Err(format!("encoding/hex: invalid byte: U+{byte:04X} '{c}'"))
+    } else {
+        Err(format!("encoding/hex: invalid byte: U+{byte:04X}"))
+    }
 }
 
 fn is_line_end(byte: &u8) -> bool {
@@ -293,29 +312,24 @@ fn decode_base32(text: &[u8], alphabet: &[u8; 32], padded: bool) -> Result<Vec<u
         .copied()
         .filter(|byte| !is_line_end(byte))
         .collect();
+
     let mut out = Vec::with_capacity(text.len() * 5 / 8 + 1);
     for (group, chunk) in text.chunks(8).enumerate() {
         let start = group * 8;
+        let may_have_padding = padded && start + 8 >= text.len();
+
         let mut bits = 0u64;
         let mut n_digits = 0;
         for (i, byte) in chunk.iter().enumerate() {
-            let is_last_group = start + 8 >= text.len();
-            if padded && *byte == b'=' && i >= 2 && is_last_group {
-                if chunk.len() < 8 {
-                    return corrupt(text.len());
-                }
-                if let Some(bad) = chunk[i + 1..].iter().position(|byte| *byte != b'=') {
-                    return corrupt(start + i + bad);
-                }
-                if matches!(i, 3 | 6) {
-                    return corrupt(start + i);
+            if may_have_padding && *byte == b'=' && i >= 2 {
+                if let Some(at) = base32_padding_error(chunk, i) {
+                    return corrupt(start + at);
                 }
                 break;
             }
-            let Some(digit) = alphabet
-                .iter()
-                .position(|c| *c == byte.to_ascii_lowercase())
-            else {
+
+            let lower = byte.to_ascii_lowercase();
+            let Some(digit) = alphabet.iter().position(|c| *c == lower) else {
                 return corrupt(start + i);
             };
             bits = bits << 5 | digit as u64;
@@ -324,6 +338,7 @@ fn decode_base32(text: &[u8], alphabet: &[u8; 32], padded: bool) -> Result<Vec<u
         if padded && chunk.len() < 8 {
             return corrupt(start);
         }
+
         // As in Go, a final group of 1, 3 or 6 digits yields no bytes.
         let n_bytes = match n_digits {
             8 => 5,
@@ -339,64 +354,87 @@ fn decode_base32(text: &[u8], alphabet: &[u8; 32], padded: bool) -> Result<Vec<u
     Ok(out)
 }
 
+/// Checks the padding that follows `n_digits` digits in the last group of base32 text. If it is
+/// invalid, returns the position in the group that Go reports.
+fn base32_padding_error(group: &[u8], n_digits: usize) -> Option<usize> {
+    if group.len() < 8 {
+        return Some(group.len());
+    }
+    if let Some(bad) = group[n_digits + 1..].iter().position(|byte| *byte != b'=') {
+        return Some(n_digits + bad);
+    }
+    matches!(n_digits, 3 | 6).then_some(n_digits)
+}
+
 fn decode_base64(text: &[u8], alphabet: &[u8; 64], padded: bool) -> Result<Vec<u8>, String> {
     let corrupt = |at: usize| Err(format!("illegal base64 data at input byte {at}"));
+    let mut out = Vec::with_capacity(text.len() * 3 / 4 + 3);
+    let mut bits = 0u32;
+    let mut n_digits = 0;
+
+    for (at, byte) in text.iter().enumerate() {
+        if let Some(digit) = alphabet.iter().position(|c| c == byte) {
+            bits = bits << 6 | digit as u32;
+            n_digits += 1;
+            if n_digits == 4 {
+                push_base64_group(&mut out, bits, n_digits);
+                bits = 0;
+                n_digits = 0;
+            }
+            continue;
+        }
+        if is_line_end(byte) {
+            continue;
+        }
+
+        let is_padding = padded && *byte == b'=' && n_digits >= 2;
+        if !is_padding {
+            return corrupt(at);
+        }
+        if let Some(bad) = base64_padding_error(text, at + 1, n_digits) {
+            return corrupt(bad);
+        }
+        push_base64_group(&mut out, bits, n_digits);
+        return Ok(out);
+    }
+
+    // The text has ended without padding.
+    if n_digits == 0 {
+        return Ok(out);
+    }
+    if n_digits == 1 || padded {
+        return corrupt(text.len() - n_digits);
+    }
+    push_base64_group(&mut out, bits, n_digits);
+    Ok(out)
+}
+
+/// Appends the bytes of a group of two to four base64 digits, which are the low bits of `bits`.
+fn push_base64_group(out: &mut Vec<u8>, bits: u32, n_digits: usize) {
+    let bits = bits << (6 * (4 - n_digits) + 8);
+    out.extend_from_slice(&bits.to_be_bytes()[..n_digits - 1]);
+}
+
+/// Checks the text from `start`, which follows a group of `n_digits` digits and the first `=`. If
+/// it is invalid, returns the position that Go reports.
+fn base64_padding_error(text: &[u8], start: usize, n_digits: usize) -> Option<usize> {
     let skip_line_ends = |mut at: usize| {
         while text.get(at).is_some_and(is_line_end) {
             at += 1;
         }
         at
     };
-    let mut out = Vec::with_capacity(text.len() * 3 / 4 + 3);
-    let mut at = 0;
-    while at < text.len() {
-        let mut bits = 0u32;
-        let mut n_digits = 0;
-        let mut is_last = false;
-        while n_digits < 4 {
-            let Some(byte) = text.get(at) else {
-                if n_digits == 0 {
-                    return Ok(out);
-                }
-                if n_digits == 1 || padded {
-                    return corrupt(at - n_digits);
-                }
-                break;
-            };
-            at += 1;
-            if let Some(digit) = alphabet.iter().position(|c| c == byte) {
-                bits = bits << 6 | digit as u32;
-                n_digits += 1;
-                continue;
-            }
-            if is_line_end(byte) {
-                continue;
-            }
-            if !padded || *byte != b'=' || n_digits < 2 {
-                return corrupt(at - 1);
-            }
-            if n_digits == 2 {
-                at = skip_line_ends(at);
-                match text.get(at) {
-                    None => return corrupt(text.len()),
-                    Some(b'=') => at += 1,
-                    Some(_) => return corrupt(at - 1),
-                }
-            }
-            at = skip_line_ends(at);
-            if at < text.len() {
-                return corrupt(at);
-            }
-            is_last = true;
-            break;
-        }
-        let bits = bits << (6 * (4 - n_digits) + 8);
-        out.extend_from_slice(&bits.to_be_bytes()[..n_digits - 1]);
-        if is_last || n_digits < 4 {
-            break;
+
+    let mut at = skip_line_ends(start);
+    if n_digits == 2 {
+        match text.get(at) {
+            None => return Some(text.len()),
+            Some(b'=') => at = skip_line_ends(at + 1),
+            Some(_) => return Some(at - 1),
         }
     }
-    Ok(out)
+
+    (at < text.len()).then_some(at)
 }
 
 fn decode_emoji(text: &[u8]) -> Result<Vec<u8>, String> {

@@ -28,6 +28,7 @@ impl Capacity {
             .iter()
             .map(|(used, total)| total.saturating_sub(*used))
             .collect();
+
         Self {
             peers: disks.len() as u64,
             replicas,
@@ -50,11 +51,10 @@ fn usable(mut sizes: Vec<u64>, replicas: u64) -> u64 {
     if replicas > sizes.len() as u64 {
         return 0;
     }
+
     sizes.sort_unstable_by(|a, b| b.cmp(a));
-    (1..=replicas)
-        .rev()
-        .enumerate()
-        .map(|(n, n_left)| sum(&sizes[n..]) / n_left)
+    (0..replicas)
+        .map(|n| sum(&sizes[n as usize..]) / (replicas - n))
         .min()
         .unwrap_or(0)
 }

@@ -29,6 +29,7 @@ pub fn parse_cid_bytes(text: &[u8]) -> Result<Cid, String> {
 pub fn max_block_bytes(cid: &Cid) -> usize {
     /// The empty wantlist, and the headers of the fields that hold the block and its CID prefix.
     const FRAMING_BYTES: usize = 14;
+
     // The prefix spells out the version and the codec even for CIDv0.
     let prefix_bytes =
         Cid::new_v1(cid.codec(), *cid.hash()).encoded_len() - cid.hash().digest().len();
@@ -37,25 +38,13 @@ pub fn max_block_bytes(cid: &Cid) -> usize {
 
 /// The general CID parser, which accepts every encoding and produces the error messages.
 pub(super) fn parse_general(text: &[u8]) -> Result<Cid, String> {
-    let invalid = |error: String| format!("invalid cid: {error}");
     if text.len() < 2 {
         return Err(invalid("cid too short".into()));
     }
     if text.len() == 46 && text.starts_with(b"Qm") {
-        let bytes =
-            base::decode_base58(text).map_err(|_| invalid("input isn't valid multihash".into()))?;
-        let (hash, len) = read_multihash(&bytes).map_err(invalid)?;
-        if len != bytes.len() {
-            return Err(invalid(inconsistent_length(&hash, len)));
-        }
-        return Cid::new_v0(hash).map_err(|_| {
-            invalid(format!(
-                "invalid hash for cidv0 {}-{}",
-                hash.code(),
-                hash.size()
-            ))
-        });
+        return parse_v0(text).map_err(invalid);
     }
+
     let bytes = base::decode(text).map_err(invalid)?;
     // Go repeats the `invalid cid:` prefix if the text decodes but the binary CID is invalid.
     let (cid, len) = read_cid(&bytes).map_err(|error| invalid(invalid(error)))?;
@@ -67,12 +56,28 @@ pub(super) fn parse_general(text: &[u8]) -> Result<Cid, String> {
     Ok(cid)
 }
 
+/// Parses a CIDv0, which is a multihash in base58.
+fn parse_v0(text: &[u8]) -> Result<Cid, String> {
+    let bytes = base::decode_base58(text).map_err(|_| "input isn't valid multihash".to_owned())?;
+    let (hash, len) = read_multihash(&bytes)?;
+    if len != bytes.len() {
+        return Err(inconsistent_length(&hash, len));
+    }
+
+    Cid::new_v0(hash).map_err(|_| format!("invalid hash for cidv0 {}-{}", hash.code(), hash.size()))
+}
+
+fn invalid(error: String) -> String {
+    format!("invalid cid: {error}")
+}
+
 /// Formats a CID without allocating: base58 for CIDv0, lower-case base32 for CIDv1.
 pub fn cid_text(cid: &Cid) -> Text {
     let mut bytes = [0; 96];
     // The buffer fits any binary CID: version (1 byte), codec (10), hash code (10), digest length
     // (1) and digest (64).
     let len = cid.write_bytes(&mut bytes[..]).unwrap_or(0);
+
     let mut text = Text::new();
     match cid.version() {
         cid::Version::V0 => text.push_base58(&bytes[..len]),
@@ -90,12 +95,14 @@ fn read_cid(bytes: &[u8]) -> Result<(Cid, usize), String> {
         let hash = wrap(SHA2_256, digest)?;
         return Ok((Cid::new_v0(hash).map_err(|error| error.to_string())?, 34));
     }
+
     let (version, rest) = read_varint(bytes)?;
     if version != 1 {
         return Err(format!(
             "expected 1 as the cid version number, got: {version}"
         ));
     }
+
     let (codec, rest) = read_varint(rest)?;
     let (hash, len) = read_multihash(rest)?;
     Ok((Cid::new_v1(codec, hash), bytes.len() - rest.len() + len))
@@ -107,11 +114,13 @@ pub(super) fn read_multihash(bytes: &[u8]) -> Result<(multihash::Multihash<64>, 
     if bytes.len() < 2 {
         return Err("multihash too short. must be >= 2 bytes".into());
     }
+
     let (code, rest) = read_varint(bytes)?;
     let (len, rest) = read_varint(rest)?;
     if len > i32::MAX as u64 {
         return Err("digest too long, supporting only <= 2^31-1".into());
     }
+
     let Some(digest) = rest.get(..len as usize) else {
         return Err("length greater than remaining number of bytes in buffer".into());
     };

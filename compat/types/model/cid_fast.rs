@@ -52,37 +52,44 @@ fn parse_v0(text: &[u8]) -> Option<Cid> {
     // multihash occupies 34 of the bytes.
     let mut limbs = [0u32; 9];
     let (first, rest) = text.split_first()?;
-    let mut carry_in = |digits: &[u8]| {
-        let mut value = 0u64;
-        let mut factor = 1u64;
-        for digit in digits {
-            let digit = BASE58[usize::from(*digit)];
-            if digit == NONE {
-                return None;
-            }
-            value = value * 58 + u64::from(digit);
-            factor *= 58;
-        }
-        for limb in &mut limbs {
-            value += u64::from(*limb) * factor;
-            *limb = value as u32;
-            value >>= 32;
-        }
-        (value == 0).then_some(())
-    };
-    carry_in(&[*first])?;
+    push_base58_digits(&mut limbs, &[*first])?;
     // Five digits are processed at a time, because 58^5 is the largest power of 58 below 2^32.
     for digits in rest.chunks(5) {
-        carry_in(digits)?;
+        push_base58_digits(&mut limbs, digits)?;
     }
+
     let mut bytes = [0u8; 36];
     for (slot, limb) in bytes.chunks_mut(4).zip(limbs.iter().rev()) {
         slot.copy_from_slice(&limb.to_be_bytes());
     }
+
     match bytes.split_first_chunk()? {
         ([0, 0, SHA2_256, 32], digest) => Cid::new_v0(hash(digest)?).ok(),
         _ => None,
     }
+}
+
+/// Appends up to five digits to the number in `limbs`. Returns `None` for an invalid digit and on
+/// overflow.
+#[inline]
+fn push_base58_digits(limbs: &mut [u32; 9], digits: &[u8]) -> Option<()> {
+    let mut value = 0u64;
+    let mut factor = 1u64;
+    for digit in digits {
+        let digit = BASE58[usize::from(*digit)];
+        if digit == NONE {
+            return None;
+        }
+        value = value * 58 + u64::from(digit);
+        factor *= 58;
+    }
+
+    for limb in limbs {
+        value += u64::from(*limb) * factor;
+        *limb = value as u32;
+        value >>= 32;
+    }
+    (value == 0).then_some(())
 }
 
 fn parse_v1(digits: &[u8]) -> Option<Cid> {
@@ -93,6 +100,7 @@ fn parse_v1(digits: &[u8]) -> Option<Cid> {
     {
         return None;
     }
+
     for (slot, group) in bytes.chunks_mut(5).zip(digits.chunks(8)) {
         let mut bits = 0u64;
         let mut seen = 0;
@@ -104,10 +112,12 @@ fn parse_v1(digits: &[u8]) -> Option<Cid> {
         if seen == NONE {
             return None;
         }
+
         let bits = bits << (64 - 5 * group.len());
         let n_bytes = (group.len() * 5 / 8).min(slot.len());
         slot[..n_bytes].copy_from_slice(&bits.to_be_bytes()[..n_bytes]);
     }
+
     let (codec, rest) = match &bytes[..n_bytes] {
         [1, codec, rest @ ..] if *codec < 0x80 => (u64::from(*codec), rest),
         [1, low, high, rest @ ..] if *low >= 0x80 && (1..0x80).contains(high) => {

@@ -141,30 +141,33 @@ impl Claim {
         }
     }
 
+    /// Returns the mark that stores this claim.
     fn mark(&self, is_lead: bool) -> Mark {
         let options = &self.options;
-        let own = Some(options).filter(|_| !is_lead);
-        Mark {
+        let mut mark = Mark {
             min: options.replication_factor_min,
             max: options.replication_factor_max,
             expires: (!options.expire_at.is_zero()).then(|| options.expire_at.unix()),
-            name: own.map(|own| own.name.clone()),
-            metadata: own.and_then(|own| own.metadata.clone()).unwrap_or_default(),
-            origins: own
-                .iter()
-                .flat_map(|own| own.origins.iter().flatten())
-                .map(multiaddr_text)
-                .collect(),
             supersedes: self.supersedes.clone(),
             peers: self.peers.iter().map(ToString::to_string).collect(),
             since: self.since.map(|since| since.unix()),
-            review: options
-                .metadata
-                .as_ref()
-                .filter(|_| is_lead)
-                .and_then(|all| all.get(REVIEW_KEY))
-                .cloned(),
+            ..Mark::default()
+        };
+
+        if is_lead {
+            let metadata = options.metadata.as_ref();
+            mark.review = metadata.and_then(|all| all.get(REVIEW_KEY)).cloned();
+        } else {
+            mark.name = Some(options.name.clone());
+            mark.metadata = options.metadata.clone().unwrap_or_default();
+            mark.origins = options
+                .origins
+                .iter()
+                .flatten()
+                .map(multiaddr_text)
+                .collect();
         }
+        mark
     }
 
     /// Reads a mark, and returns whether it can be the lead claim. `shown` are the pin's options
@@ -176,6 +179,7 @@ impl Claim {
             claim.options.name = mfs_pin_name(value);
             return (claim, false);
         }
+
         let Ok(mark) = serde_json::from_str::<Mark>(value) else {
             // In the marks of earlier releases, only the users have an expiry.
             claim.options = PinOptions {
@@ -184,20 +188,25 @@ impl Claim {
             };
             return (claim, true);
         };
-        let can_lead = mark.name.is_none();
+
+        if let Some(review) = mark.review {
+            let metadata = shown.metadata.get_or_insert_default();
+            metadata.insert(REVIEW_KEY.to_owned(), review);
+        }
+
         claim.supersedes = mark.supersedes;
         claim.since = mark.since.map(|seconds| Time::from_unix(seconds, 0));
-        if let Some(review) = mark.review {
-            shown
-                .metadata
-                .get_or_insert_default()
-                .insert(REVIEW_KEY.to_owned(), review);
-        }
         claim.peers = mark
             .peers
             .iter()
             .filter_map(|peer| parse_peer_id(peer).ok())
             .collect();
+
+        let can_lead = mark.name.is_none();
+        let origins = mark
+            .origins
+            .iter()
+            .filter_map(|origin| parse_multiaddr(origin).ok());
         claim.options = PinOptions {
             replication_factor_min: mark.min,
             replication_factor_max: mark.max,
@@ -206,12 +215,7 @@ impl Claim {
                 .map_or(Time::ZERO, |seconds| Time::from_unix(seconds, 0)),
             name: mark.name.unwrap_or_default(),
             metadata: Some(mark.metadata).filter(|metadata| !metadata.is_empty()),
-            origins: Some(
-                mark.origins
-                    .iter()
-                    .filter_map(|origin| parse_multiaddr(origin).ok())
-                    .collect(),
-            ),
+            origins: Some(origins.collect()),
             shard_size: shown.shard_size,
             ..claim.options
         };
@@ -222,6 +226,7 @@ impl Claim {
 impl Serialize for Claim {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         use serde::ser::SerializeStruct as _;
+
         let mut out = serializer.serialize_struct("Claim", 8)?;
         out.serialize_field("party", &self.party)?;
         out.serialize_field("kind", &self.party.kind())?;
@@ -271,17 +276,62 @@ pub fn later_expiry(a: Time, b: Time) -> Time {
 
 /// Returns the replication factors and the expiry time that satisfy all claims.
 fn join(claims: &[Claim]) -> ((i64, i64), Time) {
+    let factors = claims
+        .iter()
+        .map(Claim::factors)
+        .fold((0, 0), larger_factors);
     let expire_at = claims
         .iter()
         .map(|claim| claim.options.expire_at)
         .reduce(later_expiry);
-    (
-        claims
-            .iter()
-            .map(Claim::factors)
-            .fold((0, 0), larger_factors),
-        expire_at.unwrap_or(Time::ZERO),
-    )
+    (factors, expire_at.unwrap_or(Time::ZERO))
+}
+
+/// Reads the claims from the marks in `options`, the lead claim first. `shown` are the same options
+/// without marks.
+fn read_claims(options: &PinOptions, shown: &mut PinOptions) -> Vec<Claim> {
+    let mut claims = Vec::new();
+    for (key, value) in options.owners() {
+        let party = Party(key[CLAIM_PREFIX.len()..].to_owned());
+        claims.push(Claim::read(party, value, shown));
+    }
+
+    claims.sort_by_key(|(claim, can_lead): &(Claim, bool)| {
+        (
+            claim.party.kind() != PartyKind::Users,
+            !can_lead,
+            claim.options.name != shown.name,
+        )
+    });
+    claims.into_iter().map(|(claim, _)| claim).collect()
+}
+
+/// Records `claims`, the lead claim first, in the metadata of a pin that expires at `expire_at`.
+fn write_marks(claims: &[Claim], expire_at: Time, metadata: &mut BTreeMap<String, String>) {
+    for (n, claim) in claims.iter().enumerate() {
+        let is_plain = claims.len() == 1
+            && claim.supersedes.is_empty()
+            && claim.since.is_none()
+            && !metadata.contains_key(REVIEW_KEY);
+        let value = if has_peername(&claim.party) {
+            claim.peername.clone()
+        } else if is_plain {
+            PLAIN_MARK.to_owned()
+        } else {
+            // A mark has only strings, numbers and maps with string keys, so it can always be
+            // encoded.
+            serde_json::to_string(&claim.mark(n == 0)).unwrap_or_default()
+        };
+        metadata.insert(format!("{CLAIM_PREFIX}{}", claim.party), value);
+    }
+
+    let is_successor = |claim: &Claim| claim.party.kind() == PartyKind::Successor;
+    let expires_earlier = |claim: &Claim| claim.options.expire_at != expire_at;
+    if claims.iter().any(is_successor) {
+        metadata.insert(REVIEW_KEY.to_owned(), REVIEW_SUCCESSOR.to_owned());
+    } else if claims.iter().any(expires_earlier) {
+        metadata.insert(REVIEW_KEY.to_owned(), REVIEW_EXPIRY.to_owned());
+    }
 }
 
 impl PinOptions {
@@ -308,31 +358,17 @@ impl Pin {
         if !self.options.has_marks() {
             return vec![Claim::new(Party::users(), self.options.clone())];
         }
+
         let mut shown = self.options.clone();
         shown.clear_owners();
-        let read = |(key, value): (&str, &str)| {
-            Claim::read(
-                Party(key[CLAIM_PREFIX.len()..].to_owned()),
-                value,
-                &mut shown,
-            )
-        };
-        let mut claims: Vec<(Claim, bool)> = self.options.owners().map(read).collect();
-        claims.sort_by_key(|(claim, can_lead)| {
-            (
-                claim.party.kind() != PartyKind::Users,
-                !can_lead,
-                claim.options.name != shown.name,
-            )
-        });
-        let mut claims: Vec<Claim> = claims.into_iter().map(|(claim, _)| claim).collect();
-        // A peer that does not know claims changes only the pin's own options. Such a change
-        // belongs to the lead claim.
+        let mut claims = read_claims(&self.options, &mut shown);
         let (mut factors, expire_at) = join(&claims);
+
         // The mark of an MFS root has no space for options, so replicas that no other claim
         // explains are its own.
-        if factors != shown.factors()
-            && larger_factors(factors, shown.factors()) == shown.factors()
+        let has_unexplained_replicas = factors != shown.factors()
+            && larger_factors(factors, shown.factors()) == shown.factors();
+        if has_unexplained_replicas
             && let Some(root) = claims
                 .iter_mut()
                 .find(|claim| claim.party.kind() == PartyKind::Mfs)
@@ -340,6 +376,9 @@ impl Pin {
             factors = shown.factors();
             root.options.set_factors(factors);
         }
+
+        // A peer that does not know claims changes only the pin's own options. Such a change
+        // belongs to the lead claim.
         if let Some(lead) = claims.first_mut() {
             if factors == shown.factors() {
                 shown.set_factors(lead.factors());
@@ -364,6 +403,7 @@ impl Pin {
             )
         });
         let Some(lead) = claims.first() else { return };
+
         let (factors, expire_at) = join(&claims);
         let factors = if factors == (0, 0) {
             self.options.factors()
@@ -376,47 +416,27 @@ impl Pin {
             ..lead.options.clone()
         };
         self.options.set_factors(factors);
-        let is_alone = claims.len() == 1;
-        if is_alone && lead.party.kind() == PartyKind::Users {
-            return;
-        }
-        let metadata = self.options.metadata.get_or_insert_default();
-        for (n, claim) in claims.iter().enumerate() {
-            let value = match claim {
-                _ if has_peername(&claim.party) => claim.peername.clone(),
-                _ if is_alone
-                    && claim.supersedes.is_empty()
-                    && claim.since.is_none()
-                    && !metadata.contains_key(REVIEW_KEY) =>
-                {
-                    PLAIN_MARK.to_owned()
-                }
-                // A mark has only strings, numbers and maps with string keys, so it can always be
-                // encoded.
-                _ => serde_json::to_string(&claim.mark(n == 0)).unwrap_or_default(),
-            };
-            metadata.insert(format!("{CLAIM_PREFIX}{}", claim.party), value);
-        }
-        if claims
-            .iter()
-            .any(|claim| claim.party.kind() == PartyKind::Successor)
-        {
-            metadata.insert(REVIEW_KEY.to_owned(), REVIEW_SUCCESSOR.to_owned());
-        } else if claims
-            .iter()
-            .any(|claim| claim.options.expire_at != expire_at)
-        {
-            metadata.insert(REVIEW_KEY.to_owned(), REVIEW_EXPIRY.to_owned());
+
+        let is_only_for_users = claims.len() == 1 && lead.party.kind() == PartyKind::Users;
+        if !is_only_for_users {
+            write_marks(
+                &claims,
+                expire_at,
+                self.options.metadata.get_or_insert_default(),
+            );
         }
     }
 
     /// Returns whether the pin is a part of a sharded pin, or has only claims of the cluster
     /// itself. Clients of Kubo's API and of the Pinning Service API do not see such a pin.
     pub fn is_internal(&self) -> bool {
+        if !matches!(self.pin_type, PinType::Data | PinType::Meta) {
+            return true;
+        }
+
         let is_internal =
             |(key, _): (&str, &str)| Party(key[CLAIM_PREFIX.len()..].to_owned()).is_internal();
-        !matches!(self.pin_type, PinType::Data | PinType::Meta)
-            || self.options.has_marks() && self.options.owners().all(is_internal)
+        self.options.has_marks() && self.options.owners().all(is_internal)
     }
 }
 

@@ -63,9 +63,10 @@ impl From<Cid> for ContentPath {
 impl fmt::Display for ContentPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.root)?;
-        self.segments
-            .iter()
-            .try_for_each(|name| write!(f, "/{}", path_escape_raw(name)))
+        for name in &self.segments {
+            write!(f, "/{}", path_escape_raw(name))?;
+        }
+        Ok(())
     }
 }
 
@@ -97,13 +98,9 @@ pub struct ContentEntry {
 impl ContentEntry {
     /// Creates an entry without a target, a mode or a modification time.
     pub fn new(name: &[u8], cid: Cid, kind: FileKind, size: u64) -> Self {
-        let (name, segment) = (
-            String::from_utf8_lossy(name).into_owned(),
-            path_escape_raw(name),
-        );
         Self {
-            name,
-            segment,
+            name: String::from_utf8_lossy(name).into_owned(),
+            segment: path_escape_raw(name),
             cid,
             kind,
             size,

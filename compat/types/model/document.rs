@@ -41,6 +41,7 @@ impl Document for Pin {
     fn write_json(&self, out: &mut Vec<u8>) {
         let options = &self.options;
         out.reserve(768);
+
         out.extend_from_slice(b"{\"replication_factor_min\":");
         write_int(out, options.replication_factor_min);
         out.extend_from_slice(b",\"replication_factor_max\":");
@@ -61,6 +62,7 @@ impl Document for Pin {
         write_cid(out, options.pin_update.as_ref());
         out.extend_from_slice(b",\"origins\":");
         write_addrs(out, options.origins.as_deref());
+
         out.extend_from_slice(b",\"cid\":");
         write_cid(out, Some(&self.cid));
         out.extend_from_slice(b",\"type\":\"");
@@ -92,6 +94,7 @@ impl Document for GlobalPinInfo {
         write_time(out, self.created);
         out.extend_from_slice(b",\"metadata\":");
         write_metadata(out, self.metadata.as_ref());
+
         out.extend_from_slice(b",\"peer_map\":{");
         for (i, (peer, short)) in self.peer_map.iter().enumerate() {
             if i > 0 {
@@ -116,6 +119,7 @@ fn write_short(out: &mut Vec<u8>, short: &PinInfoShort) {
         out.extend_from_slice(b",\"ipfs_peer_addresses\":");
         write_addrs(out, Some(&short.ipfs_peer_addresses));
     }
+
     out.extend_from_slice(b",\"status\":");
     write_status(out, short.status);
     out.extend_from_slice(b",\"timestamp\":");
@@ -130,6 +134,7 @@ fn write_short(out: &mut Vec<u8>, short: &PinInfoShort) {
     } else {
         b"false"
     });
+
     if let Some(retained) = &short.retained {
         out.extend_from_slice(b",\"retained\":");
         json::write_into(out, retained);
@@ -154,6 +159,7 @@ fn write_cid(out: &mut Vec<u8>, cid: Option<&Cid>) {
     let Some(cid) = cid else {
         return out.extend_from_slice(b"null");
     };
+
     out.push(b'"');
     out.extend_from_slice(cid_text(cid).as_bytes());
     out.push(b'"');
@@ -175,6 +181,7 @@ fn write_list<T>(out: &mut Vec<u8>, items: Option<&[T]>, write: impl Fn(&mut Vec
     let Some(items) = items else {
         return out.extend_from_slice(b"null");
     };
+
     out.push(b'[');
     for (i, item) in items.iter().enumerate() {
         if i > 0 {
@@ -189,6 +196,7 @@ fn write_metadata(out: &mut Vec<u8>, metadata: Option<&BTreeMap<String, String>>
     let Some(metadata) = metadata else {
         return out.extend_from_slice(b"null");
     };
+
     out.push(b'{');
     for (i, (key, value)) in metadata.iter().enumerate() {
         if i > 0 {
@@ -220,6 +228,7 @@ fn write_uint(out: &mut Vec<u8>, mut value: u64) {
             break;
         }
     }
+
     out.extend_from_slice(&digits[at..]);
 }
 

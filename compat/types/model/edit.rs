@@ -56,12 +56,6 @@ impl PinEdit {
     /// Parses an edit from a query. An empty value clears the name, expiry or origins. Unknown
     /// parameters are an error.
     pub fn from_query(query: &Query) -> Result<Self, String> {
-        let is_metadata = |key: &str| {
-            key.strip_prefix(META_PREFIX)
-                .is_some_and(|key| !key.is_empty())
-        };
-        let is_known =
-            |key: &str| PARAMETERS.contains(&key) || key == REMOVE_META || is_metadata(key);
         if let Some((key, _)) = query.iter().find(|(key, _)| !is_known(key)) {
             return Err(format!(
                 "an edit cannot change {}: it takes {}, meta-… and {REMOVE_META}",
@@ -69,50 +63,24 @@ impl PinEdit {
                 PARAMETERS.join(", ")
             ));
         }
-        let factor = |name: &str| {
-            let name = if query.contains("replication") {
-                "replication"
-            } else {
-                name
-            };
-            if !query.contains(name) {
-                return Ok(None);
-            }
-            parse_int(name, query.get(name))?
-                .map(Some)
-                .ok_or_else(|| format!("parameter {name} has no value"))
-        };
-        let mut metadata: BTreeMap<_, _> = query
-            .get_all(REMOVE_META)
-            .filter(|key| !key.is_empty())
-            .map(|key| (key.to_owned(), None))
-            .collect();
-        for (key, value) in query.iter() {
-            if let Some(key) = key.strip_prefix(META_PREFIX) {
-                metadata.insert(key.to_owned(), Some(value.to_owned()));
-            }
-        }
-        let origins = query
-            .get("origins")
-            .split(',')
-            .filter(|origin| !origin.is_empty())
-            .map(parse_origin);
-        Ok(Self {
+
+        let mut edit = Self {
             name: query.contains("name").then(|| query.get("name").to_owned()),
-            replication_factor_min: factor("replication-min")?,
-            replication_factor_max: factor("replication-max")?,
-            expire_at: if query.contains("expire-at") || query.contains("expire-in") {
-                Some(expiry(query)?)
-            } else {
-                None
-            },
-            metadata,
-            origins: if query.contains("origins") {
-                Some(origins.collect::<Result<_, _>>()?)
-            } else {
-                None
-            },
-        })
+            replication_factor_min: factor(query, "replication-min")?,
+            replication_factor_max: factor(query, "replication-max")?,
+            metadata: metadata_changes(query),
+            ..Self::default()
+        };
+
+        if query.contains("expire-at") || query.contains("expire-in") {
+            edit.expire_at = Some(expiry(query)?);
+        }
+        if query.contains("origins") {
+            let texts = query.get("origins").split(',');
+            let origins = texts.filter(|origin| !origin.is_empty()).map(parse_origin);
+            edit.origins = Some(origins.collect::<Result<_, _>>()?);
+        }
+        Ok(edit)
     }
 
     /// Encodes the edit as a query that [`PinEdit::from_query`] accepts.
@@ -127,31 +95,26 @@ impl PinEdit {
         if let Some(factor) = self.replication_factor_max {
             query.set("replication-max", factor.to_string());
         }
+
         if let Some(expire_at) = self.expire_at {
-            query.set(
-                "expire-at",
-                if expire_at.is_zero() {
-                    String::new()
-                } else {
-                    expire_at.to_string()
-                },
-            );
+            let text = if expire_at.is_zero() {
+                String::new()
+            } else {
+                expire_at.to_string()
+            };
+            query.set("expire-at", text);
         }
+
         for (key, value) in &self.metadata {
             match value {
                 Some(value) => query.set(format!("{META_PREFIX}{key}"), value),
                 None => query.add(REMOVE_META, key),
             }
         }
+
         if let Some(origins) = &self.origins {
-            query.set(
-                "origins",
-                origins
-                    .iter()
-                    .map(multiaddr_text)
-                    .collect::<Vec<_>>()
-                    .join(","),
-            );
+            let texts: Vec<_> = origins.iter().map(multiaddr_text).collect();
+            query.set("origins", texts.join(","));
         }
         query
     }
@@ -173,26 +136,60 @@ impl PinEdit {
             .replication_factor_max
             .unwrap_or(options.replication_factor_max);
         options.expire_at = self.expire_at.unwrap_or(options.expire_at);
-        for (key, value) in &self.metadata {
-            match value {
-                Some(value) => drop(
-                    options
-                        .metadata
-                        .get_or_insert_default()
-                        .insert(key.clone(), value.clone()),
-                ),
-                None => drop(
-                    options
-                        .metadata
-                        .as_mut()
-                        .and_then(|metadata| metadata.remove(key)),
-                ),
-            }
-        }
         if self.origins.is_some() {
             options.origins.clone_from(&self.origins);
         }
+
+        for (key, value) in &self.metadata {
+            if let Some(value) = value {
+                let metadata = options.metadata.get_or_insert_default();
+                metadata.insert(key.clone(), value.clone());
+            } else if let Some(metadata) = &mut options.metadata {
+                metadata.remove(key);
+            }
+        }
     }
+}
+
+/// Returns whether `key` is a query parameter of an edit.
+fn is_known(key: &str) -> bool {
+    let is_metadata = key
+        .strip_prefix(META_PREFIX)
+        .is_some_and(|key| !key.is_empty());
+    PARAMETERS.contains(&key) || key == REMOVE_META || is_metadata
+}
+
+/// Parses the replication factor `name`. The parameter `replication` takes precedence.
+fn factor(query: &Query, name: &str) -> Result<Option<i64>, String> {
+    let name = if query.contains("replication") {
+        "replication"
+    } else {
+        name
+    };
+    if !query.contains(name) {
+        return Ok(None);
+    }
+
+    match parse_int(name, query.get(name))? {
+        Some(factor) => Ok(Some(factor)),
+        None => Err(format!("parameter {name} has no value")),
+    }
+}
+
+/// Returns the value for [`PinEdit::metadata`]. A key that is both set and removed is set.
+fn metadata_changes(query: &Query) -> BTreeMap<String, Option<String>> {
+    let mut changes: BTreeMap<_, _> = query
+        .get_all(REMOVE_META)
+        .filter(|key| !key.is_empty())
+        .map(|key| (key.to_owned(), None))
+        .collect();
+
+    for (key, value) in query.iter() {
+        if let Some(key) = key.strip_prefix(META_PREFIX) {
+            changes.insert(key.to_owned(), Some(value.to_owned()));
+        }
+    }
+    changes
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::cid::{CidJson, deserialize_cid};
 use super::misc::or_default;
 use super::peer::{PeerJson, PeersJson, deserialize_peer, deserialize_peers};
-use super::{Cid, Metric, PeerId, Pin, TrackerStatus, parse_cid, parse_peer_id};
+use super::{Cid, Metric, PeerId, Pin, TrackerStatus, excerpt, parse_cid, parse_peer_id};
 use crate::go::json;
 use crate::go::quote::quote;
 use crate::go::time::Time;
@@ -258,16 +258,18 @@ impl Event {
     /// status is an error.
     pub fn state(pin: &Pin, status: TrackerStatus, error: &str) -> Self {
         let has_failed = status.0 & TrackerStatus::ERROR.0 != 0;
+        let kind = if has_failed {
+            EventKind::Error
+        } else {
+            EventKind::State
+        };
+
         Self {
             cid: Some(pin.cid),
             name: truncated(&pin.options.name),
             status: Some(status),
             error: truncated(error),
-            ..Self::new(if has_failed {
-                EventKind::Error
-            } else {
-                EventKind::State
-            })
+            ..Self::new(kind)
         }
     }
 
@@ -321,35 +323,10 @@ pub struct EventFilter {
 impl EventFilter {
     /// Parses a filter from three comma-separated lists. The error names the invalid item.
     pub fn parse(kinds: &str, cids: &str, peers: &str) -> Result<Self, String> {
-        let kind = |text: &str| {
-            EventKind::parse(text).ok_or_else(|| {
-                let known = EventKind::names().collect::<Vec<_>>().join(", ");
-                format!(
-                    "there are no events of type {}; there are {known}",
-                    quote(text)
-                )
-            })
-        };
-        let cid = |text: &str| {
-            parse_cid(text).map_err(|cause| {
-                format!(
-                    "error decoding Cid {}: {cause}",
-                    quote(&super::excerpt(text))
-                )
-            })
-        };
-        let peer = |text: &str| {
-            parse_peer_id(text).map_err(|cause| {
-                format!(
-                    "error decoding peer {}: {cause}",
-                    quote(&super::excerpt(text))
-                )
-            })
-        };
         Ok(Self {
-            kinds: items(kinds).map(kind).collect::<Result<_, _>>()?,
-            cids: items(cids).map(cid).collect::<Result<_, _>>()?,
-            peers: items(peers).map(peer).collect::<Result<_, _>>()?,
+            kinds: items(kinds).map(kind_item).collect::<Result<_, _>>()?,
+            cids: items(cids).map(cid_item).collect::<Result<_, _>>()?,
+            peers: items(peers).map(peer_item).collect::<Result<_, _>>()?,
         })
     }
 
@@ -363,13 +340,16 @@ impl EventFilter {
         if event.kind.is_about_events() {
             return true;
         }
-        let is_of = |peer: &PeerId| {
-            let allocated = event.allocations.iter().chain(&event.before).flatten();
-            event.peer.iter().chain(allocated).any(|one| one == peer)
-        };
-        (self.kinds.is_empty() || self.kinds.contains(&event.kind))
-            && (self.cids.is_empty() || event.cid.is_some_and(|cid| self.cids.contains(&cid)))
-            && (self.peers.is_empty() || self.peers.iter().any(is_of))
+        if !self.kinds.is_empty() && !self.kinds.contains(&event.kind) {
+            return false;
+        }
+        if !self.cids.is_empty() && !event.cid.is_some_and(|cid| self.cids.contains(&cid)) {
+            return false;
+        }
+
+        let allocated = event.allocations.iter().chain(&event.before).flatten();
+        let mut concerned = event.peer.iter().chain(allocated);
+        self.peers.is_empty() || concerned.any(|peer| self.peers.contains(peer))
     }
 }
 
@@ -377,6 +357,26 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',')
         .map(str::trim)
         .filter(|item| !item.is_empty())
+}
+
+fn kind_item(text: &str) -> Result<EventKind, String> {
+    EventKind::parse(text).ok_or_else(|| {
+        let known = EventKind::names().collect::<Vec<_>>().join(", ");
+        format!(
+            "there are no events of type {}; there are {known}",
+            quote(text)
+        )
+    })
+}
+
+fn cid_item(text: &str) -> Result<Cid, String> {
+    parse_cid(text)
+        .map_err(|cause| format!("error decoding Cid {}: {cause}", quote(&excerpt(text))))
+}
+
+fn peer_item(text: &str) -> Result<PeerId, String> {
+    parse_peer_id(text)
+        .map_err(|cause| format!("error decoding peer {}: {cause}", quote(&excerpt(text))))
 }
 
 /// The wire format of an event stream.
@@ -409,6 +409,7 @@ impl EventBatch {
             lines.push(b'\n');
             ends.push(lines.len());
         }
+
         Self {
             events,
             ends,
@@ -427,6 +428,7 @@ impl EventBatch {
             ends.push(end);
             start = end;
         }
+
         Ok(Self {
             events,
             ends,
@@ -477,14 +479,15 @@ impl EventBatch {
             if !is_wanted(event) {
                 continue;
             }
-            if form == EventForm::Sse {
-                out.extend_from_slice(
-                    format!("id: {}\nevent: {}\ndata: ", event.id, event.kind).as_bytes(),
-                );
-            }
-            out.extend_from_slice(line);
-            if form == EventForm::Sse {
-                out.push(b'\n');
+
+            match form {
+                EventForm::Lines => out.extend_from_slice(line),
+                EventForm::Sse => {
+                    let fields = format!("id: {}\nevent: {}\ndata: ", event.id, event.kind);
+                    out.extend_from_slice(fields.as_bytes());
+                    out.extend_from_slice(line);
+                    out.push(b'\n');
+                }
             }
         }
         out.into()

@@ -147,6 +147,7 @@ impl FetchPercentage {
             .zip(total_bytes)
             .and_then(|(n, of)| (u128::from(n) * 100).checked_div(of.into()));
         let percent = share.and_then(|share| u8::try_from(share.min(99)).ok());
+
         Self {
             peer,
             blocks,

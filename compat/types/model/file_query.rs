@@ -60,32 +60,30 @@ impl FileQuery {
         if query.is_altered(|key| key == "file_name") {
             return Err("the parameter file_name is not UTF-8".into());
         }
+
         let order = query.get("sort");
         let field = order.strip_prefix('-').unwrap_or(order);
         let sort = FileSort::ALL
             .into_iter()
             .find(|sort| sort.as_str() == field.replace('-', "_"));
+
+        // The parser of `PinQuery` does not know the fields of `FileSort`, and gets only the
+        // direction.
         let mut rest = query.clone();
         if sort.is_some() {
             rest.set("sort", if field == order { "cid" } else { "-cid" });
         }
-        let size = |key: &str| match query.get(key) {
-            "" => Ok(None),
-            text => match text.parse() {
-                Ok(size) => Ok(Some(size)),
-                Err(_) => Err(format!(
-                    "invalid {key} {}: it must be a number of bytes",
-                    quote(text)
-                )),
-            },
+        let pins = PinQuery::parse(&rest, &FileSort::ALL.map(FileSort::as_str))?;
+
+        let kind = match query.get("kind") {
+            "" => None,
+            text => Some(FileKind::parse(text)?),
         };
+        let size = |key: &str| parse_size(key, query.get(key));
         Ok(Self {
-            pins: PinQuery::parse(&rest, &FileSort::ALL.map(FileSort::as_str))?.unwrap_or_default(),
+            pins: pins.unwrap_or_default(),
             file_name: query.get("file_name").to_owned(),
-            kind: Some(query.get("kind"))
-                .filter(|text| !text.is_empty())
-                .map(FileKind::parse)
-                .transpose()?,
+            kind,
             min_size: size("min_size")?,
             max_size: size("max_size")?,
             sort,
@@ -95,24 +93,22 @@ impl FileQuery {
     /// Encodes the query for [`FileQuery::from_query`]. The pin types are not included.
     pub fn to_query(&self) -> Query {
         let mut query = self.pins.to_query();
-        let sign = if self.pins.is_descending { "-" } else { "" };
-        let values = [
-            (
-                "file_name",
-                Some(self.file_name.clone()).filter(|name| !name.is_empty()),
-            ),
-            ("kind", self.kind.map(|kind| kind.to_string())),
-            ("min_size", self.min_size.map(|size| size.to_string())),
-            ("max_size", self.max_size.map(|size| size.to_string())),
-            (
-                "sort",
-                self.sort.map(|sort| format!("{sign}{}", sort.as_str())),
-            ),
-        ];
-        for (key, value) in values {
-            if let Some(value) = value {
-                query.set(key, value);
-            }
+        if !self.file_name.is_empty() {
+            query.set("file_name", &self.file_name);
+        }
+        if let Some(kind) = self.kind {
+            query.set("kind", kind.as_str());
+        }
+        if let Some(size) = self.min_size {
+            query.set("min_size", size.to_string());
+        }
+        if let Some(size) = self.max_size {
+            query.set("max_size", size.to_string());
+        }
+
+        if let Some(sort) = self.sort {
+            let sign = if self.pins.is_descending { "-" } else { "" };
+            query.set("sort", format!("{sign}{}", sort.as_str()));
         }
         query
     }
@@ -127,19 +123,45 @@ impl FileQuery {
 
     /// Returns whether a pin with this content matches all conditions.
     pub fn matches(&self, pin: &Pin, file: &FileInfo) -> bool {
-        let has_text = || {
-            file.names()
-                .any(|name| PinQuery::has_part(name, &self.pins.text))
-        };
-        (self.file_name.is_empty() || file.names().any(|name| name == self.file_name))
-            && self.kind.is_none_or(|kind| file.kind == Some(kind))
-            && self
-                .min_size
-                .is_none_or(|min| file.size.is_some_and(|size| size >= min))
-            && self
-                .max_size
-                .is_none_or(|max| file.size.is_some_and(|size| size <= max))
-            && (self.pins.matches(pin) || has_text() && self.pins.matches_without_text(pin))
+        if !self.matches_content(file) {
+            return false;
+        }
+        if self.pins.matches(pin) {
+            return true;
+        }
+
+        let has_text_in_file_name = file
+            .names()
+            .any(|name| PinQuery::has_part(name, &self.pins.text));
+        has_text_in_file_name && self.pins.matches_without_text(pin)
+    }
+
+    fn matches_content(&self, file: &FileInfo) -> bool {
+        let has_name = self.file_name.is_empty() || file.names().any(|name| name == self.file_name);
+        let has_kind = self.kind.is_none_or(|kind| file.kind == Some(kind));
+        let is_large_enough = self
+            .min_size
+            .is_none_or(|min| file.size.is_some_and(|size| size >= min));
+        let is_small_enough = self
+            .max_size
+            .is_none_or(|max| file.size.is_some_and(|size| size <= max));
+
+        has_name && has_kind && is_large_enough && is_small_enough
+    }
+}
+
+/// Parses the value of the parameter `key` as a number of bytes. An empty value gives `None`.
+fn parse_size(key: &str, text: &str) -> Result<Option<u64>, String> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+
+    match text.parse() {
+        Ok(size) => Ok(Some(size)),
+        Err(_) => Err(format!(
+            "invalid {key} {}: it must be a number of bytes",
+            quote(text)
+        )),
     }
 }
 
@@ -149,9 +171,9 @@ mod tests {
 
     fn parse(pairs: &[(&str, &str)]) -> Result<FileQuery, String> {
         let mut query = Query::default();
-        pairs
-            .iter()
-            .for_each(|(key, value)| query.set(*key, *value));
+        for (key, value) in pairs {
+            query.set(*key, *value);
+        }
         FileQuery::from_query(&query)
     }
 

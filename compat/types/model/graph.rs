@@ -82,6 +82,7 @@ fn deserialize_links<'de, D: serde::Deserializer<'de>>(
             .map(|peer| peer.0)
             .collect()
     };
+
     Ok(links
         .unwrap_or_default()
         .into_iter()

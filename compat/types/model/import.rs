@@ -54,17 +54,14 @@ impl Default for ImportOptions {
 impl ImportOptions {
     /// Returns the metadata to store for an entry that was uploaded with the metadata `sent`.
     pub fn stored_metadata(&self, sent: FileMetadata) -> FileMetadata {
-        FileMetadata {
-            mode: if self.metadata.mode == 0 && self.preserve_mode {
-                sent.mode
-            } else {
-                self.metadata.mode
-            },
-            mtime: self
-                .metadata
-                .mtime
-                .or(sent.mtime.filter(|_| self.preserve_mtime)),
+        let mut stored = self.metadata;
+        if self.preserve_mode && stored.mode == 0 {
+            stored.mode = sent.mode;
         }
+        if self.preserve_mtime && stored.mtime.is_none() {
+            stored.mtime = sent.mtime;
+        }
+        stored
     }
 }
 

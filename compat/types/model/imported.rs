@@ -22,6 +22,7 @@ impl<'de> Deserialize<'de> for ImportedPin {
         let json = PinJson::<Word<PinType>, Word<PinMode>, Option<i64>>::deserialize(AnyCase(
             deserializer,
         ))?;
+
         let cid = json.cid;
         let refused = |key: &str, word: &str, known: &str| {
             let pin = cid.map_or("a pin without CID".to_owned(), |cid| format!("pin {cid}"));
@@ -30,6 +31,7 @@ impl<'de> Deserialize<'de> for ImportedPin {
                 quote(word)
             ))
         };
+
         let pin_type = match &json.pin_type {
             Some(Word::Unknown(word)) => {
                 return Err(refused(
@@ -46,6 +48,7 @@ impl<'de> Deserialize<'de> for ImportedPin {
             Some(Word::Known(mode)) => Some(*mode),
             None => None,
         };
+
         let max_depth = json
             .max_depth
             .unwrap_or_else(|| mode.map_or(0, PinMode::to_depth));

@@ -233,6 +233,7 @@ impl Serialize for PinInfoShort {
                 &AddrsJson(Some(&self.ipfs_peer_addresses)),
             )?;
         }
+
         out.serialize_field("status", &self.status)?;
         out.serialize_field("timestamp", &self.timestamp)?;
         out.serialize_field("error", &self.error)?;

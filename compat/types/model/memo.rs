@@ -50,6 +50,7 @@ fn slot_index(bytes: &[u8]) -> usize {
     let hash = words.fold(0xcbf2_9ce4_8422_2325, |hash: u64, word| {
         (hash ^ word).wrapping_mul(0x0100_0000_01b3)
     });
+
     // The high bits of the hash are the best mixed.
     (hash >> 48) as usize % N_SLOTS
 }

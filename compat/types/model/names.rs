@@ -121,9 +121,8 @@ impl NameVersion {
     /// version has one after a rollback to itself.
     pub fn awaited(&self) -> Option<&VersionClaim> {
         let can_win = matches!(self.state, VersionState::Pending | VersionState::Current);
-        self.claims
-            .first()
-            .filter(|claim| can_win && !claim.is_active)
+        let latest = self.claims.first()?;
+        (can_win && !latest.is_active).then_some(latest)
     }
 
     fn active(&self) -> Option<&VersionClaim> {
@@ -148,6 +147,7 @@ impl PublishedName {
                 let Some(claim) = VersionClaim::of(&stored.party, &pin.cid) else {
                     continue;
                 };
+
                 let versions = names.entry(claim.name.clone()).or_default();
                 versions
                     .entry((claim.number, claim.id, pin.cid.to_string()))
@@ -155,6 +155,7 @@ impl PublishedName {
                     .or_insert_with(|| NameVersion::new(claim, pin.cid, stored.factors()));
             }
         }
+
         names
             .into_iter()
             .map(|(name, versions)| Self::of(name, versions.into_values().collect()))
@@ -170,40 +171,25 @@ impl PublishedName {
                 .sort_by_key(|claim| Reverse((claim.stamp, claim.is_active, claim.keep)));
             version.stamp = version.claims.first().map_or(0, |claim| claim.stamp);
         }
-        let active = versions
+
+        // The current version has the active claim with the highest stamp.
+        let winner = versions
             .iter()
             .enumerate()
-            .filter_map(|(at, version)| Some((version.active()?, at)));
-        let winner = active
-            .map(|(claim, at)| ((claim.stamp, at), claim.keep))
+            .filter_map(|(at, version)| version.active().map(|claim| (claim.stamp, at, claim.keep)))
             .max();
         let newest = versions.last().and_then(|version| version.claims.first());
-        let keep = winner
-            .map(|(_, keep)| keep)
-            .or(newest.map(|claim| claim.keep))
-            .unwrap_or(DEFAULT_KEEP);
-        if let Some(((stamp, current), _)) = winner {
-            versions[current].stamp = stamp;
-            versions[current].state = VersionState::Current;
-            let mut past: Vec<usize> = (0..versions.len())
-                .filter(|&at| (versions[at].stamp, at) < (stamp, current))
-                .collect();
-            past.sort_unstable_by_key(|&at| Reverse((versions[at].worth(), at)));
-            // A version that repeats the content of a worthier one adds nothing to roll back to, so
-            // it comes last.
-            let mut seen = HashSet::from([versions[current].cid]);
-            let (distinct, repeated): (Vec<usize>, Vec<usize>) = past
-                .into_iter()
-                .partition(|&at| seen.insert(versions[at].cid));
-            for (at, n_kept) in distinct.into_iter().chain(repeated).zip(1..) {
-                versions[at].state = match versions[at].active() {
-                    _ if n_kept >= keep => VersionState::Releasing,
-                    Some(_) => VersionState::Previous,
-                    None => VersionState::Superseded,
-                };
-            }
+        let mut keep = newest.map_or(DEFAULT_KEEP, |claim| claim.keep);
+
+        let mut current = None;
+        if let Some((stamp, at, winner_keep)) = winner {
+            keep = winner_keep;
+            versions[at].stamp = stamp;
+            versions[at].state = VersionState::Current;
+            set_past_states(&mut versions, at, keep);
+            current = Some(versions[at].clone());
         }
-        let current = winner.map(|((_, at), _)| versions[at].clone());
+
         versions.reverse();
         Self {
             name,
@@ -224,6 +210,7 @@ impl PublishedName {
             .iter()
             .filter(|one| one.id == wanted || one.version.to_string() == wanted)
             .collect();
+
         let name = &self.name;
         let shown = quote(&excerpt(wanted));
         match found[..] {
@@ -252,18 +239,45 @@ impl PublishedName {
             .skip_while(|one| one.state != VersionState::Current)
             .skip(1);
         let kept = earlier.filter(|one| !matches!(one.state, VersionState::Releasing));
+
         let current = self.current.as_ref().map(|current| current.cid);
         kept.min_by_key(|one| {
-            let is_pending = one.state == VersionState::Pending;
-            Reverse((
-                Some(one.cid) != current,
-                if is_pending {
-                    (true, one.stamp)
-                } else {
-                    one.worth()
-                },
-            ))
+            let has_other_content = Some(one.cid) != current;
+            let worth = if one.state == VersionState::Pending {
+                (true, one.stamp)
+            } else {
+                one.worth()
+            };
+            Reverse((has_other_content, worth))
         })
+    }
+}
+
+/// Sets the state of each version that is older than the one at the index `current`. The worthiest
+/// are kept, up to `keep` versions including the current one.
+fn set_past_states(versions: &mut [NameVersion], current: usize, keep: u32) {
+    let current_stamp = versions[current].stamp;
+    let mut past: Vec<usize> = (0..versions.len())
+        .filter(|&at| (versions[at].stamp, at) < (current_stamp, current))
+        .collect();
+    past.sort_unstable_by_key(|&at| Reverse((versions[at].worth(), at)));
+
+    // A version that repeats the content of a worthier one adds nothing to roll back to, so it
+    // comes last.
+    let mut seen = HashSet::from([versions[current].cid]);
+    let (distinct, repeated): (Vec<usize>, Vec<usize>) = past
+        .into_iter()
+        .partition(|&at| seen.insert(versions[at].cid));
+
+    for (at, n_kept) in distinct.into_iter().chain(repeated).zip(1_u32..) {
+        let version = &mut versions[at];
+        version.state = if n_kept >= keep {
+            VersionState::Releasing
+        } else if version.active().is_some() {
+            VersionState::Previous
+        } else {
+            VersionState::Superseded
+        };
     }
 }
 

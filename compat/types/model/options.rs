@@ -103,6 +103,7 @@ impl PinOptions {
             mode: PinMode::parse(query.get("mode")),
             ..Self::default()
         };
+
         let both = query.get("replication");
         let factor = |name: &str| {
             let text = if both.is_empty() {
@@ -114,37 +115,31 @@ impl PinOptions {
         };
         options.replication_factor_min = factor("replication-min")?.unwrap_or(0);
         options.replication_factor_max = factor("replication-max")?.unwrap_or(0);
+
         options.shard_size = match query.get("shard-size") {
             "" => 0,
             text => parse_uint(text).ok_or("parameter shard_size is invalid")?,
         };
+
         let allocations = query.get("user-allocations");
         if !allocations.is_empty() {
-            allocations
-                .split(',')
-                .try_for_each(check_id_length)
-                .map_err(|error| format!("error decoding user-allocations: {error}"))?;
-            let peers = allocations
-                .split(',')
-                .filter_map(|peer| parse_peer_id(peer).ok());
-            options.user_allocations = Some(peers.collect());
+            options.user_allocations = Some(parse_allocations(allocations)?);
         }
+
         options.expire_at = expiry(query)?;
         options.metadata = Some(metadata(query));
+
         let update = query.get("pin-update");
         if !update.is_empty() {
             let cid = parse_cid(update)
                 .map_err(|error| format!("error decoding update option parameter: {error}"))?;
             options.pin_update = Some(cid);
         }
+
         let origins = query.get("origins");
         if !origins.is_empty() {
-            options.origins = Some(
-                origins
-                    .split(',')
-                    .map(parse_origin)
-                    .collect::<Result<_, _>>()?,
-            );
+            let origins = origins.split(',').map(parse_origin);
+            options.origins = Some(origins.collect::<Result<_, _>>()?);
         }
         Ok(options)
     }
@@ -196,17 +191,16 @@ impl PinOptions {
             "user-allocations",
             join(self.user_allocations.iter().flatten()),
         );
+
         if !self.expire_at.is_zero() {
             query.set("expire-at", self.expire_at.to_string());
         }
-        for (key, value) in self
-            .metadata
-            .iter()
-            .flatten()
-            .filter(|(key, _)| !key.is_empty())
-        {
-            query.set(format!("{META_PREFIX}{key}"), value);
+        for (key, value) in self.metadata.iter().flatten() {
+            if !key.is_empty() {
+                query.set(format!("{META_PREFIX}{key}"), value);
+            }
         }
+
         if let Some(cid) = &self.pin_update {
             query.set("pin-update", cid.to_string());
         }
@@ -219,45 +213,44 @@ impl PinOptions {
     /// Compares options as Go does: `pin_update` is ignored, the order of lists does not matter,
     /// and only metadata keys present in `self` are compared.
     pub fn equals(&self, other: &Self) -> bool {
-        let sorted = |peers: &Option<Vec<PeerId>>| {
-            let mut peers: Vec<_> = peers.iter().flatten().copied().collect();
+        let sorted_allocations = |options: &Self| {
+            let mut peers = options.user_allocations.clone().unwrap_or_default();
             peers.sort_unstable();
             peers
         };
-        let addrs = |options: &Self| {
-            options
-                .origins
-                .iter()
-                .flatten()
-                .cloned()
-                .collect::<Vec<_>>()
-        };
-        let origins = addrs(self);
-        let other_origins = addrs(other);
+        let origins = self.origins.as_deref().unwrap_or_default();
+        let other_origins = other.origins.as_deref().unwrap_or_default();
+
         self.name == other.name
             && self.mode == other.mode
-            && self.replication_factor_min == other.replication_factor_min
-            && self.replication_factor_max == other.replication_factor_max
+            && self.factors() == other.factors()
             && self.shard_size == other.shard_size
-            && sorted(&self.user_allocations) == sorted(&other.user_allocations)
+            && sorted_allocations(self) == sorted_allocations(other)
             && self.expire_at == other.expire_at
-            && self
-                .metadata
-                .iter()
-                .flatten()
-                .filter(|(key, _)| !key.is_empty())
-                .all(|(key, value)| {
-                    other
-                        .metadata
-                        .iter()
-                        .flatten()
-                        .find(|(k, _)| *k == key)
-                        .map_or("", |(_, v)| v)
-                        == value
-                })
+            && self.is_metadata_in(other)
             && origins.len() == other_origins.len()
             && origins.iter().all(|origin| other_origins.contains(origin))
     }
+
+    /// Returns whether `other` has every metadata entry of these options. As in Go, the empty key
+    /// is ignored, and a missing entry equals an empty value.
+    fn is_metadata_in(&self, other: &Self) -> bool {
+        self.metadata.iter().flatten().all(|(key, value)| {
+            let other_value = other.metadata.as_ref().and_then(|all| all.get(key));
+            key.is_empty() || other_value.map_or("", String::as_str) == value.as_str()
+        })
+    }
+}
+
+/// Parses a comma-separated list of peer IDs. Invalid ones are skipped, unless they are too long.
+fn parse_allocations(text: &str) -> Result<Vec<PeerId>, String> {
+    for peer in text.split(',') {
+        check_id_length(peer)
+            .map_err(|error| format!("error decoding user-allocations: {error}"))?;
+    }
+
+    let peers = text.split(',').filter_map(|peer| parse_peer_id(peer).ok());
+    Ok(peers.collect())
 }
 
 fn join<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
@@ -281,10 +274,10 @@ pub(super) fn parse_int(name: &str, text: &str) -> Result<Option<i64>, String> {
 
 /// Parses a number like Go's `strconv.ParseUint`, which accepts no sign.
 fn parse_uint(text: &str) -> Option<u64> {
-    text.bytes()
-        .all(|byte| byte.is_ascii_digit())
-        .then(|| text.parse().ok())
-        .flatten()
+    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    text.parse().ok()
 }
 
 pub(super) fn expiry(query: &Query) -> Result<Time, String> {
@@ -293,10 +286,12 @@ pub(super) fn expiry(query: &Query) -> Result<Time, String> {
         return Time::parse_rfc3339(at)
             .map_err(|error| format!("expire-at cannot be parsed: {error}"));
     }
+
     let span = query.get("expire-in");
     if span.is_empty() {
         return Ok(Time::ZERO);
     }
+
     let span =
         Duration::parse(span).map_err(|error| format!("expire-in cannot be parsed: {error}"))?;
     if span < Duration::from_secs(1) {

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{Party, Pin, larger_factors};
+use super::{Claim, Party, Pin, larger_factors};
 use crate::go::time::Time;
 
 /// An option that another claim outweighs.
@@ -21,55 +21,64 @@ impl Pin {
     /// Returns the claims that outlast a requested expiry, or that outweigh the requested
     /// replication factors. A zero time or factor was not requested.
     pub fn overruled(&self, expire_at: Time, (min, max): (i64, i64)) -> Vec<Overruled> {
+        if !self.options.has_marks() {
+            return Vec::new();
+        }
+
         let mut found = Vec::new();
-        let cid = self.cid;
-        let claims = if self.options.has_marks() {
-            self.claims()
-        } else {
-            Vec::new()
-        };
-        for claim in claims {
-            let kept_until = claim.options.expire_at;
-            let who = claim.describe();
-            let mut overrule = |option, message| {
-                found.push(Overruled {
-                    option,
-                    party: claim.party.clone(),
-                    message,
-                });
-            };
-            if !expire_at.is_zero()
-                && (kept_until.is_zero() || kept_until.unix() > expire_at.unix())
-            {
-                let until = if kept_until.is_zero() {
-                    "without an expiry".into()
-                } else {
-                    format!("until {kept_until}")
-                };
-                overrule(
-                    "expire_at",
-                    format!(
-                        "{cid} will not expire then, because it is also pinned for {who}, {until}"
-                    ),
-                );
-            }
-            let (joined_min, joined_max) = larger_factors((min, max), claim.factors());
-            if min > 0 && joined_min != min || max > 0 && joined_max != max {
-                let (min, max) = claim.factors();
-                let replicas = if max < 0 {
-                    "on every peer".into()
-                } else {
-                    format!("with {min} to {max} replicas")
-                };
-                overrule(
-                    "replication_factor",
-                    format!(
-                        "{cid} keeps more replicas, because it is also pinned for {who}, {replicas}"
-                    ),
-                );
-            }
+        for claim in self.claims() {
+            found.extend(self.overruled_expiry(&claim, expire_at));
+            found.extend(self.overruled_factors(&claim, (min, max)));
         }
         found
+    }
+
+    fn overruled_expiry(&self, claim: &Claim, expire_at: Time) -> Option<Overruled> {
+        let kept_until = claim.options.expire_at;
+        let lasts_longer = kept_until.is_zero() || kept_until.unix() > expire_at.unix();
+        if expire_at.is_zero() || !lasts_longer {
+            return None;
+        }
+
+        let cid = self.cid;
+        let who = claim.describe();
+        let until = if kept_until.is_zero() {
+            "without an expiry".to_owned()
+        } else {
+            format!("until {kept_until}")
+        };
+        Some(Overruled {
+            option: "expire_at",
+            party: claim.party.clone(),
+            message: format!(
+                "{cid} will not expire then, because it is also pinned for {who}, {until}"
+            ),
+        })
+    }
+
+    fn overruled_factors(&self, claim: &Claim, (min, max): (i64, i64)) -> Option<Overruled> {
+        let (joined_min, joined_max) = larger_factors((min, max), claim.factors());
+        let changes_min = min > 0 && joined_min != min;
+        let changes_max = max > 0 && joined_max != max;
+        if !changes_min && !changes_max {
+            return None;
+        }
+
+        let cid = self.cid;
+        let who = claim.describe();
+        let (kept_min, kept_max) = claim.factors();
+        let replicas = if kept_max < 0 {
+            "on every peer".to_owned()
+        } else {
+            format!("with {kept_min} to {kept_max} replicas")
+        };
+        Some(Overruled {
+            option: "replication_factor",
+            party: claim.party.clone(),
+            message: format!(
+                "{cid} keeps more replicas, because it is also pinned for {who}, {replicas}"
+            ),
+        })
     }
 }
 

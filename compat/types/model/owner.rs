@@ -64,10 +64,10 @@ impl PinOptions {
 
     /// Removes the metadata entries that record owners.
     pub fn clear_owners(&mut self) {
-        if self.has_marks() {
-            self.metadata
-                .iter_mut()
-                .for_each(|metadata| metadata.retain(|key, value| !is_reserved(key, value)));
+        if self.has_marks()
+            && let Some(metadata) = &mut self.metadata
+        {
+            metadata.retain(|key, value| !is_reserved(key, value));
         }
     }
 
@@ -77,26 +77,27 @@ impl PinOptions {
         if self.name.is_empty() {
             self.name.clone_from(&existing.name);
         }
-        let kept = (
-            existing.replication_factor_min,
-            existing.replication_factor_max,
-        );
+
         // If only one factor is given, the other is adjusted as far as necessary to make a valid
         // pair.
-        (self.replication_factor_min, self.replication_factor_max) =
-            match (self.replication_factor_min, self.replication_factor_max) {
-                (0, 0) => kept,
-                (-1, 0) | (0, -1) => (-1, -1),
-                (min, 0) => (min, kept.1.max(min)),
-                (0, max) => (if kept.0 < 0 { max } else { kept.0.min(max) }, max),
-                given => given,
-            };
+        let (kept_min, kept_max) = existing.factors();
+        let factors = match self.factors() {
+            (0, 0) => (kept_min, kept_max),
+            (-1, 0) | (0, -1) => (-1, -1),
+            (min, 0) => (min, kept_max.max(min)),
+            (0, max) if kept_min < 0 => (max, max),
+            (0, max) => (kept_min.min(max), max),
+            given => given,
+        };
+        self.set_factors(factors);
+
         if self.expire_at.is_zero() && existing.check_expiry().is_ok() {
             self.expire_at = existing.expire_at;
         }
         if self.origins.as_ref().is_none_or(Vec::is_empty) {
             self.origins.clone_from(&existing.origins);
         }
+
         for (key, value) in existing.metadata.iter().flatten() {
             self.metadata
                 .get_or_insert_default()

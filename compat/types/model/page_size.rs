@@ -25,6 +25,7 @@ fn excess_bytes(
         .flatten()
         .map(|(key, value)| key.len() + value.len());
     let origins = origins.into_iter().flatten().map(Multiaddr::len);
+
     let entries: usize = metadata
         .chain(origins)
         .map(|n_bytes| n_bytes + ENTRY_BYTES)
@@ -74,33 +75,39 @@ impl<K: Ord, T> FirstPage<K, T> {
     }
 
     pub fn push(&mut self, key: K, item: T, n_excess_bytes: usize) {
-        let is_descending = self.is_descending;
-        if self.cutoff.as_ref().is_some_and(|cutoff| {
-            if is_descending {
-                key <= *cutoff
-            } else {
-                key >= *cutoff
-            }
-        }) {
+        let is_past_cutoff = match &self.cutoff {
+            Some(cutoff) if self.is_descending => key <= *cutoff,
+            Some(cutoff) => key >= *cutoff,
+            None => false,
+        };
+        if is_past_cutoff {
             return;
         }
+
         self.n_excess_bytes += n_excess_bytes;
-        self.n_excess_bytes -= self
-            .items
-            .insert(key, (item, n_excess_bytes))
-            .map_or(0, |(_, replaced)| replaced);
+        if let Some((_, n_replaced_bytes)) = self.items.insert(key, (item, n_excess_bytes)) {
+            self.n_excess_bytes -= n_replaced_bytes;
+        }
+        self.trim();
+    }
+
+    /// Drops items from the end until the page is within its limits. The last item may exceed the
+    /// limit in bytes.
+    fn trim(&mut self) {
         loop {
             let is_too_long = self.items.len() > self.limit;
-            let last = if is_descending {
+            let last = if self.is_descending {
                 self.items.first_entry()
             } else {
                 self.items.last_entry()
             };
             let Some(last) = last else { return };
+
             let n_before_last = self.n_excess_bytes - last.get().1;
             if !is_too_long && n_before_last < MAX_PAGE_EXCESS_BYTES {
                 return;
             }
+
             self.n_excess_bytes = n_before_last;
             self.cutoff = Some(last.remove_entry().0);
         }
@@ -118,6 +125,7 @@ impl<K: Ord, T> FirstPage<K, T> {
             .into_iter()
             .map(|(key, (item, _))| (key, item))
             .collect();
+
         if self.is_descending {
             items.reverse();
         }

@@ -126,12 +126,18 @@ impl Party {
 
     /// Returns the CID of the successor, if this party is one.
     pub fn successor_cid(&self) -> Option<Cid> {
-        parse_cid(Some(self.id()).filter(|_| self.kind() == PartyKind::Successor)?).ok()
+        if self.kind() != PartyKind::Successor {
+            return None;
+        }
+        parse_cid(self.id()).ok()
     }
 
     /// Returns the peer ID that names an upper cluster, if this party is one.
     pub fn upper_peer(&self) -> Option<PeerId> {
-        parse_peer_id(Some(self.id()).filter(|_| self.kind() == PartyKind::UpperCluster)?).ok()
+        if self.kind() != PartyKind::UpperCluster {
+            return None;
+        }
+        parse_peer_id(self.id()).ok()
     }
 
     /// Returns whether this party may add pins but not remove them.

@@ -27,6 +27,7 @@ pub fn parse_peer_id(text: &str) -> Result<PeerId, String> {
         }
         *cid.hash()
     };
+
     PeerId::from_multihash(hash).map_err(|hash| failed(unusable_hash(&hash)))
 }
 
@@ -75,6 +76,7 @@ pub(crate) fn peer_text(peer: &PeerId) -> Text {
     let len = AsRef::<multihash::Multihash<64>>::as_ref(peer)
         .write(&mut bytes[..])
         .unwrap_or(0);
+
     let mut text = Text::new();
     text.push_base58(&bytes[..len]);
     text

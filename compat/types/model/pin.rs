@@ -122,6 +122,7 @@ impl fmt::Display for PinTypes {
         if *self == Self::ALL {
             return f.pad("all");
         }
+
         let types = [
             PinType::Data,
             PinType::Meta,
@@ -214,6 +215,7 @@ impl Pin {
             peers.sort_unstable();
             peers
         };
+
         self.cid == other.cid
             && self.pin_type == other.pin_type
             && self.max_depth == other.max_depth

@@ -72,6 +72,12 @@ impl NameMatch {
         (Self::Iprefix, "iprefix"),
     ];
 
+    /// Returns the value of the parameter `match`.
+    fn name(self) -> &'static str {
+        let found = Self::NAMES.into_iter().find(|(known, _)| *known == self);
+        found.map_or("", |(_, name)| name)
+    }
+
     /// Returns whether `name` matches the search text `wanted`.
     pub fn holds(self, name: &str, wanted: &str) -> bool {
         match self {
@@ -117,6 +123,12 @@ impl PinSort {
         (Self::Created, "created"),
         (Self::Expires, "expires"),
     ];
+
+    /// Returns the value of the parameter `sort`, without a sign.
+    fn name(self) -> &'static str {
+        let found = Self::NAMES.into_iter().find(|(known, _)| *known == self);
+        found.map_or("", |(_, name)| name)
+    }
 
     /// Returns the encoded value that `pin` is sorted by, or `None` if the pin lacks the field.
     pub fn value(self, pin: &Pin) -> Option<Vec<u8>> {
@@ -171,6 +183,7 @@ pub fn sorted_text(text: &str) -> Vec<u8> {
         } else {
             folded(letter)
         };
+
         bytes.extend_from_slice(letter.encode_utf8(&mut letter_bytes).as_bytes());
         if bytes.len() >= MAX_TEXT_BYTES {
             bytes.truncate(MAX_TEXT_BYTES);
@@ -204,6 +217,7 @@ pub fn folded(letter: char) -> char {
             _ => otherwise,
         }
     }
+
     if letter.is_ascii() {
         return letter.to_ascii_lowercase();
     }
@@ -211,6 +225,7 @@ pub fn folded(letter: char) -> char {
     if letter == 'ı' {
         return letter;
     }
+
     let upper = single(letter.to_uppercase(), letter);
     single(upper.to_lowercase(), upper)
 }
@@ -303,90 +318,20 @@ impl PinQuery {
         if query.is_altered(is_query_key) {
             return Err("the parameters of the query are not UTF-8".into());
         }
-        let known = |names: &[&str]| names.join(", ");
-        let matching = match query.get("match") {
-            "" => NameMatch::Exact,
-            text => NameMatch::NAMES
-                .iter()
-                .find(|(_, name)| *name == text)
-                .map(|(of, _)| *of)
-                .ok_or_else(|| {
-                    format!(
-                        "invalid match {}: it must be one of {}",
-                        quote(text),
-                        known(&NameMatch::NAMES.map(|n| n.1))
-                    )
-                })?,
-        };
-        let text = query.get("sort");
-        let (is_descending, field) = text
-            .strip_prefix('-')
-            .map_or((false, text), |field| (true, field));
-        let sort = match text {
-            "" => None,
-            _ => Some(PinSort::NAMES.iter().find(|(_, name)| *name == field).map(|(of, _)| *of).ok_or_else(
-                || {
-                    let known = known(&[&PinSort::NAMES.map(|n| n.1)[..], further_orders].concat());
-                    format!(
-                        "invalid sort {}: it must be one of {known}, with an optional leading -",
-                        quote(text)
-                    )
-                },
-            )?),
-        };
-        let time = |key: &str| match query.get(key) {
-            "" => Ok(Time::ZERO),
-            text => {
-                // A plain date means midnight UTC at the start of that day.
-                let day = Time::parse_rfc3339(&format!("{text}T00:00:00Z"));
-                let time = day.or_else(|_| Time::parse_rfc3339(text));
-                time.map_err(|_| {
-                    format!(
-                        "invalid {key} {}: it must have the form 2026-01-31 or \
-                         2026-01-31T10:00:00Z",
-                        quote(text)
-                    )
-                })
-            }
-        };
-        let peer = match query.get("peer") {
-            "" => None,
-            text => Some(
-                parse_peer_id(text)
-                    .map_err(|cause| format!("invalid peer {}: {cause}", quote(&excerpt(text))))?,
-            ),
-        };
-        let is_everywhere = match query.get("everywhere") {
-            "" | "false" => false,
-            "true" => true,
-            text => {
-                return Err(format!(
-                    "invalid everywhere {}: it must be true or false",
-                    quote(text)
-                ));
-            }
-        };
-        let limit = match query.get("limit") {
-            "" => None,
-            text => {
-                let limit = text
-                    .parse()
-                    .ok()
-                    .filter(|limit| (1..=MAX_PAGE_PINS).contains(limit));
-                let refused = || {
-                    format!(
-                        "invalid limit {}: it must be a number from 1 to {MAX_PAGE_PINS}",
-                        quote(text)
-                    )
-                };
-                Some(limit.ok_or_else(refused)?)
-            }
-        };
+
+        let matching = parse_match(query.get("match"))?;
+        let sort = parse_sort(query.get("sort"), further_orders)?;
+        let peer = parse_peer(query.get("peer"))?;
+        let is_everywhere = parse_everywhere(query.get("everywhere"))?;
+        let limit = parse_limit(query.get("limit"))?;
+        let after = parse_time("after", query.get("after"))?;
+        let before = parse_time("before", query.get("before"))?;
         let metadata = query.iter().filter_map(|(key, value)| {
             key.strip_prefix(META)
                 .map(|key| (key.to_owned(), value.to_owned()))
         });
-        let query = Self {
+
+        let parsed = Self {
             // The pin type filter is parsed here because the cursor's checksum covers it. On
             // `GET /pins`, `filter` names statuses instead of types, which selects all types.
             types: PinTypes::parse(query.get("filter")).unwrap_or(PinTypes::ALL),
@@ -396,72 +341,57 @@ impl PinQuery {
             metadata: metadata.collect(),
             peer,
             is_everywhere,
-            after: time("after")?,
-            before: time("before")?,
+            after,
+            before,
             sort,
-            is_descending,
+            is_descending: query.get("sort").starts_with('-'),
             limit,
             cursor: query.get("cursor").to_owned(),
         };
-        query.position()?;
-        Ok(Some(query))
+
+        // This rejects a cursor of another query.
+        parsed.position()?;
+        Ok(Some(parsed))
     }
 
     /// Encodes the query for [`PinQuery::from_query`]. `types` is not included.
     pub fn to_query(&self) -> Query {
         let mut query = Query::default();
-        let mut set = |key: &str, value: String| {
-            if !value.is_empty() {
-                query.set(key, value);
-            }
-        };
-        set("name", self.name.clone());
+        if !self.name.is_empty() {
+            query.set("name", &self.name);
+        }
         if self.matching != NameMatch::Exact {
-            let name = NameMatch::NAMES.iter().find(|(of, _)| *of == self.matching);
-            set("match", name.map_or("", |(_, name)| name).to_owned());
+            query.set("match", self.matching.name());
         }
-        set("text", self.text.clone());
-        set(
-            "peer",
-            self.peer.map(|peer| peer.to_string()).unwrap_or_default(),
-        );
-        set(
-            "everywhere",
-            if self.is_everywhere {
-                "true".to_owned()
-            } else {
-                String::new()
-            },
-        );
+        if !self.text.is_empty() {
+            query.set("text", &self.text);
+        }
+
+        if let Some(peer) = self.peer {
+            query.set("peer", peer.to_string());
+        }
+        if self.is_everywhere {
+            query.set("everywhere", "true");
+        }
         for (key, time) in [("after", self.after), ("before", self.before)] {
-            set(
-                key,
-                if time.is_zero() {
-                    String::new()
-                } else {
-                    time.to_string()
-                },
-            );
+            if !time.is_zero() {
+                query.set(key, time.to_string());
+            }
         }
+
         if let Some(sort) = self.sort {
-            let name = PinSort::NAMES
-                .iter()
-                .find(|(of, _)| *of == sort)
-                .map_or("", |(_, name)| name);
-            set(
-                "sort",
-                format!("{}{name}", if self.is_descending { "-" } else { "" }),
-            );
+            let sign = if self.is_descending { "-" } else { "" };
+            query.set("sort", format!("{sign}{}", sort.name()));
         }
-        set(
-            "limit",
-            self.limit
-                .map(|limit| limit.to_string())
-                .unwrap_or_default(),
-        );
-        set("cursor", self.cursor.clone());
+        if let Some(limit) = self.limit {
+            query.set("limit", limit.to_string());
+        }
+        if !self.cursor.is_empty() {
+            query.set("cursor", &self.cursor);
+        }
+
         for (key, value) in &self.metadata {
-            query.set(format!("{META}{key}"), value.clone());
+            query.set(format!("{META}{key}"), value);
         }
         query
     }
@@ -534,15 +464,18 @@ impl PinQuery {
         metadata: Option<&BTreeMap<String, String>>,
     ) -> bool {
         let has = |text: &str| Self::has_part(text, &self.text);
-        self.text.is_empty()
-            || has(name)
-            || metadata
-                .into_iter()
-                .flatten()
-                .any(|(key, value)| (has(key) || has(value)) && !super::is_reserved(key, value))
-            || cid.is_some_and(|cid| cid_begins(cid, &self.text))
+        if self.text.is_empty() || has(name) {
+            return true;
+        }
+
+        let is_in_metadata = metadata
+            .into_iter()
+            .flatten()
+            .any(|(key, value)| (has(key) || has(value)) && !super::is_reserved(key, value));
+        is_in_metadata || cid.is_some_and(|cid| cid_begins(cid, &self.text))
     }
 
+    /// Returns whether a pin with these fields matches the filters other than `types` and `text`.
     fn holds(
         &self,
         name: &str,
@@ -550,18 +483,26 @@ impl PinQuery {
         allocations: Option<&[PeerId]>,
         written_at: Time,
     ) -> bool {
-        let value = |key: &String| metadata.and_then(|pairs| pairs.get(key));
-        (self.after.is_zero() || written_at >= self.after)
-            && (self.before.is_zero() || written_at < self.before)
-            && self
-                .peer
-                .is_none_or(|peer| allocations.is_some_and(|peers| peers.contains(&peer)))
-            && (!self.is_everywhere || allocations.is_none_or(<[PeerId]>::is_empty))
-            && (self.name.is_empty() || self.matching.holds(name, &self.name))
-            && self
-                .metadata
-                .iter()
-                .all(|(key, wanted)| value(key) == Some(wanted))
+        let is_too_early = !self.after.is_zero() && written_at < self.after;
+        let is_too_late = !self.before.is_zero() && written_at >= self.before;
+        if is_too_early || is_too_late {
+            return false;
+        }
+
+        let allocations = allocations.unwrap_or_default();
+        if self.peer.is_some_and(|peer| !allocations.contains(&peer)) {
+            return false;
+        }
+        if self.is_everywhere && !allocations.is_empty() {
+            return false;
+        }
+
+        if !self.name.is_empty() && !self.matching.holds(name, &self.name) {
+            return false;
+        }
+        self.metadata
+            .iter()
+            .all(|(key, wanted)| metadata.and_then(|pairs| pairs.get(key)) == Some(wanted))
     }
 
     /// Returns the cursor for the page that starts after the sort key `place`.
@@ -577,18 +518,17 @@ impl PinQuery {
         if self.cursor.is_empty() {
             return Ok(None);
         }
-        let bytes = URL_SAFE_NO_PAD.decode(&self.cursor).ok();
-        let place = bytes.as_deref().and_then(|bytes| {
-            let (checksum, place) = bytes.split_first_chunk::<CHECKSUM_BYTES>()?;
-            (*checksum == self.checksum(place)).then(|| place.to_vec())
-        });
-        let refused = || {
-            format!(
+
+        let bytes = URL_SAFE_NO_PAD.decode(&self.cursor).unwrap_or_default();
+        match bytes.split_first_chunk::<CHECKSUM_BYTES>() {
+            Some((checksum, place)) if *checksum == self.checksum(place) => {
+                Ok(Some(place.to_vec()))
+            }
+            _ => Err(format!(
                 "invalid cursor {}: it does not belong to this query",
                 quote(&self.cursor)
-            )
-        };
-        place.map(Some).ok_or_else(refused)
+            )),
+        }
     }
 
     fn checksum(&self, place: &[u8]) -> [u8; CHECKSUM_BYTES] {
@@ -603,10 +543,99 @@ impl PinQuery {
             .chain_update([0])
             .chain_update(place)
             .finalize();
+
         let mut checksum = [0; CHECKSUM_BYTES];
         checksum.copy_from_slice(&hash[..CHECKSUM_BYTES]);
         checksum
     }
+}
+
+fn parse_match(text: &str) -> Result<NameMatch, String> {
+    if text.is_empty() {
+        return Ok(NameMatch::Exact);
+    }
+
+    match NameMatch::NAMES.into_iter().find(|(_, name)| *name == text) {
+        Some((matching, _)) => Ok(matching),
+        None => Err(format!(
+            "invalid match {}: it must be one of {}",
+            quote(text),
+            NameMatch::NAMES.map(|(_, name)| name).join(", ")
+        )),
+    }
+}
+
+/// Parses the field of the parameter `sort`, and ignores its sign. The error also offers
+/// `further_orders`.
+fn parse_sort(text: &str, further_orders: &[&str]) -> Result<Option<PinSort>, String> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+
+    let field = text.strip_prefix('-').unwrap_or(text);
+    if let Some((sort, _)) = PinSort::NAMES.into_iter().find(|(_, name)| *name == field) {
+        return Ok(Some(sort));
+    }
+
+    let mut known: Vec<&str> = PinSort::NAMES.map(|(_, name)| name).to_vec();
+    known.extend_from_slice(further_orders);
+    Err(format!(
+        "invalid sort {}: it must be one of {}, with an optional leading -",
+        quote(text),
+        known.join(", ")
+    ))
+}
+
+fn parse_peer(text: &str) -> Result<Option<PeerId>, String> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+
+    parse_peer_id(text)
+        .map(Some)
+        .map_err(|cause| format!("invalid peer {}: {cause}", quote(&excerpt(text))))
+}
+
+fn parse_everywhere(text: &str) -> Result<bool, String> {
+    match text {
+        "" | "false" => Ok(false),
+        "true" => Ok(true),
+        _ => Err(format!(
+            "invalid everywhere {}: it must be true or false",
+            quote(text)
+        )),
+    }
+}
+
+fn parse_limit(text: &str) -> Result<Option<usize>, String> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+
+    match text.parse::<usize>() {
+        Ok(limit @ 1..=MAX_PAGE_PINS) => Ok(Some(limit)),
+        _ => Err(format!(
+            "invalid limit {}: it must be a number from 1 to {MAX_PAGE_PINS}",
+            quote(text)
+        )),
+    }
+}
+
+/// Parses the value of the parameter `key` as a time. A plain date means midnight UTC at the start
+/// of that day, and an empty value gives the zero time.
+fn parse_time(key: &str, text: &str) -> Result<Time, String> {
+    if text.is_empty() {
+        return Ok(Time::ZERO);
+    }
+
+    Time::parse_rfc3339(&format!("{text}T00:00:00Z"))
+        .or_else(|_| Time::parse_rfc3339(text))
+        .map_err(|_| {
+            format!(
+                "invalid {key} {}: it must have the form 2026-01-31 or 2026-01-31T10:00:00Z",
+                quote(text)
+            )
+        })
 }
 
 /// Selects one page of a query's results from unordered pins, holding only that page in memory.
@@ -621,12 +650,10 @@ impl<'q> Shortlist<'q> {
     /// Creates an empty selection. Fails if the query's cursor is invalid.
     pub fn new(query: &'q PinQuery) -> Result<Self, String> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
-        let order = query.order();
-        let start_after = query.position()?;
         Ok(Self {
             query,
-            order,
-            start_after,
+            order: query.order(),
+            start_after: query.position()?,
             found: FirstPage::new(limit, query.is_descending),
         })
     }
@@ -644,17 +671,16 @@ impl<'q> Shortlist<'q> {
         let Some(place) = self.order.place(&pin) else {
             return;
         };
-        let is_descending = self.query.is_descending;
-        let is_after = |known: &Vec<u8>| {
-            if is_descending {
-                place < *known
-            } else {
-                place > *known
-            }
+
+        let is_after_cursor = match &self.start_after {
+            Some(cursor) if self.query.is_descending => place < *cursor,
+            Some(cursor) => place > *cursor,
+            None => true,
         };
-        if !self.start_after.as_ref().is_none_or(is_after) {
+        if !is_after_cursor {
             return;
         }
+
         let n_excess_bytes = pin.excess_bytes();
         self.found.push(place, pin, n_excess_bytes);
     }
@@ -663,10 +689,11 @@ impl<'q> Shortlist<'q> {
     pub fn finish(self) -> Page<Pin> {
         let has_more = self.found.has_more();
         let found = self.found.into_sorted();
-        let next = found
-            .last()
-            .filter(|_| has_more)
-            .map(|(place, _)| self.query.cursor_at(place));
+
+        let next = match found.last() {
+            Some((place, _)) if has_more => Some(self.query.cursor_at(place)),
+            _ => None,
+        };
         Page {
             items: found.into_iter().map(|(_, pin)| pin).collect(),
             next,

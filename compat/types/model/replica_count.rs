@@ -63,10 +63,9 @@ pub struct ReplicaReport {
 impl ReplicaReport {
     /// Creates the report of a trusted peer.
     pub const fn new(peer: PeerId, replica: Replica, status: TrackerStatus, error: String) -> Self {
-        let peername = String::new();
         let peer = AuditPeer {
             peer,
-            peername,
+            peername: String::new(),
             status,
             error,
             missing_since: None,
@@ -113,31 +112,31 @@ impl ReplicaCount {
     /// Counts the replicas of an unsharded pin, or of one shard, from one report of each allocated
     /// peer.
     pub fn of(pin: &Pin, reports: Vec<ReplicaReport>, purpose: Purpose) -> Self {
-        let n_with =
-            |is_wanted: fn(&ReplicaReport) -> bool| reports.iter().filter(|r| is_wanted(r)).count();
-        let n_silent = n_with(|report| report.peer.status == TrackerStatus::CLUSTER_ERROR);
-        let (minimum, wanted) = match usize::try_from(pin.options.replication_factor_min) {
-            Ok(min @ 1..) => {
-                let max = usize::try_from(pin.options.replication_factor_max).unwrap_or(min);
-                (min, Replica::n_needed(reports.len(), min, max))
-            }
-            _ => (reports.len().clamp(1, 2), (reports.len() - n_silent).max(1)),
-        };
-        let counts_untrusted = purpose.counts_untrusted(n_with(|report| {
-            report.is_trusted && report.replica.counts()
-        }));
-        let is_new =
-            n_with(|report| report.replica == Replica::Pending && report.peer.error.is_empty()) > 0;
-        let may_be_lost =
-            n_with(|report| report.replica == Replica::Lost) > 0 || n_silent > 0 && !is_new;
-        let is_reachable = n_with(|report| report.is_trusted && report.replica.counts()) > 0;
+        let n_silent = reports
+            .iter()
+            .filter(|report| report.peer.status == TrackerStatus::CLUSTER_ERROR)
+            .count();
+        let n_trusted = reports
+            .iter()
+            .filter(|report| report.is_trusted && report.replica.counts())
+            .count();
+
+        let is_new = reports
+            .iter()
+            .any(|report| report.replica == Replica::Pending && report.peer.error.is_empty());
+        let has_lost_replica = reports.iter().any(|report| report.replica == Replica::Lost);
+        let may_be_lost = has_lost_replica || (n_silent > 0 && !is_new);
+
+        let (minimum, wanted) = thresholds(pin, reports.len(), n_silent);
         let mut count = Self {
             cid: pin.cid,
             minimum: minimum as u64,
             wanted: wanted as u64,
-            lost: may_be_lost && !is_reachable,
+            lost: may_be_lost && n_trusted == 0,
             ..Self::default()
         };
+
+        let counts_untrusted = purpose.counts_untrusted(n_trusted);
         for ReplicaReport {
             mut peer,
             replica,
@@ -165,6 +164,7 @@ impl ReplicaCount {
         if pin.pin_type == PinType::Meta {
             return Self::uncounted(pin, UNSUPPORTED.to_owned());
         }
+
         let holders = info
             .peer_map
             .iter()
@@ -172,6 +172,7 @@ impl ReplicaCount {
         let holders = holders.filter_map(|(id, _)| parse_peer_id(id).ok());
         let allocated = pin.allocations.iter().flatten().copied();
         let peers: std::collections::BTreeSet<PeerId> = holders.chain(allocated).collect();
+
         let reports = peers
             .into_iter()
             .filter_map(|peer| ReplicaReport::listed(peer, info));
@@ -198,12 +199,13 @@ impl ReplicaCount {
         self.minimum = self.minimum.min(shard.minimum);
         self.wanted = self.wanted.min(shard.wanted);
         self.lost |= shard.lost;
+
         for peer in shard.lacking {
-            if !self
+            let is_listed = self
                 .lacking
                 .iter()
-                .any(|known| (known.peer, known.status) == (peer.peer, peer.status))
-            {
+                .any(|known| known.peer == peer.peer && known.status == peer.status);
+            if !is_listed {
                 self.lacking.push(peer);
             }
         }
@@ -255,19 +257,14 @@ impl ReplicaCount {
     /// Returns the first reason why a replica is lacking, with the name of its peer. Empty if none
     /// is known.
     pub fn reason(&self) -> String {
-        match self.lacking.iter().find(|peer| !peer.error.is_empty()) {
-            Some(AuditPeer {
-                peer,
-                peername,
-                error,
-                ..
-            }) if peername.is_empty() => {
-                format!("{peer}: {error}")
-            }
-            Some(AuditPeer {
-                peername, error, ..
-            }) => format!("{peername}: {error}"),
-            None => self.error.clone(),
+        let Some(lacking) = self.lacking.iter().find(|peer| !peer.error.is_empty()) else {
+            return self.error.clone();
+        };
+
+        if lacking.peername.is_empty() {
+            format!("{}: {}", lacking.peer, lacking.error)
+        } else {
+            format!("{}: {}", lacking.peername, lacking.error)
         }
     }
 
@@ -286,6 +283,18 @@ impl ReplicaCount {
             TrackerStatus::PIN_QUEUED
         }
     }
+}
+
+/// Returns the numbers of replicas for [`Threshold::Minimum`] and [`Threshold::All`]. `n_silent` of
+/// the allocated peers have not responded.
+fn thresholds(pin: &Pin, n_allocated: usize, n_silent: usize) -> (usize, usize) {
+    let Ok(min @ 1..) = usize::try_from(pin.options.replication_factor_min) else {
+        // The pin is on every peer.
+        return (n_allocated.clamp(1, 2), (n_allocated - n_silent).max(1));
+    };
+
+    let max = usize::try_from(pin.options.replication_factor_max).unwrap_or(min);
+    (min, Replica::n_needed(n_allocated, min, max))
 }
 
 #[cfg(test)]

@@ -110,6 +110,7 @@ impl fmt::Display for TrackerStatus {
         if let Some(name) = self.name() {
             return f.pad(name);
         }
+
         let mut separator = "";
         for (_, name) in NAMES.iter().filter(|(status, _)| status.0 & self.0 != 0) {
             write!(f, "{separator}{name}")?;

@@ -195,6 +195,7 @@ pub fn check_publishable_names(names: &[String]) -> Result<(), String> {
             names.len()
         ));
     }
+
     names
         .iter()
         .try_for_each(|name| super::check_published_name(name))
@@ -209,6 +210,7 @@ pub fn check_token_name(name: &str) -> Result<(), String> {
     if is_plain && name.len() <= MAX_NAME_BYTES {
         return Ok(());
     }
+
     let shown: String = name.chars().take(2 * MAX_NAME_BYTES).collect();
     Err(format!(
         "the name of a token must have 1 to {MAX_NAME_BYTES} letters, digits, dots, dashes or \
@@ -227,17 +229,14 @@ fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
     if text.is_empty() {
         return Ok(None);
     }
-    let lifetime = parse_span(text);
-    let refusal = || {
-        format!(
+
+    match parse_span(text) {
+        Some(lifetime) if lifetime >= Duration::from_secs(1) => Ok(Some(lifetime)),
+        _ => Err(format!(
             "expire-in must be between 1s and 65535d, for example 12h or 30d, not {}",
             quote(text)
-        )
-    };
-    lifetime
-        .filter(|lifetime| *lifetime >= Duration::from_secs(1))
-        .map(Some)
-        .ok_or_else(refusal)
+        )),
+    }
 }
 
 #[cfg(test)]

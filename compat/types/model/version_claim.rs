@@ -36,10 +36,10 @@ pub struct VersionClaim {
 impl VersionClaim {
     /// Returns the prefix of the metadata keys of one name's versions, or of all versions.
     pub fn key_prefix(name: Option<&str>) -> String {
-        format!(
-            "{CLAIM_PREFIX}name/{}",
-            name.map(|name| format!("{name}/")).unwrap_or_default()
-        )
+        match name {
+            Some(name) => format!("{CLAIM_PREFIX}name/{name}/"),
+            None => format!("{CLAIM_PREFIX}name/"),
+        }
     }
 
     /// Returns the party that stores this claim on the pin of `cid`.
@@ -52,6 +52,7 @@ impl VersionClaim {
             stamp,
             is_active,
         } = self;
+
         let cid = cid.to_string();
         let state = if *is_active { "active" } else { "pending" };
         let end = cid
@@ -73,7 +74,9 @@ impl VersionClaim {
             stamp: fields.next()?.parse().ok()?,
             is_active: fields.nth(1)? == "active",
         };
-        (check_published_name(&claim.name).is_ok() && claim.party(cid) == *party).then_some(claim)
+
+        let is_valid = check_published_name(&claim.name).is_ok() && claim.party(cid) == *party;
+        is_valid.then_some(claim)
     }
 
     /// Returns whether two claims on one pin belong to the same version.
@@ -85,9 +88,15 @@ impl VersionClaim {
 impl Party {
     /// Returns whether two parties are equal, apart from the activation of a version.
     pub fn is_equivalent(&self, other: &Self) -> bool {
-        let [own, others] =
-            [self, other].map(|party| party.0.rsplit_once('/').map(|(request, _)| request));
-        self == other || self.kind() == PartyKind::Name && own.is_some() && own == others
+        if self == other {
+            return true;
+        }
+
+        // The activation is the last field of a version's party.
+        match (self.0.rsplit_once('/'), other.0.rsplit_once('/')) {
+            (Some((own, _)), Some((others, _))) => self.kind() == PartyKind::Name && own == others,
+            _ => false,
+        }
     }
 }
 
@@ -113,14 +122,12 @@ impl Pin {
         if !self.has_versions() {
             return;
         }
+
         let mut claims = self.claims();
         for claim in &mut claims {
-            if let Some(version) = VersionClaim::of(&claim.party, &self.cid) {
-                claim.party = VersionClaim {
-                    is_active: false,
-                    ..version
-                }
-                .party(&self.cid);
+            if let Some(mut version) = VersionClaim::of(&claim.party, &self.cid) {
+                version.is_active = false;
+                claim.party = version.party(&self.cid);
             }
         }
         self.set_claims(claims);
@@ -131,12 +138,11 @@ impl Pin {
 /// for a CID.
 pub fn check_published_name(name: &str) -> Result<(), String> {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    if name.len() > MAX_NAME_BYTES
-        || !name.bytes().next().is_some_and(is_plain)
-        || !name
+    let is_well_formed = name.bytes().next().is_some_and(is_plain)
+        && name
             .bytes()
-            .all(|byte| is_plain(byte) || b"-_.".contains(&byte))
-    {
+            .all(|byte| is_plain(byte) || b"-_.".contains(&byte));
+    if name.len() > MAX_NAME_BYTES || !is_well_formed {
         let shown: String = name.chars().take(2 * MAX_NAME_BYTES).collect();
         return Err(format!(
             "a published name must have 1 to {MAX_NAME_BYTES} lower-case letters, digits, dots, \
@@ -144,6 +150,7 @@ pub fn check_published_name(name: &str) -> Result<(), String> {
             quote(&shown)
         ));
     }
+
     match parse_cid(name) {
         Ok(_) => Err(format!(
             "{} is a CID and cannot be a published name",

@@ -198,37 +198,45 @@ impl Why {
     ) -> Self {
         let (pings, metrics): (Vec<Metric>, Vec<Metric>) =
             metrics.into_iter().partition(|metric| metric.name == PING);
-        let is_allocated = |peer: &PeerId| {
-            pin.as_ref()
-                .is_some_and(|pin| pin.pin_type != super::PinType::Meta && !pin.is_remote(peer))
-        };
-        let peers = status.peer_map.iter().filter_map(|(id, short)| {
-            let peer = super::parse_peer_id(id).ok()?;
+
+        let mut peers = Vec::new();
+        for (id, short) in status.peer_map.iter() {
+            let Ok(peer) = super::parse_peer_id(id) else {
+                continue;
+            };
+
+            let allocated = pin
+                .as_ref()
+                .is_some_and(|pin| pin.pin_type != super::PinType::Meta && !pin.is_remote(&peer));
+            let member = members
+                .iter()
+                .any(|member| member.id == Some(peer) && member.error.is_empty());
+            let held = match short.status {
+                TrackerStatus::PINNED => Some(true),
+                TrackerStatus::UNEXPECTEDLY_UNPINNED => Some(false),
+                _ => None,
+            };
             let ping = pings.iter().find(|ping| ping.peer == Some(peer));
-            Some(WhyPeer {
+
+            peers.push(WhyPeer {
                 retained: short.retained.clone(),
                 peer,
                 peername: short.peername.clone(),
-                allocated: is_allocated(&peer),
-                member: members
-                    .iter()
-                    .any(|member| member.id == Some(peer) && member.error.is_empty()),
+                allocated,
+                member,
                 status: short.status,
                 timestamp: short.timestamp,
                 error: short.error.clone(),
                 attempt_count: short.attempt_count,
-                held: match short.status {
-                    TrackerStatus::PINNED => Some(true),
-                    TrackerStatus::UNEXPECTEDLY_UNPINNED => Some(false),
-                    _ => None,
-                },
+                held,
                 next_try: None,
                 last_seen: ping.map(|ping| Time::from_unix_nanos(ping.received_at)),
-            })
-        });
+            });
+        }
+
         Self {
             cid,
-            peers: peers.collect(),
+            peers,
             choice: None,
             metrics,
             pin,

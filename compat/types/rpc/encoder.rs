@@ -62,6 +62,7 @@ impl Encoder {
                 base: (upgrades == Some(true)).then_some((Base::Base32Lower, true)),
             });
         }
+
         let base = base(name)
             .ok_or_else(|| Failure::new(format!("unsupported multibase encoding: {name}")))?;
         Ok(Self {
