@@ -52,7 +52,7 @@ jobs:
           - name: chaos
             command: CHAOS_SEED=$SEED CHAOS_SECONDS=600 cargo test --release --test it chaos
           - name: raft lifecycle
-            command: LIFECYCLE_SEED=$SEED LIFECYCLE_STEPS=40 cargo test --release --test it raft_lifecycle::seeded
+            command: LIFECYCLE_SEED=$SEED LIFECYCLE_STEPS=40 cargo test --release --test it raft::lifecycle::seeded
           - name: kills
             command: RESTART_PINS=50000 RAFT_KILL_SECONDS=300 NODE_KILL_ROUNDS=50 cargo test --release --test it -- kill crashes
     env:

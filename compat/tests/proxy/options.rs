@@ -1,5 +1,5 @@
 //! Walks Kubo's command tree, and checks that the proxy forwards or declares each option.
-//! `tests/it/rpc_options.rs` checks that the declared options have an effect.
+//! `tests/it/proxy/rpc_options.rs` checks that the declared options have an effect.
 
 use cluster_compat::config;
 use cluster_compat::rpc::commands;

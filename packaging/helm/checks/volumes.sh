@@ -1,5 +1,5 @@
 # Checks what the start scripts do to a volume. The programs are replaced by scripts that record their calls.
-# tests/it/helm.rs runs the chart's scripts with real peers.
+# tests/it/deployment/helm.rs runs the chart's scripts with real peers.
 
 mkdir "$dir/bin"
 cat >"$dir/bin/ipfs-cluster-service" <<'END'

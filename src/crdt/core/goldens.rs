@@ -230,7 +230,7 @@ fn three_recorded_datastores_hold_the_same_rows() {
 }
 
 /// Replays random histories and compares the rows with those of go-ds-crdt.
-/// `tests/it/crdt_oracle.rs` records them.
+/// `tests/it/go/crdt_oracle.rs` records them.
 #[test]
 fn random_histories_produce_same_rows_as_go() {
     let mut n_histories = 0;

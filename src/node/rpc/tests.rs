@@ -1,5 +1,5 @@
 //! Checks the table of endpoints against Kubo's command tree and the permissions.
-//! `tests/it/rpc_options.rs` checks that the handled options have an effect.
+//! `tests/it/proxy/rpc_options.rs` checks that the handled options have an effect.
 
 use cluster_compat::rpc::signature::GLOBAL;
 use cluster_compat::testing::kubo_commands;

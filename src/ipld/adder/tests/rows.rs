@@ -32,10 +32,10 @@ F25 F26: src/ipld/adder/shard_dag.rs large_indexes_have_leaves_under_a_root
 E03: src/ipld/adder/tests/cars.rs car_with_one_raw_block_is_imported
 F01 F02 F03 F04 F05 F06 F07 F08 F09 F10 F11 F12 F13 F14 F15 F16 F17 F18 F19 F20 F21 F22: vectors
 T01 T04 T05 T06: src/ipld/adder/tests/vectors.rs small_inputs_and_directories_have_their_known_cids
-T02 T20: tests/it/add.rs known_inputs_yield_known_cids_through_both_apis
+T02 T20: tests/it/uploads/add.rs known_inputs_yield_known_cids_through_both_apis
 T03: src/ipld/adder/tests/kubo.rs go_test_cases_produce_the_same_events_as_kubo
-T07 T08 T09 T11: tests/it/add.rs add_fails_if_its_only_destination_fails
-T10: tests/it/add.rs add_survives_one_failed_destination_which_pins_later
+T07 T08 T09 T11: tests/it/uploads/add.rs add_fails_if_its_only_destination_fails
+T10: tests/it/uploads/add.rs add_survives_one_failed_destination_which_pins_later
 T12: compat/src/types/add.rs first_invalid_parameter_gets_go_message
 T13: src/ipld/adder/chunker.rs invalid_chunkers_fail_with_go_error_messages
 T14 T43: compat/src/types/add.rs parameter_defaults_match_go
@@ -43,19 +43,19 @@ T15: src/ipld/cids.rs unknown_version_is_reported_before_unknown_hash
 T16: src/ipld/cids.rs cid_v0_is_upgraded_for_hashes_other_than_sha256
 T17 T18: src/ipld/adder/tests/behaviour.rs files_are_reported_in_order_and_directories_last
 T19: src/ipld/adder/tests/behaviour.rs progress_events_match_go
-T21 T24 T25: tests/it/add_pins.rs file_attributes_do_not_change_the_cid
+T21 T24 T25: tests/it/uploads/add_pins.rs file_attributes_do_not_change_the_cid
 T22: compat/src/http/multipart/tests.rs names_are_unescaped_and_cleaned
 T23: src/ipld/adder/paths.rs directories_may_be_explicit_or_implied
 T27: src/ipld/adder/tests/cars.rs car_imports_match_go
-T28: tests/it/add_pins.rs car_uploaded_in_two_parts_is_pinned_by_the_second
+T28: tests/it/uploads/add_pins.rs car_uploaded_in_two_parts_is_pinned_by_the_second
 T29 T30: src/ipld/adder/tests/behaviour.rs local_sends_blocks_to_this_peer_and_makes_it_an_allocation
-T31: tests/it/add_pins.rs upload_is_rejected_if_allocation_fails
-T32: tests/it/add_pins.rs follower_rejects_uploads
-T33 T34 T35 T36: tests/it/add_pins.rs upload_options_are_applied_to_the_pin
-T38: tests/it/add.rs block_put_uses_codec_and_hash_of_the_first_block
+T31: tests/it/uploads/add_pins.rs upload_is_rejected_if_allocation_fails
+T32: tests/it/uploads/add_pins.rs follower_rejects_uploads
+T33 T34 T35 T36: tests/it/uploads/add_pins.rs upload_options_are_applied_to_the_pin
+T38: tests/it/uploads/add.rs block_put_uses_codec_and_hash_of_the_first_block
 T40: src/ipld/adder/tests/shards.rs events_and_pins_of_a_sharded_file_are_as_recorded
 T42: src/ipld/adder/shard_dag.rs small_indexes_are_one_node
-T45: tests/it/add_faults.rs client_disconnect_leaks_no_pins_or_descriptors
+T45: tests/it/uploads/add_faults.rs client_disconnect_leaks_no_pins_or_descriptors
 T46: src/ipld/adder/tests/behaviour.rs upload_without_parts_is_a_bad_request
 ";
 

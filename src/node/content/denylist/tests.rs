@@ -1,4 +1,4 @@
-//! Tests of the denylist's format and rules. `tests/it/node_denylist.rs` tests the gateway, Bitswap
+//! Tests of the denylist's format and rules. `tests/it/node/denylist.rs` tests the gateway, Bitswap
 //! and reloading.
 
 use cluster_compat::testing::chance::Chance;

@@ -1,0 +1,16 @@
+//! The HTTP APIs of a peer: access control, transports, events and published names.
+
+mod access;
+mod api_transports;
+pub(crate) mod content;
+mod edits;
+mod events;
+mod file_info;
+mod operators;
+mod own_tokens;
+pub(crate) mod publish;
+mod published_sites;
+mod readiness;
+mod reverse_proxy;
+mod smoke;
+mod status_diff;

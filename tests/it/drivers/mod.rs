@@ -1,0 +1,7 @@
+//! Code with which the tests drive browsers, terminals, raw sockets and other peers.
+
+pub(crate) mod browser;
+pub(crate) mod local_node;
+pub(crate) mod raw_http;
+pub(crate) mod scripted_peer;
+pub(crate) mod terminal;

@@ -1,0 +1,12 @@
+//! Working with Go peers, and migrating from them.
+
+pub(crate) mod cluster;
+mod crdt_oracle;
+mod gossip_frames;
+mod interop_crdt;
+mod interop_net;
+mod metrics;
+mod migrate;
+mod parity;
+mod rolling_migration;
+mod takeover;

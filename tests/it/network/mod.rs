@@ -1,0 +1,10 @@
+//! Peers that talk to each other: the swarm, membership, trust and several machines.
+
+mod first_sync;
+mod member_faults;
+mod members;
+mod multi_host;
+mod rpc_fairness;
+mod soak;
+pub(crate) mod swarm;
+mod untrusted;

@@ -1,0 +1,167 @@
+//! Tests that ctl and the shell agree on the names of stored content, on real peers.
+
+use std::fs;
+use std::path::Path;
+use std::process::Output;
+
+use ipfs_cluster::daemon::demo::Demo;
+use test_support::eventually;
+
+use crate::apis::content::{assert_refused, ctl_at, stdout};
+
+/// A peer, and a working directory that contains the directory `photos`.
+struct Desk {
+    demo: Demo,
+    dir: tempfile::TempDir,
+}
+
+impl Desk {
+    async fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("photos")).unwrap();
+        Self {
+            demo: Demo::start(dir.path().join("demo"), 1).await.unwrap(),
+            dir,
+        }
+    }
+
+    fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
+    fn ctl(&self, args: &[&str]) -> Output {
+        ctl_at(&self.demo.peers()[0].rest.to_string(), self.path(), args)
+    }
+
+    fn shell(&self, line: &str) -> Output {
+        self.ctl(&["shell", "-c", line])
+    }
+
+    fn complete(&self, line: &str) -> String {
+        let line = format!("ctl --host {} {line}", self.demo.peers()[0].rest);
+        stdout(self.ctl(&["completion", "values", &line]))
+    }
+
+    /// Adds a file to `photos`, stores the directory and returns its CID.
+    async fn add_photo(&self, name: &str) -> String {
+        fs::write(self.path().join("photos").join(name), name).unwrap();
+        let cid = stdout(self.ctl(&["add", "-Q", "-r", "--wait", "photos"]))
+            .trim()
+            .to_owned();
+        let is_known = async || {
+            stdout(self.ctl(&["ls"]))
+                .lines()
+                .any(|line| line.starts_with(&cid) && line.ends_with("| photos"))
+        };
+        eventually("the file name is listed", is_known)
+            .await
+            .unwrap();
+        cid
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn folder_is_known_by_its_name_in_lists_filters_prompts_and_completion() {
+    let desk = Desk::new().await;
+    let cid = desk.add_photo("beach.txt").await;
+    for line in [
+        "find photos",
+        "pins",
+        "status",
+        "why photos",
+        "pins where name=photos and size>1",
+        "pins where status=pinned",
+    ] {
+        assert!(stdout(desk.shell(line)).contains("photos"), "{line}");
+    }
+    assert!(stdout(desk.ctl(&["status", "photos"])).starts_with(&format!("{cid} | photos:")));
+    assert!(!stdout(desk.ctl(&["status", &cid])).contains("photos"));
+    assert!(!stdout(desk.ctl(&["--enc", "json", "status", "photos"])).contains("photos"));
+
+    for condition in ["name!~photos", "name!=photos and status=pinned", "size>1MB"] {
+        assert_eq!(
+            stdout(desk.shell(&format!("pins where {condition} | count"))),
+            "0\n",
+            "{condition}"
+        );
+    }
+    assert_refused(&desk.shell("pins | each pin rm"), "for 1 pin: \"photos\"?");
+
+    assert_eq!(desk.complete("get pho"), "photos\n");
+    assert_eq!(desk.complete("cat photos/b"), "photos/beach.txt\n");
+    stdout(desk.ctl(&["pin", "rm", "--no-status", "photos"]));
+    eventually("the pin can be restored", async || {
+        desk.complete("pin restore pho") == "photos\n"
+    })
+    .await
+    .unwrap();
+    assert_refused(&desk.shell(&format!("pin forget {cid}")), "\"photos\"?");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_by_pin_name_say_that_they_leave_out_file_names() {
+    let desk = Desk::new().await;
+    desk.add_photo("beach.txt").await;
+    for (line, hint) in [
+        ("pin ls --name photos", "--text also finds"),
+        ("status --name photos", "--text also finds"),
+        ("pin ls --sort name", "only a file name"),
+        ("status --sort -name", "only a file name"),
+    ] {
+        let shown = desk.shell(line);
+        assert!(
+            String::from_utf8_lossy(&shown.stderr).contains(hint),
+            "{line}: {shown:?}"
+        );
+        let piped = desk.ctl(&line.split(' ').collect::<Vec<_>>());
+        assert!(
+            piped.status.success() && piped.stderr.is_empty(),
+            "{line}: {piped:?}"
+        );
+    }
+    assert!(stdout(desk.shell("pin ls --text photos")).contains("photos"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ties_list_their_candidates_and_published_names_win() {
+    let desk = Desk::new().await;
+    let first = desk.add_photo("beach.txt").await;
+    fs::write(desk.path().join("other"), "other").unwrap();
+    stdout(desk.ctl(&["add", "--wait", "--name", "photos/beach.txt", "other"]));
+    assert_refused(
+        &desk.ctl(&["cat", "photos/beach.txt"]),
+        "matches several pins",
+    );
+
+    let second = desk.add_photo("wedding.txt").await;
+    for refusal in [
+        desk.ctl(&["ls", "photos"]),
+        desk.ctl(&["status", "photos"]),
+        desk.shell("why photos"),
+    ] {
+        assert_refused(&refusal, "last pinned or restored");
+        for part in [
+            first.as_str(),
+            second.as_str(),
+            " B | photos | for the cluster's users",
+            "give the CID of one",
+        ] {
+            assert_refused(&refusal, part);
+        }
+    }
+
+    stdout(desk.ctl(&["publish", "photos", "photos"]));
+    assert_eq!(stdout(desk.ctl(&["cat", "photos/beach.txt"])), "beach.txt");
+    assert_eq!(desk.complete("names rollback p"), "photos\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shell_runs_archive_and_expands_local_paths() {
+    let desk = Desk::new().await;
+    fs::write(desk.path().join("photos/beach.txt"), "sand").unwrap();
+    assert!(stdout(desk.shell("add --wait photos/*.txt")).contains("beach.txt"));
+    assert!(stdout(desk.shell("archive create vault")).starts_with("Saved run "));
+    let run: serde_json::Value =
+        serde_json::from_str(&stdout(desk.shell("archive ls vault | json"))).unwrap();
+    assert_eq!(run["pins"], 1);
+}

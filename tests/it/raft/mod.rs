@@ -1,0 +1,8 @@
+//! Raft clusters of peer processes.
+
+pub(crate) mod basics;
+mod faults;
+mod fresh_member;
+mod joins;
+mod lifecycle;
+mod quorum;

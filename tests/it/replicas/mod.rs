@@ -1,0 +1,12 @@
+//! Keeping content: tracking, repair, moves, health and garbage collection.
+
+pub(crate) mod chaos;
+mod gc_races;
+pub(crate) mod handover;
+mod health;
+mod lost_blocks;
+pub(crate) mod moves;
+mod pin_tracker;
+mod placement;
+pub(crate) mod repair;
+mod repair_scale;

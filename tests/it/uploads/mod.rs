@@ -1,0 +1,9 @@
+//! Uploads: their CIDs, pins and shards, and input that is cut short or malformed.
+
+mod add;
+pub(crate) mod add_faults;
+mod add_pins;
+pub(crate) mod car_attacks;
+mod import_content;
+pub(crate) mod multipart_attacks;
+pub(crate) mod sharded;
