@@ -9,6 +9,7 @@ use cluster_api::rpc::reply::{self, Reply};
 use cluster_http::conn::{PeerAddr, Request};
 use cluster_http::respond::Response;
 use cluster_types::PeerId;
+use cluster_types::backoff::Policy;
 use cluster_types::go::query::Query;
 use cluster_types::rpc::{Failure, KUBO_VERSION};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
@@ -33,10 +34,8 @@ pub(super) const PATHS: [&str; 10] = [
     "/api/v0/refs",
 ];
 
-/// How long the daemon may take to respond before the proxy looks for the reason. The interval then
-/// doubles.
-const FIRST_CHECK_AFTER: Duration = Duration::from_secs(2);
-const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The pauses before each check of why the daemon has not responded yet.
+const CHECK_BACKOFF: Policy = Policy::new(Duration::from_secs(2), Duration::from_secs(60));
 
 /// Forwards a command of [`PATHS`] to this peer's daemon. If that is down or stalls, a peer that
 /// has the content serves it. In `kubo` mode, the same is true for an `offline` request, because
@@ -109,11 +108,11 @@ fn repeated_checks<'a>(
     shared: &'a Shared,
     access: &'a AccessRequest,
 ) -> impl Stream<Item = Permit> + 'a {
-    let checks = stream::unfold(FIRST_CHECK_AFTER, move |pause| async move {
-        tokio::time::sleep(pause).await;
+    let checks = stream::unfold(0, move |n_checks: u32| async move {
+        tokio::time::sleep(CHECK_BACKOFF.delay(n_checks)).await;
         // The check is boxed, because few requests get here.
         let permit = Box::pin(shared.verdicts.check(access.clone())).await.ok();
-        Some((permit, MAX_CHECK_INTERVAL.min(pause * 2)))
+        Some((permit, n_checks.saturating_add(1)))
     });
     checks.filter_map(future::ready)
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use cluster_api::{ClusterApi, PinRequest};
+use cluster_types::backoff::Policy;
 use cluster_types::go::query::Query;
 use cluster_types::{Cid, Pin, PinOptions, Purpose, Threshold, TrackerStatus};
 use http::StatusCode;
@@ -18,11 +19,8 @@ use super::{claims, error as reply, options, path, pin};
 /// How long the response waits for the new pin. If pinning takes longer, the old pin is removed in
 /// the background.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Initial interval between checks whether the new pin is pinned. It doubles up to
-/// [`MAX_POLL_INTERVAL`].
-const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum interval between checks whether the new pin of a `pin/update` is pinned.
-const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The pauses between checks whether the new pin is pinned.
+const POLL_BACKOFF: Policy = Policy::new(Duration::from_millis(20), Duration::from_secs(1));
 
 /// Pins `to` as an update of `from`. Then unpins `from`, unless the client passed `unpin=false` or
 /// the CIDs are equal.
@@ -105,7 +103,7 @@ async fn perform(
 /// replicas, `Some(false)` if it has failed, and `None` on timeout.
 pub(super) async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> Option<bool> {
     let until = Instant::now() + timeout;
-    let mut pause = INITIAL_POLL_INTERVAL;
+    let mut backoff = POLL_BACKOFF.start();
     loop {
         let counts = timeout_at(until, api.replica_counts(&[cid], Purpose::Release))
             .await
@@ -118,10 +116,11 @@ pub(super) async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> O
                 return Some(false);
             }
         }
+
+        let pause = backoff.next_delay();
         if Instant::now() + pause > until {
             return None;
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(MAX_POLL_INTERVAL);
     }
 }
