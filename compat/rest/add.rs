@@ -19,6 +19,7 @@ use futures::StreamExt;
 use http::header::{
     CACHE_CONTROL, CONNECTION, CONTENT_TYPE, EXPECT, HeaderMap, HeaderName, HeaderValue, TRAILER,
 };
+use http::request::Parts;
 use http::{Response as HttpResponse, StatusCode};
 use http_body::Frame;
 
@@ -36,6 +37,7 @@ pub(super) async fn add(call: Call) -> Answer {
     let mut params = AddParams::from_query(&call.query).map_err(Failure::bad_request)?;
     let options = rest_options(&call.query, &mut params).map_err(Failure::bad_request)?;
     cluster_api::resolve_allocations(&*call.api, &call.query, &mut params.options).await?;
+
     let is_streamed = params.stream_channels;
     let upload = Box::new(upload);
     let events = match call.query.get("existing") {
@@ -55,37 +57,45 @@ pub(super) async fn add(call: Call) -> Answer {
             return Err(Failure::bad_request(message));
         }
     };
+
     let events = api::space::explained_items(cluster, events);
     let mut outputs: Items<AddedOutput> = events.map(|event| Ok(event?.output)).boxed();
     if !prefers(&head.headers, PREFERS_REASONS) {
         outputs = api::without_reasons(outputs);
     }
-    let mut response = if !is_streamed {
-        buffered(outputs, MAX_COLLECTED_BYTES).await?
-    } else if head.headers.contains_key(EXPECT) {
-        // The client sent `Expect: 100-continue`. Like the Go implementation, send the final status
-        // immediately instead of "100 Continue".
-        streamed(None, outputs)
+
+    let mut response = if is_streamed {
+        start_stream(&head, outputs).await?
     } else {
-        // A client error that occurs before the first result gets a normal error response. So does
-        // any other error, if a reverse proxy would drop the trailer.
-        let hides_errors = head
-            .extensions
-            .get::<Relay>()
-            .is_some_and(|relay| relay.hides_errors);
-        match outputs.next().await {
-            Some(Err(error)) if hides_errors || error.kind == ErrorKind::BadRequest => {
-                return Err(error.into());
-            }
-            first => streamed(Some(first), outputs),
-        }
+        buffered(outputs, MAX_COLLECTED_BYTES).await?
     };
+
     let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response.extensions_mut().insert(ReplacesConfigured);
     Ok(response)
+}
+
+/// Starts a streamed response, unless an early error needs a status of its own.
+async fn start_stream(head: &Parts, mut outputs: Items<AddedOutput>) -> Answer {
+    if head.headers.contains_key(EXPECT) {
+        // The client sent `Expect: 100-continue`. Like the Go implementation, send the final status
+        // immediately instead of "100 Continue".
+        return Ok(streamed(None, outputs));
+    }
+
+    // A client error that occurs before the first result gets a normal error response. So does any
+    // other error, if a reverse proxy would drop the trailer.
+    let relay = head.extensions.get::<Relay>();
+    let hides_errors = relay.is_some_and(|relay| relay.hides_errors);
+    match outputs.next().await {
+        Some(Err(error)) if hides_errors || error.kind == ErrorKind::BadRequest => {
+            Err(error.into())
+        }
+        first => Ok(streamed(Some(first), outputs)),
+    }
 }
 
 /// Builds a response that streams the results of an add request. Any error is reported in the HTTP
@@ -100,6 +110,7 @@ fn streamed(
         lines: Lines::default(),
         is_done: false,
     }));
+
     let headers = response.headers_mut();
     headers.insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
     headers.insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
@@ -109,6 +120,7 @@ fn streamed(
 /// Responds with one JSON array of at most `limit` bytes, or with only the first error.
 async fn buffered(mut outputs: Items<AddedOutput>, limit: usize) -> Answer {
     let mut body = Vec::new();
+
     while let Some(output) = outputs.next().await {
         match output {
             Ok(output) => {
@@ -130,6 +142,7 @@ async fn buffered(mut outputs: Items<AddedOutput>, limit: usize) -> Answer {
             }
         }
     }
+
     body.extend_from_slice(if body.is_empty() { b"null\n" } else { b"]\n" });
     Ok(respond::document(StatusCode::OK, body))
 }
@@ -151,10 +164,12 @@ impl futures::Stream for Outputs {
         if this.is_done {
             return Poll::Ready(None);
         }
+
         let next = match this.first.take() {
             Some(first) => Poll::Ready(first),
             None => this.outputs.poll_next_unpin(cx),
         };
+
         next.map(|next| match next {
             Some(Ok(output)) => Some(Ok(Frame::data(this.lines.line(&output)))),
             Some(Err(error)) => {

@@ -12,6 +12,7 @@ use super::{Answer, Call, query};
 pub(super) async fn allocations(call: Call) -> Answer {
     let types = PinTypes::parse(call.query.get("filter"))
         .ok_or_else(|| Failure::bad_request("invalid filter value"))?;
+
     // A request with `local` (a parameter of `GET /pins`) gets every pin, as from the Go
     // implementation. Its search, sort and page parameters are ignored.
     let query = if call.query.get("local").is_empty() {
@@ -19,6 +20,7 @@ pub(super) async fn allocations(call: Call) -> Answer {
     } else {
         None
     };
+
     match query {
         Some(query) => query::pins(call, query, types).await,
         None => Ok(respond::stream(call.api.allocations(types), document).await),

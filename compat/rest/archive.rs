@@ -32,15 +32,19 @@ pub(super) async fn state(call: Call) -> Answer {
 pub(super) async fn record_run(call: Call) -> Answer {
     let id = call.params.get("run").to_owned();
     let is_good = call.flag("good")?;
+
     let is_plain = id
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
-    if id.len() > MAX_RUN_ID_BYTES || !is_plain || !id.starts_with(|c: char| c.is_ascii_digit()) {
+    let is_run_id =
+        id.len() <= MAX_RUN_ID_BYTES && is_plain && id.starts_with(|c: char| c.is_ascii_digit());
+    if !is_run_id {
         let shown = quote(&excerpt(&id));
         return Err(Failure::bad_request(format!(
             "{shown} is not the ID of a run; see \"archive ls\""
         )));
     }
+
     let api = api(&call)?;
     api.record_run(&id, is_good).await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))

@@ -35,6 +35,7 @@ const CAR: &str = "application/vnd.ipld.car; version=1";
 /// Handles `GET` and `HEAD /content/{path}`.
 pub(super) async fn content(call: Call) -> Answer {
     let mut response = answer(call).await.unwrap_or_else(Failure::into_response);
+
     for (name, value) in [
         (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -45,6 +46,7 @@ pub(super) async fn content(call: Call) -> Answer {
             .headers_mut()
             .insert(name, HeaderValue::from_static(value));
     }
+
     Ok(response)
 }
 
@@ -58,6 +60,7 @@ async fn answer(call: Call) -> Answer {
             )));
         }
     }
+
     let name = match call.query.get("filename") {
         "" => path.name(),
         name => name.as_bytes().to_vec(),
@@ -66,20 +69,10 @@ async fn answer(call: Call) -> Answer {
         "" => return file(call, path, name).await,
         "ls" => return list(call, path).await,
         "stat" => {
-            return Ok(respond::json(
-                StatusCode::OK,
-                &call.api.content_stat(&path).await.map_err(failure)?,
-            ));
+            let entry = call.api.content_stat(&path).await.map_err(failure)?;
+            return Ok(respond::json(StatusCode::OK, &entry));
         }
-        "tree" => {
-            let from = position(call.query.get("from"))?;
-            let body = body(call.api.content_tree(&path, &from).await.map_err(failure)?).await?;
-            return Ok(attachment(
-                Response::new(body),
-                CAR,
-                &[&name[..], b".car"].concat(),
-            ));
-        }
+        "tree" => return tree(call, path, name).await,
         "tar" => (
             ContentFormat::Tar { name: name.clone() },
             "application/x-tar",
@@ -96,23 +89,30 @@ async fn answer(call: Call) -> Answer {
             return Err(Failure::bad_request(message));
         }
     };
-    let body = body(
-        call.api
-            .content_read(&path, format)
-            .await
-            .map_err(failure)?,
-    )
-    .await?;
+
+    let pieces = call
+        .api
+        .content_read(&path, format)
+        .await
+        .map_err(failure)?;
+    let response = Response::new(body(pieces).await?);
+
     let extension = if name.ends_with(extension.as_bytes()) {
         ""
     } else {
         extension
     };
-    Ok(attachment(
-        Response::new(body),
-        media_type,
-        &[&name, extension.as_bytes()].concat(),
-    ))
+    let file_name = [&name[..], extension.as_bytes()].concat();
+    Ok(attachment(response, media_type, &file_name))
+}
+
+/// Responds to `format=tree` with a CAR file that starts at the position in the parameter `from`.
+async fn tree(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
+    let from = position(call.query.get("from"))?;
+
+    let pieces = call.api.content_tree(&path, &from).await.map_err(failure)?;
+    let response = Response::new(body(pieces).await?);
+    Ok(attachment(response, CAR, &[&name[..], b".car"].concat()))
 }
 
 /// Parses a decoded request path. The router's parameter cannot be used, because names need not be
@@ -137,6 +137,7 @@ fn blocks(list: &str) -> Result<ContentFormat, Failure> {
         );
         return Err(Failure::bad_request(message));
     }
+
     Ok(ContentFormat::Blocks(cids))
 }
 
@@ -155,12 +156,14 @@ fn position(text: &str) -> Result<Vec<u32>, Failure> {
 async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
     let entry = call.api.content_stat(&path).await.map_err(failure)?;
     entry.require_file().map_err(Failure::bad_request)?;
+
     let etag = format!("\"{}\"", entry.cid);
     let Some(part) = ByteRange::of(call.request.headers(), &etag, entry.size) else {
         let status = StatusCode::RANGE_NOT_SATISFIABLE;
         let refusal = |message: &str| respond::document(status, document(status, message));
         return Ok(range::not_satisfiable(entry.size, refusal));
     };
+
     let body = if call.request.method() == Method::HEAD {
         Body::frames(stream::empty())
     } else {
@@ -168,35 +171,24 @@ async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
             offset: part.range.start,
             length: Some(part.range.end - part.range.start),
         };
-        body(
-            call.api
-                .content_read(&path, format)
-                .await
-                .map_err(failure)?,
-        )
-        .await?
+        let pieces = call
+            .api
+            .content_read(&path, format)
+            .await
+            .map_err(failure)?;
+        body(pieces).await?
     };
+
     let mut response = attachment(part.into_response(body), BINARY, &name);
-    response
-        .headers_mut()
-        .extend(HeaderValue::try_from(etag).map(|etag| (ETAG, etag)));
+    if let Ok(etag) = HeaderValue::try_from(etag) {
+        response.headers_mut().insert(ETAG, etag);
+    }
     Ok(response)
 }
 
 async fn list(call: Call, path: ContentPath) -> Answer {
-    let limit = match call.query.get("limit") {
-        "" => usize::MAX,
-        text => text
-            .parse()
-            .ok()
-            .filter(|limit| *limit > 0)
-            .ok_or_else(|| {
-                Failure::bad_request(format!(
-                    "the limit must be a positive number, not {}",
-                    quote(text)
-                ))
-            })?,
-    };
+    let limit = parse_limit(call.query.get("limit"))?;
+
     let entries = call
         .api
         .content_list(&path)
@@ -206,13 +198,29 @@ async fn list(call: Call, path: ContentPath) -> Answer {
     if prefers(call.request.headers(), STREAM_END) {
         return Ok(respond::stream(entries.boxed(), document).await);
     }
+
     let mut lines = Lines::default();
-    let mut response =
-        Response::new(body(entries.map_ok(move |entry| lines.line(&entry)).boxed()).await?);
+    let pieces = entries.map_ok(move |entry| lines.line(&entry)).boxed();
+    let mut response = Response::new(body(pieces).await?);
     response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(response)
+}
+
+/// Parses the maximum number of entries in a listing. Empty text means no limit.
+fn parse_limit(text: &str) -> Result<usize, Failure> {
+    if text.is_empty() {
+        return Ok(usize::MAX);
+    }
+
+    match text.parse::<usize>() {
+        Ok(limit) if limit > 0 => Ok(limit),
+        _ => Err(Failure::bad_request(format!(
+            "the limit must be a positive number, not {}",
+            quote(text)
+        ))),
+    }
 }
 
 /// Waits for the first piece, so that an early failure still gets a status. A later one aborts the
@@ -221,6 +229,7 @@ async fn body(mut pieces: Items<Bytes>) -> Result<Body, Failure> {
     let Some(first) = pieces.try_next().await.map_err(failure)? else {
         return Ok(Body::empty());
     };
+
     let frames = stream::iter([Ok(first)])
         .chain(pieces)
         .map_ok(Frame::data)
@@ -239,6 +248,7 @@ fn attachment(mut response: Response, media_type: &'static str, name: &[u8]) -> 
         .chars()
         .map(|c| if is_plain(c) { c } else { '_' })
         .collect();
+
     let mut value = format!("attachment; filename=\"{plain}\"");
     if plain != name {
         value += &format!(
@@ -247,6 +257,7 @@ fn attachment(mut response: Response, media_type: &'static str, name: &[u8]) -> 
         );
     }
     let value = HeaderValue::try_from(value).unwrap_or(HeaderValue::from_static("attachment"));
+
     response.headers_mut().insert(CONTENT_DISPOSITION, value);
     response
         .headers_mut()

@@ -64,6 +64,7 @@ pub(super) async fn about(call: Call) -> Answer {
         .file_info()
         .map(|files| files.public_hosts())
         .unwrap_or_default();
+
     let about = AboutResponse {
         scope,
         hosts,
@@ -79,12 +80,14 @@ pub(super) async fn events(call: Call) -> Answer {
     let query = &call.query;
     let filter = EventFilter::parse(query.get("type"), query.get("cid"), query.get("peer"))
         .map_err(Failure::bad_request)?;
+
     let headers = call.request.headers();
     let requested = id("parameter after", query.get("after"))?;
     let resumed = headers
         .get(LAST_EVENT_ID)
         .map_or("", |value| value.to_str().unwrap_or("?"));
     let resumed = id("header Last-Event-ID", resumed)?;
+
     let form = if wants_sse(headers) {
         EventForm::Sse
     } else {
@@ -94,16 +97,21 @@ pub(super) async fn events(call: Call) -> Answer {
     // `EventSource` reconnects to its original URL, so the header is newer than the parameter and
     // takes precedence.
     let feed = call.api.events(resumed.or(requested)).await?;
+
     // If the requested events are no longer available, a client that sent `Last-Event-ID` gets a
     // `missed` event instead of an error, because `EventSource` stops reconnecting after an HTTP
     // error.
-    if let Some(requested) = requested.filter(|_| feed.is_gone && resumed.is_none()) {
+    if feed.is_gone
+        && resumed.is_none()
+        && let Some(requested) = requested
+    {
         return Err(Failure::gone(format!(
             "the events after {requested} are no longer stored; read the current state and \
              resume after {}",
             feed.after
         )));
     }
+
     let kind = if feed.is_gone {
         EventKind::Missed
     } else {
@@ -117,10 +125,13 @@ pub(super) async fn events(call: Call) -> Answer {
         last_id: feed.after,
         heartbeat_at: Instant::now() + HEARTBEAT_INTERVAL,
     };
-    let frames = stream::once(async move { first }).chain(stream::unfold(reader, Reader::next));
-    let mut response =
-        http::Response::new(Body::frames(frames.map(|bytes| Ok(Frame::data(bytes)))));
+    let frames = stream::once(async move { first })
+        .chain(stream::unfold(reader, Reader::next))
+        .map(|bytes| Ok(Frame::data(bytes)));
+
+    let mut response = http::Response::new(Body::frames(frames));
     response.extensions_mut().insert(Subscription);
+
     let headers = response.headers_mut();
     let media_type = match form {
         EventForm::Sse => EVENT_STREAM,
@@ -137,6 +148,7 @@ fn id(what: &str, text: &str) -> Result<Option<u64>, Failure> {
     if text.is_empty() {
         return Ok(None);
     }
+
     let refused = |_| Failure::bad_request(format!("{what} is not an event ID: {}", quote(text)));
     text.parse().map(Some).map_err(refused)
 }
@@ -182,6 +194,7 @@ impl Reader {
                 }
                 Err(_) => encode_marker(EventKind::Alive, self.last_id, self.form),
             };
+
             if !bytes.is_empty() {
                 self.heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
                 return Some((bytes, self));

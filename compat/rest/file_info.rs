@@ -32,14 +32,17 @@ pub(super) async fn list(call: Call) -> Answer {
         .ok_or_else(|| Failure::bad_request("invalid filter value"))?;
     let mut query = FileQuery::from_query(&call.query).map_err(Failure::bad_request)?;
     query.pins.types = types;
+
     if !call.query.get("cids").is_empty() {
         return of_cids(&call, &query).await;
     }
+
     let api = api(&call)?;
     if query.pins.limit.is_some() {
         let page = api.find_files(query).await?;
         return Ok(page_response(stream::iter(page.items).map(Ok).boxed(), page.next).await);
     }
+
     query.pins.limit = Some(PAGE_PINS);
     let pages = stream::try_unfold(Some(query), move |query| {
         let api = Arc::clone(&api);
@@ -47,6 +50,7 @@ pub(super) async fn list(call: Call) -> Answer {
             let Some(mut query) = query else {
                 return Ok(None);
             };
+
             let page = api.find_files(query.clone()).await?;
             let next = page.next.map(|cursor| {
                 query.pins.cursor = cursor;
@@ -65,12 +69,14 @@ async fn of_cids(call: &Call, query: &FileQuery) -> Answer {
             "cids takes at most {MAX_CIDS} CIDs and no other parameter"
         )));
     }
+
     let parse = |text: &str| {
         let refused =
             |cause| Failure::bad_request(format!("invalid CID {}: {cause}", quote(&excerpt(text))));
         parse_cid(text).map_err(refused)
     };
     let cids = texts.into_iter().map(parse).collect::<Result<_, _>>()?;
+
     let files = api(call)?.files_of(cids).await?;
     Ok(page_response(stream::iter(files).map(Ok).boxed(), None).await)
 }
@@ -84,6 +90,7 @@ pub(super) async fn one(call: Call) -> Answer {
 /// Handles `PUT /files/{hash}`: replaces the file names of a pin.
 pub(super) async fn rename(call: Call) -> Answer {
     let cid = cid(&call)?;
+
     let names = call.query.get_all("name").collect::<Vec<_>>();
     if names.is_empty() {
         return Err(Failure::bad_request(
@@ -96,6 +103,7 @@ pub(super) async fn rename(call: Call) -> Answer {
             names.len()
         )));
     }
+
     let is_altered = call.query.is_altered(|key| key == "name");
     if let Some(name) = names
         .iter()
@@ -106,10 +114,9 @@ pub(super) async fn rename(call: Call) -> Answer {
             quote(&excerpt(name))
         )));
     }
-    Ok(respond::json(
-        StatusCode::OK,
-        &api(&call)?.set_file_names(cid, &names).await?,
-    ))
+
+    let renamed = api(&call)?.set_file_names(cid, &names).await?;
+    Ok(respond::json(StatusCode::OK, &renamed))
 }
 
 /// Handles `GET /health/capacity`: returns the raw and the usable capacity.
@@ -123,8 +130,7 @@ pub(super) async fn capacity(call: Call) -> Answer {
             ))
         })?),
     };
-    Ok(respond::json(
-        StatusCode::OK,
-        &api(&call)?.capacity(replicas).await?,
-    ))
+
+    let capacity = api(&call)?.capacity(replicas).await?;
+    Ok(respond::json(StatusCode::OK, &capacity))
 }

@@ -22,6 +22,7 @@ pub(super) async fn ready(call: Call) -> Answer {
     let Err(reason) = call.api.check_ready().await else {
         return Ok(respond::empty_json(StatusCode::NO_CONTENT));
     };
+
     let status = StatusCode::SERVICE_UNAVAILABLE;
     Ok(respond::document(
         status,
@@ -39,10 +40,8 @@ pub(super) async fn assume_synced(call: Call) -> Answer {
 /// Handles `GET /health/graph`: returns the connections among cluster peers and among their IPFS
 /// daemons.
 pub(super) async fn graph(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.connect_graph().await?,
-    ))
+    let graph = call.api.connect_graph().await?;
+    Ok(respond::json(StatusCode::OK, &graph))
 }
 
 /// Handles `GET /health/alerts`: lists this peer's alerts about expired metrics.
@@ -57,10 +56,8 @@ pub(super) async fn bandwidth(call: Call) -> Answer {
 
 /// Handles `GET /health/raft`: returns the state of the Raft log and membership.
 pub(super) async fn raft(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.raft_health().await?,
-    ))
+    let health = call.api.raft_health().await?;
+    Ok(respond::json(StatusCode::OK, &health))
 }
 
 /// Handles `GET /health/summary`: returns the cluster's health and the peer's key figures in one
@@ -69,6 +66,7 @@ pub(super) async fn summary(call: Call) -> Answer {
     let archive = call.api.archive();
     let archived_at = async { archive?.archived_at().await };
     let (health, archived_at) = tokio::join!(call.api.health_summary(), archived_at);
+
     let health = match health {
         Ok(health) => {
             let mut report = HealthReport::default();
@@ -77,13 +75,12 @@ pub(super) async fn summary(call: Call) -> Answer {
             report
         }
         Err(error) if error.kind == ErrorKind::NotFound => {
-            return Ok(respond::json(
-                StatusCode::OK,
-                &call.api.summary().await.map_err(|_| error)?,
-            ));
+            let summary = call.api.summary().await.map_err(|_| error)?;
+            return Ok(respond::json(StatusCode::OK, &summary));
         }
         Err(error) => return Err(error.into()),
     };
+
     let Ok(Summary {
         consensus,
         members,
@@ -96,6 +93,7 @@ pub(super) async fn summary(call: Call) -> Answer {
     else {
         return Ok(respond::json(StatusCode::OK, &health));
     };
+
     let document = SummaryDocument {
         health,
         consensus,
@@ -136,24 +134,18 @@ pub(super) async fn activity(call: Call) -> Answer {
 
 /// Handles `GET /monitor/metrics`: lists the names of the known metrics.
 pub(super) async fn metric_names(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.metric_names().await?,
-    ))
+    let names = call.api.metric_names().await?;
+    Ok(respond::json(StatusCode::OK, &names))
 }
 
 /// Handles `GET /monitor/metrics/{name}`: returns each peer's latest value of that metric.
 pub(super) async fn metrics(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.metrics(call.params.get("name")).await?,
-    ))
+    let metrics = call.api.metrics(call.params.get("name")).await?;
+    Ok(respond::json(StatusCode::OK, &metrics))
 }
 
 /// Handles `POST /ipfs/gc`: runs garbage collection on the IPFS daemons.
 pub(super) async fn repo_gc(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.repo_gc(call.is_local()).await?,
-    ))
+    let report = call.api.repo_gc(call.is_local()).await?;
+    Ok(respond::json(StatusCode::OK, &report))
 }

@@ -71,12 +71,10 @@ struct WholeCluster(Arc<dyn ClusterApi>);
 impl Call {
     /// Returns the API from which to read facts that every caller may know.
     fn cluster(&self) -> Arc<dyn ClusterApi> {
-        Arc::clone(
-            self.request
-                .extensions()
-                .get::<WholeCluster>()
-                .map_or(&self.api, |whole| &whole.0),
-        )
+        match self.request.extensions().get::<WholeCluster>() {
+            Some(whole) => Arc::clone(&whole.0),
+            None => Arc::clone(&self.api),
+        }
     }
 
     /// Returns whether only this peer is queried. As in Go, this requires exactly `local=true`.

@@ -12,10 +12,8 @@ use super::{Answer, Call};
 /// Handles `POST /peers/{peer}/drain`: starts moving all pins off the peer.
 pub(super) async fn drain(call: Call) -> Answer {
     let to = non_empty(call.query.get("to"));
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.drain(call.params.get("peer"), to).await?,
-    ))
+    let drain = call.api.drain(call.params.get("peer"), to).await?;
+    Ok(respond::json(StatusCode::OK, &drain))
 }
 
 /// Handles `DELETE /peers/{peer}/drain`: stops moving pins off the peer and lets it receive new
@@ -40,29 +38,30 @@ pub(super) async fn move_pin(call: Call) -> Answer {
         ));
     };
     let from = non_empty(call.query.get("from"));
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.move_pin(cid, to, from).await?,
-    ))
+
+    let moved = call.api.move_pin(cid, to, from).await?;
+    Ok(respond::json(StatusCode::OK, &moved))
 }
 
 /// Handles `POST /peers/rebalance`: moves replicas from fuller peers to emptier ones.
 pub(super) async fn rebalance(call: Call) -> Answer {
     let is_dry_run = call.flag("dry-run")?;
-    let max_bytes = non_empty(call.query.get("max-bytes")).map(|text| {
-        let refused = || {
-            format!(
-                "parameter max-bytes is not a number of bytes: {}",
-                quote(text)
-            )
-        };
-        text.parse().map_err(|_| Failure::bad_request(refused()))
-    });
-    Ok(respond::stream(
-        call.api.rebalance(is_dry_run, max_bytes.transpose()?),
-        document,
-    )
-    .await)
+    let max_bytes = match call.query.get("max-bytes") {
+        "" => None,
+        text => Some(parse_max_bytes(text)?),
+    };
+
+    let moves = call.api.rebalance(is_dry_run, max_bytes);
+    Ok(respond::stream(moves, document).await)
+}
+
+fn parse_max_bytes(text: &str) -> Result<u64, Failure> {
+    text.parse().map_err(|_| {
+        Failure::bad_request(format!(
+            "parameter max-bytes is not a number of bytes: {}",
+            quote(text)
+        ))
+    })
 }
 
 /// Handles `GET /moves`: reports the progress of replica moves between peers.
@@ -73,40 +72,36 @@ pub(super) async fn progress(call: Call) -> Answer {
 /// Handles `DELETE /moves` and `DELETE /moves/{hash}`: cancels all replica moves, or the move of
 /// one pin.
 pub(super) async fn cancel(call: Call) -> Answer {
-    let cid = non_empty(call.params.get("hash"))
-        .map(|_| target(&call))
-        .transpose()?
-        .map(|(cid, _)| cid);
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.cancel_moves(cid).await?,
-    ))
+    let cid = if call.params.get("hash").is_empty() {
+        None
+    } else {
+        let (cid, _) = target(&call)?;
+        Some(cid)
+    };
+
+    let cancelled = call.api.cancel_moves(cid).await?;
+    Ok(respond::json(StatusCode::OK, &cancelled))
 }
 
 /// Handles `POST` and `DELETE /peers/{peer}/maintenance`: turns the peer's maintenance mode on or
 /// off.
 pub(super) async fn set_maintenance(call: Call, is_on: bool) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call
-            .api
-            .set_maintenance(call.params.get("peer"), is_on)
-            .await?,
-    ))
+    let peer = call.params.get("peer");
+    let maintenance = call.api.set_maintenance(peer, is_on).await?;
+    Ok(respond::json(StatusCode::OK, &maintenance))
 }
 
 /// Handles `GET /peers/maintenance`: lists the peers that are in maintenance mode.
 pub(super) async fn maintenance(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.maintenance().await?,
-    ))
+    let peers = call.api.maintenance().await?;
+    Ok(respond::json(StatusCode::OK, &peers))
 }
 
 /// Handles `GET /peers/{peer}/safe-to-stop`: lists the pins that would have too few replicas if the
 /// peer stopped.
 pub(super) async fn safe_to_stop(call: Call) -> Answer {
     let allows_shortfall = call.flag("allow-shortfall")?;
+
     let pins = call.api.safe_to_stop(call.params.get("peer").to_owned());
     let pins = pins
         .try_filter(move |pin| future::ready(!(allows_shortfall && pin.is_tolerable_shortfall())));

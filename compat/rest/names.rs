@@ -41,19 +41,23 @@ pub(super) async fn publish(call: Call) -> Answer {
         query,
         request,
     } = call;
-    let keep = query
-        .contains("keep")
-        .then(|| query.get("keep").parse())
-        .transpose()
-        .map_err(|_| {
+
+    let keep = if query.contains("keep") {
+        let text = query.get("keep");
+        let keep = text.parse().map_err(|_| {
             Failure::bad_request(format!(
                 "keep must be from 1 to {MAX_KEEP}, not {}",
-                quote(query.get("keep"))
+                quote(text)
             ))
         })?;
+        Some(keep)
+    } else {
+        None
+    };
     if !PinOptions::can_be_stored(&query) {
         return Err(Failure::bad_request(NOT_UTF8));
     }
+
     let content = if query.contains("cid") {
         let cid = parse_cid(query.get("cid")).map_err(|cause| {
             Failure::bad_request(format!(
@@ -62,6 +66,7 @@ pub(super) async fn publish(call: Call) -> Answer {
             ))
         })?;
         let mut options = PinOptions::from_query(&query).map_err(Failure::bad_request)?;
+
         resolve_allocations(&*api, &query, &mut options).await?;
         Publication::Cid(Box::new(Pin::with_options(cid, options)))
     } else {
@@ -71,53 +76,45 @@ pub(super) async fn publish(call: Call) -> Answer {
         })?;
         let mut add = AddParams::from_query(&query).map_err(Failure::bad_request)?;
         let options = rest_options(&query, &mut add).map_err(Failure::bad_request)?;
+
         resolve_allocations(&*api, &query, &mut add.options).await?;
         Publication::Upload(Box::new(add), options, Box::new(upload))
     };
-    Ok(respond::json(
-        StatusCode::OK,
-        &api.names()?
-            .publish(params.get("name"), keep, content)
-            .await?,
-    ))
+
+    let published = api
+        .names()?
+        .publish(params.get("name"), keep, content)
+        .await?;
+    Ok(respond::json(StatusCode::OK, &published))
 }
 
 /// Handles `POST /names/{name}/rollback`: makes an earlier version current.
 pub(super) async fn rollback(call: Call) -> Answer {
     let version = version(&call)?;
-    Ok(respond::json(
-        StatusCode::OK,
-        &call
-            .api
-            .names()?
-            .rollback(call.params.get("name"), version)
-            .await?,
-    ))
+    let name = call.params.get("name");
+
+    let rolled_back = call.api.names()?.rollback(name, version).await?;
+    Ok(respond::json(StatusCode::OK, &rolled_back))
 }
 
 /// Handles `DELETE /names/{name}`: releases all versions, or one.
 pub(super) async fn remove(call: Call) -> Answer {
     let version = version(&call)?;
-    Ok(respond::json(
-        StatusCode::OK,
-        &call
-            .api
-            .names()?
-            .remove(call.params.get("name"), version)
-            .await?,
-    ))
+    let name = call.params.get("name");
+
+    let removed = call.api.names()?.remove(name, version).await?;
+    Ok(respond::json(StatusCode::OK, &removed))
 }
 
 /// Returns the parameter `version`. Others are rejected, so that a misspelling cannot remove every
 /// version.
 fn version(call: &Call) -> Result<Option<&str>, Failure> {
-    match call.query.iter().find(|(key, _)| *key != "version") {
-        Some((key, _)) => Err(Failure::bad_request(format!(
+    let query = &call.query;
+    if let Some((key, _)) = query.iter().find(|(key, _)| *key != "version") {
+        return Err(Failure::bad_request(format!(
             "unknown parameter {key:?}; there is only version"
-        ))),
-        None => Ok(call
-            .query
-            .contains("version")
-            .then(|| call.query.get("version"))),
+        )));
     }
+
+    Ok(query.contains("version").then(|| query.get("version")))
 }

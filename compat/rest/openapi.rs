@@ -30,13 +30,14 @@ impl Document {
 
     /// Returns the document as JSON. The conversion runs on first use and is cached.
     pub fn json(&self) -> Bytes {
-        let made = || {
-            let document = serde_norway::from_str::<serde_json::Value>(self.yaml);
-            // Invalid YAML is served as `null`. The `openapi` test catches that case.
-            let mut json = serde_json::to_vec(&document.unwrap_or_default()).unwrap_or_default();
-            json.push(b'\n');
-            json.into()
-        };
-        self.json.get_or_init(made).clone()
+        self.json.get_or_init(|| self.convert()).clone()
+    }
+
+    fn convert(&self) -> Bytes {
+        let document = serde_norway::from_str::<serde_json::Value>(self.yaml);
+        // Invalid YAML is served as `null`. The `openapi` test catches that case.
+        let mut json = serde_json::to_vec(&document.unwrap_or_default()).unwrap_or_default();
+        json.push(b'\n');
+        json.into()
     }
 }

@@ -33,10 +33,8 @@ pub(super) async fn list(call: Call) -> Answer {
 
 /// Handles `GET /peers/missing`: lists the members that have stopped sending pings.
 pub(super) async fn missing(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.missing_peers().await?,
-    ))
+    let missing = call.api.missing_peers().await?;
+    Ok(respond::json(StatusCode::OK, &missing))
 }
 
 /// Handles `POST /peers`: adds a peer to the cluster.
@@ -53,6 +51,7 @@ pub(super) async fn add(call: Call) -> Answer {
             .insert(CONNECTION, HeaderValue::from_static("close"));
         return Ok(response);
     };
+
     // As in Go, anything after the first JSON value is ignored.
     let first = serde_json::Deserializer::from_slice(&body.to_bytes())
         .into_iter::<AddPeer>()
@@ -60,16 +59,16 @@ pub(super) async fn add(call: Call) -> Answer {
     let request = first.and_then(Result::ok).ok_or_else(bad_body)?;
     let peer = parse_peer_id(&request.peer_id)
         .map_err(|_| Failure::bad_request("error decoding peer_id"))?;
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.peer_add(peer).await?,
-    ))
+
+    let added = call.api.peer_add(peer).await?;
+    Ok(respond::json(StatusCode::OK, &added))
 }
 
 /// Handles `DELETE /peers/{peer}`: removes a peer from the cluster.
 pub(super) async fn remove(call: Call) -> Answer {
     let peer = parse_peer_id(call.params.get("peer"))
         .map_err(|error| Failure::bad_request(format!("error decoding Peer ID: {error}")))?;
+
     call.api.peer_rm(peer).await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
@@ -115,15 +114,15 @@ impl<'de> Visitor<'de> for AddPeerVisitor {
 
 /// Handles `POST /ipfs/mfs/restore`: copies the replicated MFS of a peer into this peer's daemon.
 pub(super) async fn restore_mfs(call: Call) -> Answer {
-    match call.query.get("peer") {
-        "" => Err(Failure::bad_request(
+    let peer = call.query.get("peer");
+    if peer.is_empty() {
+        return Err(Failure::bad_request(
             "parameter peer is missing: the name of the peer whose MFS is restored",
-        )),
-        peer => Ok(respond::json(
-            StatusCode::OK,
-            &call.api.restore_mfs(peer).await?,
-        )),
+        ));
     }
+
+    let restored = call.api.restore_mfs(peer).await?;
+    Ok(respond::json(StatusCode::OK, &restored))
 }
 
 #[cfg(test)]

@@ -23,9 +23,11 @@ fn written(
     expire_at: cluster_types::go::time::Time,
     factors: (i64, i64),
 ) -> respond::Response {
-    match pin.overruled(expire_at, factors) {
-        overruled if overruled.is_empty() => respond::json(StatusCode::OK, &pin),
-        overruled => respond::json(StatusCode::OK, &Written { pin, overruled }),
+    let overruled = pin.overruled(expire_at, factors);
+    if overruled.is_empty() {
+        respond::json(StatusCode::OK, &pin)
+    } else {
+        respond::json(StatusCode::OK, &Written { pin, overruled })
     }
 }
 
@@ -34,13 +36,11 @@ pub(super) async fn pin(call: Call) -> Answer {
     let (cid, mut options) = target(&call)?;
     check_utf8(&call)?;
     resolve_allocations(&*call.api, &call.query, &mut options).await?;
+
     let expire_at = options.expire_at;
     let factors = options.factors();
-    Ok(written(
-        call.api.pin(Pin::with_options(cid, options)).await?,
-        expire_at,
-        factors,
-    ))
+    let pin = call.api.pin(Pin::with_options(cid, options)).await?;
+    Ok(written(pin, expire_at, factors))
 }
 
 /// Handles `PATCH /pins/{hash}`: changes selected options of an existing pin.
@@ -48,8 +48,10 @@ pub(super) async fn edit(call: Call) -> Answer {
     let cid = cid(&call)?;
     let edit = PinEdit::from_query(&call.query).map_err(Failure::bad_request)?;
     check_utf8(&call)?;
+
     let (expire_at, factors) = edit.requested();
-    Ok(written(call.api.edit(cid, edit).await?, expire_at, factors))
+    let pin = call.api.edit(cid, edit).await?;
+    Ok(written(pin, expire_at, factors))
 }
 
 /// Handles `DELETE /pins/{hash}`: removes the CID from the pinset.
@@ -64,13 +66,11 @@ pub(super) async fn pin_path(call: Call) -> Answer {
     let (path, mut options) = path_target(&call)?;
     check_utf8(&call)?;
     resolve_allocations(&*call.api, &call.query, &mut options).await?;
+
     let expire_at = options.expire_at;
     let factors = options.factors();
-    Ok(written(
-        call.api.pin_path(&path, options).await?,
-        expire_at,
-        factors,
-    ))
+    let pin = call.api.pin_path(&path, options).await?;
+    Ok(written(pin, expire_at, factors))
 }
 
 /// Handles `DELETE /pins/{keyType}/{path}`: unpins the CID that an IPFS path resolves to.
@@ -82,10 +82,8 @@ pub(super) async fn unpin_path(call: Call) -> Answer {
 
 /// Handles `GET /pins/{hash}/claims`: lists the parties that need a pin.
 pub(super) async fn claims(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.allocation(cid(&call)?).await?.claims(),
-    ))
+    let pin = call.api.allocation(cid(&call)?).await?;
+    Ok(respond::json(StatusCode::OK, &pin.claims()))
 }
 
 /// Handles `GET /ipfs/orphans`: lists pins on IPFS daemons that the pinset does not allocate to the
@@ -102,6 +100,7 @@ pub(super) async fn remove_orphans(call: Call) -> Answer {
     } else {
         Some(cid(&call)?)
     };
+
     Ok(respond::stream(call.api.remove_orphans(cid, call.is_local()), document).await)
 }
 

@@ -43,19 +43,14 @@ pub(super) async fn pins(call: Call, query: PinQuery, types: PinTypes) -> Answer
         candidates: None,
     };
     let query = PinQuery { types, ..query };
+
     if query.limit.is_some() {
         let page = source.page(query).await?;
         return Ok(page_response(stream_of(page.items), page.next).await);
     }
-    Ok(page_response(
-        source
-            .every_page(query)
-            .map_ok(stream_of)
-            .try_flatten()
-            .boxed(),
-        None,
-    )
-    .await)
+
+    let pins = source.every_page(query).map_ok(stream_of).try_flatten();
+    Ok(page_response(pins.boxed(), None).await)
 }
 
 /// Handles `GET /pins` with a query, returning the statuses of the matching pins.
@@ -67,28 +62,24 @@ pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerSta
         api: Arc::clone(&api),
     };
     let infos_of = move |pins: Vec<Pin>| statuses_of(Arc::clone(&api), &pins, filter, is_local);
+
     let Some(limit) = query.limit else {
-        return Ok(page_response(
-            source
-                .every_page(query)
-                .map_ok(infos_of)
-                .try_flatten()
-                .boxed(),
-            None,
-        )
-        .await);
+        let infos = source.every_page(query).map_ok(infos_of).try_flatten();
+        return Ok(page_response(infos.boxed(), None).await);
     };
+
+    // The status filter drops pins, so it can take several pages of pins to fill one of statuses.
     let mut infos = Vec::<Result<GlobalPinInfo>>::new();
     let mut n_scanned = 0;
     loop {
-        let page = source
-            .page(PinQuery {
-                limit: Some(limit - infos.len()),
-                ..query.clone()
-            })
-            .await?;
+        let remainder = PinQuery {
+            limit: Some(limit - infos.len()),
+            ..query.clone()
+        };
+        let page = source.page(remainder).await?;
         n_scanned += page.items.len();
         infos.extend(infos_of(page.items).collect::<Vec<_>>().await);
+
         let n_excess_bytes: usize = infos
             .iter()
             .flatten()
@@ -114,12 +105,11 @@ async fn candidates(
     // The shortcut of listing CIDs by status does not work in two cases: that list omits the pins
     // of unreachable peers (`cluster_error`), and a text search has its own result order.
     let is_common = filter.matches(TrackerStatus::PINNED.union(TrackerStatus::REMOTE));
-    if is_common
-        || filter == TrackerStatus::CLUSTER_ERROR
-        || (!query.text.is_empty() && query.sort.is_none())
-    {
+    let is_ranked_by_text = !query.text.is_empty() && query.sort.is_none();
+    if is_common || filter == TrackerStatus::CLUSTER_ERROR || is_ranked_by_text {
         return Ok(None);
     }
+
     // Listing CIDs by status usually reads only the pin trackers' tables. For
     // `unexpectedly_unpinned` it needs the IPFS daemon's full pin list, so it pays off only if the
     // query matches more pins.
@@ -136,6 +126,7 @@ async fn candidates(
     if api.find_pins(first).await?.next.is_none() {
         return Ok(None);
     }
+
     let listed = api
         .status_all(filter, is_local)
         .try_filter_map(|info| future::ok(info.cid));
@@ -154,6 +145,7 @@ fn statuses_of(
         .chunks(BATCH_PINS)
         .map(|pins| pins.iter().map(|pin| pin.cid).collect())
         .collect();
+
     let infos = stream::iter(batches).then(move |cids| {
         let api = Arc::clone(&api);
         async move { stream::iter(api.statuses(&cids, is_local).await) }
@@ -190,6 +182,7 @@ impl Source {
         let Some(candidates) = &self.candidates else {
             return self.api.find_pins(query).await;
         };
+
         let mut shortlist = Shortlist::new(&query).map_err(Error::bad_request)?;
         if let Some(api) = self.api.file_info() {
             let conditions = FileQuery::from(query.clone());
@@ -202,6 +195,7 @@ impl Source {
             }
             return Ok(shortlist.finish());
         }
+
         for cid in candidates.iter() {
             match self.api.allocation(*cid).await {
                 Ok(pin) => shortlist.push(pin),
@@ -224,13 +218,13 @@ impl Source {
                 let Some(cursor) = cursor else {
                     return Ok(None);
                 };
-                let page = source
-                    .page(PinQuery {
-                        limit: Some(PAGE_PINS),
-                        cursor,
-                        ..query
-                    })
-                    .await?;
+
+                let next_query = PinQuery {
+                    limit: Some(PAGE_PINS),
+                    cursor,
+                    ..query
+                };
+                let page = source.page(next_query).await?;
                 Ok(Some((page.items, page.next)))
             }
         });

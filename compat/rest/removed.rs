@@ -13,6 +13,7 @@ use super::{Answer, Call};
 /// Handles `GET /removed`: lists the removed pins that this peer remembers.
 pub(super) async fn list(call: Call) -> Answer {
     let has_files = call.flag("files")?;
+
     let records = call.api.removed_pins(since(&call)?);
     let shown = records.map_ok(move |mut record| {
         if !has_files {
@@ -25,20 +26,16 @@ pub(super) async fn list(call: Call) -> Answer {
 
 /// Handles `POST /removed/{hash}/restore`: restores one pin.
 pub(super) async fn restore(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.restore_pin(cid(&call)?).await?,
-    ))
+    let restored = call.api.restore_pin(cid(&call)?).await?;
+    Ok(respond::json(StatusCode::OK, &restored))
 }
 
 /// Handles `POST /removed/restore`: restores the pins that were removed recently.
 pub(super) async fn restore_recent(call: Call) -> Answer {
     let missing = || Failure::bad_request("parameter since is missing; give a duration such as 1h");
-    Ok(respond::stream(
-        call.api.restore_pins(since(&call)?.ok_or_else(missing)?),
-        document,
-    )
-    .await)
+    let since = since(&call)?.ok_or_else(missing)?;
+
+    Ok(respond::stream(call.api.restore_pins(since), document).await)
 }
 
 /// Handles `DELETE /removed/{hash}`: makes all members forget a removed pin.
@@ -48,16 +45,16 @@ pub(super) async fn forget(call: Call) -> Answer {
 }
 
 fn since(call: &Call) -> Result<Option<Duration>, Failure> {
-    match (call.query.get("since"), call.query.contains("since")) {
-        (_, false) => Ok(None),
-        (text, true) => cluster_types::parse_span(text)
-            .filter(|span| span.0 > 0)
-            .map(Some)
-            .ok_or_else(|| {
-                Failure::bad_request(format!(
-                    "parameter since must be a positive duration such as 1h, not {}",
-                    quote(text)
-                ))
-            }),
+    if !call.query.contains("since") {
+        return Ok(None);
+    }
+
+    let text = call.query.get("since");
+    match cluster_types::parse_span(text) {
+        Some(span) if span.0 > 0 => Ok(Some(span)),
+        _ => Err(Failure::bad_request(format!(
+            "parameter since must be a positive duration such as 1h, not {}",
+            quote(text)
+        ))),
     }
 }

@@ -19,6 +19,7 @@ const MAX_PIN_BYTES: usize = 8 << 20;
 pub(super) async fn restore(call: Call) -> Answer {
     let (head, body) = call.request.into_parts();
     let (mut upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
+
     let mut json = Vec::new();
     if upload.next_entry().await?.is_some() {
         while let Some(chunk) = upload.read().await? {
@@ -33,6 +34,7 @@ pub(super) async fn restore(call: Call) -> Answer {
     let pin: Pin = serde_json::from_slice(&json).map_err(|cause| {
         Failure::bad_request(format!("the first part must be a pin in JSON: {cause}"))
     })?;
+
     let car = upload.next_entry().await?;
     let car = car.map(|entry| {
         Box::new(Peeked {
@@ -40,10 +42,9 @@ pub(super) async fn restore(call: Call) -> Answer {
             upload,
         }) as Box<dyn Upload>
     });
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.restore_archived(pin, car).await?,
-    ))
+
+    let restored = call.api.restore_archived(pin, car).await?;
+    Ok(respond::json(StatusCode::OK, &restored))
 }
 
 /// An upload whose next entry has been read already.

@@ -20,6 +20,7 @@ pub(super) async fn status_all(call: Call) -> Answer {
     if !cids.is_empty() {
         return status_cids(&call, cids).await;
     }
+
     let other = call.query.get("differ");
     if !other.is_empty() {
         let invalid = |error| {
@@ -31,11 +32,13 @@ pub(super) async fn status_all(call: Call) -> Answer {
         let peer = parse_peer_id(other).map_err(invalid)?;
         return Ok(respond::stream(call.api.differing(peer), document).await);
     }
+
     let text = call.query.get("filter");
     let filter = TrackerStatus::parse_filter(text);
     if filter == TrackerStatus::UNDEFINED && !text.is_empty() {
         return Err(Failure::bad_request("invalid filter value"));
     }
+
     match query::of(&call)? {
         Some(query) => query::statuses(call, query, filter).await,
         None => Ok(respond::stream(call.api.status_all(filter, call.is_local()), document).await),
@@ -47,6 +50,7 @@ async fn status_cids(call: &Call, cids: &str) -> Answer {
     let cids = parse_cids(cids)?;
     let api = call.api.clone();
     let is_local = call.is_local();
+
     let items = stream::iter(cids)
         .map(move |cid| {
             let api = api.clone();
@@ -55,11 +59,10 @@ async fn status_cids(call: &Call, cids: &str) -> Answer {
         .buffer_unordered(MAX_CONCURRENT)
         // A token with the scope `own` gets no status of a CID that it has not pinned.
         .filter(|status| {
-            future::ready(
-                !status
-                    .as_ref()
-                    .is_err_and(|cause| cause.kind == ErrorKind::NotFound),
-            )
+            let is_hidden = status
+                .as_ref()
+                .is_err_and(|cause| cause.kind == ErrorKind::NotFound);
+            future::ready(!is_hidden)
         })
         .boxed();
     Ok(respond::stream(items, document).await)
@@ -77,6 +80,7 @@ pub(super) async fn replicas(call: Call) -> Answer {
     } else {
         Purpose::Report
     };
+
     let cids = parse_cids(call.query.get("cids"))?;
     if cids.len() > MAX_COUNTED_PINS {
         let n_cids = cids.len();
@@ -84,10 +88,9 @@ pub(super) async fn replicas(call: Call) -> Answer {
             "cids has {n_cids} CIDs; send at most {MAX_COUNTED_PINS}"
         )));
     }
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.replica_counts(&cids, purpose).await?,
-    ))
+
+    let counts = call.api.replica_counts(&cids, purpose).await?;
+    Ok(respond::json(StatusCode::OK, &counts))
 }
 
 /// Handles `GET /pins/{hash}`: returns the status of one pin on each peer.
@@ -108,18 +111,16 @@ pub(super) async fn why(call: Call) -> Answer {
 /// fetching the CID.
 pub(super) async fn fetching(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
+
     if call.flag("percent")?
         && let Some(api) = call.api.file_info()
     {
-        return Ok(respond::json(
-            StatusCode::OK,
-            &api.fetch_percentages(cid).await?,
-        ));
+        let percentages = api.fetch_percentages(cid).await?;
+        return Ok(respond::json(StatusCode::OK, &percentages));
     }
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.fetching(cid).await?,
-    ))
+
+    let progress = call.api.fetching(cid).await?;
+    Ok(respond::json(StatusCode::OK, &progress))
 }
 
 /// Handles `POST /pins/{hash}/recover`: retries the CID's failed pin or unpin operation.

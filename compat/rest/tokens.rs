@@ -25,10 +25,8 @@ struct Created {
 
 /// Handles `GET /tokens`: lists the scoped access tokens.
 pub(super) async fn list(call: Call) -> Answer {
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.listed_tokens().await?,
-    ))
+    let tokens = call.api.listed_tokens().await?;
+    Ok(respond::json(StatusCode::OK, &tokens))
 }
 
 /// Handles `POST /tokens`: creates a scoped access token.
@@ -42,6 +40,7 @@ pub(super) async fn create(call: Call) -> Answer {
             "unknown parameter {key:?}; there are name, scope, publish and expire-in"
         )));
     }
+
     let publish: Vec<String> = query
         .get_all("publish")
         .flat_map(|names| names.split(','))
@@ -52,6 +51,7 @@ pub(super) async fn create(call: Call) -> Answer {
             "a token has either a scope or names to publish; give one of them",
         ));
     }
+
     let own = query.get("scope") == cluster_types::OWN_SCOPE;
     let scope = if publish.is_empty() && !own {
         query.get("scope")
@@ -60,17 +60,19 @@ pub(super) async fn create(call: Call) -> Answer {
     };
     let request = TokenRequest::parse(query.get("name"), scope, query.get("expire-in"));
     let request = request.map_err(Failure::bad_request)?;
+
     let creator = Caller::creator(&call.request);
-    let mut created = match publish.is_empty() {
-        true if own => call.api.create_own_token(request, &creator).await?,
-        true => call.api.create_token_as(request, &creator).await?,
-        false => {
-            call.api
-                .names()?
-                .create_publish_token(&request.name, &publish, request.expire_in, &creator)
-                .await?
-        }
+    let mut created = if !publish.is_empty() {
+        call.api
+            .names()?
+            .create_publish_token(&request.name, &publish, request.expire_in, &creator)
+            .await?
+    } else if own {
+        call.api.create_own_token(request, &creator).await?
+    } else {
+        call.api.create_token_as(request, &creator).await?
     };
+
     if Caller::of(&call.request).is_none() {
         let separator = if created.warning.is_empty() {
             ""
@@ -79,14 +81,13 @@ pub(super) async fn create(call: Call) -> Answer {
         };
         created.warning = format!("{OPEN_API}{separator}{}", created.warning);
     }
-    let mut response = respond::json(
-        StatusCode::OK,
-        &Created {
-            created,
-            publish,
-            own,
-        },
-    );
+
+    let body = Created {
+        created,
+        publish,
+        own,
+    };
+    let mut response = respond::json(StatusCode::OK, &body);
     response
         .headers_mut()
         .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -98,8 +99,7 @@ pub(super) async fn revoke(call: Call) -> Answer {
     // A client that revokes its own token must learn whether the other peers have stored the
     // revocation.
     Cutoff::lift(&call.request);
-    Ok(respond::json(
-        StatusCode::OK,
-        &call.api.revoke_token(call.params.get("token")).await?,
-    ))
+
+    let revoked = call.api.revoke_token(call.params.get("token")).await?;
+    Ok(respond::json(StatusCode::OK, &revoked))
 }
