@@ -88,6 +88,7 @@ fn serve_asset(request: &Request) -> Option<Response> {
     {
         return None;
     }
+
     match request.uri().path() {
         "/" if wants_html(request.headers()) => Some(redirect()),
         "/ui" => Some(redirect()),
@@ -115,13 +116,10 @@ fn wants_html(headers: &HeaderMap) -> bool {
 
 fn redirect() -> Response {
     let mut response = respond::empty(StatusCode::TEMPORARY_REDIRECT);
+    let headers = response.headers_mut();
     // The location is relative, so that it stays below the path prefix of a reverse proxy.
-    response
-        .headers_mut()
-        .insert(LOCATION, HeaderValue::from_static("ui/"));
-    response
-        .headers_mut()
-        .insert(VARY, HeaderValue::from_static("Accept"));
+    headers.insert(LOCATION, HeaderValue::from_static("ui/"));
+    headers.insert(VARY, HeaderValue::from_static("Accept"));
     response
 }
 
@@ -170,9 +168,9 @@ mod tests {
             ASSETS.iter().map(|asset| asset.name.to_owned()).collect()
         );
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
-        ASSETS
-            .iter()
-            .for_each(|asset| gzip.write_all(asset.content.as_bytes()).unwrap());
+        for asset in &ASSETS {
+            gzip.write_all(asset.content.as_bytes()).unwrap();
+        }
         let n_bytes = gzip.finish().unwrap().len();
         assert!(n_bytes < 200 << 10, "{n_bytes}");
     }

@@ -12,17 +12,18 @@ use super::types::{Filters, Pin, PinStatus, Status};
 pub(super) fn status_of(count: &ReplicaCount) -> Status {
     let awaits_offline_peer =
         count.has(Threshold::One) && count.has_status(TrackerStatus::CLUSTER_ERROR);
+    let all_have_started =
+        count.has_status(TrackerStatus::PINNING) && !count.has_status(TrackerStatus::PIN_QUEUED);
+    let is_partly_pinned = count.has_status(TrackerStatus::PINNED)
+        || (awaits_offline_peer && !count.has_status(TrackerStatus::PIN_ERROR));
+
     if count.has(Threshold::Minimum) {
         Status::PINNED
-    } else if count.has_status(TrackerStatus::PINNING)
-        && !count.has_status(TrackerStatus::PIN_QUEUED)
-    {
+    } else if all_have_started {
         Status::PINNING
     } else if count.n_trying() > 0 || count.is_undecided() {
         Status::QUEUED
-    } else if count.has_status(TrackerStatus::PINNED)
-        || awaits_offline_peer && !count.has_status(TrackerStatus::PIN_ERROR)
-    {
+    } else if is_partly_pinned {
         Status::PINNING
     } else {
         Status::FAILED
@@ -64,6 +65,7 @@ pub(super) fn to_pin_status(cid: Cid, Found { info, status }: Found) -> PinStatu
         .filter(|row| row.status != TrackerStatus::REMOTE);
     let delegates =
         delegates::choose(allocated.map(|row| (row.ipfs_peer_id, row.ipfs_peer_addresses)));
+
     let pin = Pin {
         cid: info.cid,
         name: info.name,
@@ -99,7 +101,9 @@ fn is_after(at: Time, after: Time) -> bool {
     let unit = [MILLISECOND, 1000]
         .into_iter()
         .find(|unit| after.subsec_nanos().is_multiple_of(*unit));
-    after.is_zero() || at >= after.add(Duration(unit.map_or(1, i64::from)))
+    let precision = Duration(unit.map_or(1, i64::from));
+
+    after.is_zero() || at >= after.add(precision)
 }
 
 /// Returns whether a pin's `created` time `at` satisfies the `before` parameter. As in Go, the
@@ -137,6 +141,7 @@ fn hash(cid: &Cid) -> u64 {
     // The buffer fits any binary CID: version (1 byte), codec (10), hash code (10), digest length
     // (1) and digest (64).
     let len = cid.write_bytes(&mut bytes[..]).unwrap_or(0);
+
     let hash = bytes[..len]
         .iter()
         .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {

@@ -43,6 +43,7 @@ pub(super) fn choose(daemons: impl Iterator<Item = Daemon>) -> Vec<Multiaddr> {
         ranked.extend(complete.enumerate());
     }
     ranked.sort_by_key(|(turn, addr)| (*turn, distance_rank(addr)));
+
     let mut chosen = Vec::new();
     for (_, addr) in ranked {
         if chosen.len() < MAX_DELEGATES && !chosen.contains(&addr) {
@@ -67,23 +68,24 @@ fn distance_rank(addr: &Multiaddr) -> u8 {
 /// ping metrics.
 pub(super) async fn of_new_pin(api: &dyn ClusterApi, pin: &Pin) -> Vec<Multiaddr> {
     let pings = api.metrics("ping").await.unwrap_or_else(|failure| {
-        error!(target: "pinsvcapi", "cannot read the addresses of the other peers' daemons: {failure}");
+        error!(
+            target: "pinsvcapi",
+            "cannot read the addresses of the other peers' daemons: {failure}"
+        );
         Vec::new()
     });
     let mut pings: BTreeMap<PeerId, String> = pings
         .into_iter()
         .filter_map(|ping| Some((ping.peer?, ping.value)))
         .collect();
+
     if pin.is_pin_everywhere() {
         return choose(pings.values().map(|ping| announced(ping)));
     }
-    choose(
-        pin.allocations
-            .iter()
-            .flatten()
-            .filter_map(|peer| pings.remove(peer))
-            .map(|ping| announced(&ping)),
-    )
+
+    let allocated = pin.allocations.iter().flatten();
+    let allocated_pings = allocated.filter_map(|peer| pings.remove(peer));
+    choose(allocated_pings.map(|ping| announced(&ping)))
 }
 
 /// Extracts the IPFS daemon from a ping metric, skipping invalid addresses.
@@ -94,6 +96,7 @@ fn announced(ping: &str) -> Daemon {
         ipfs_id: String,
         ipfs_addresses: Option<Vec<String>>,
     }
+
     let ping: Ping = serde_json::from_str(ping).unwrap_or_default();
     let addrs = ping
         .ipfs_addresses
@@ -115,26 +118,30 @@ pub(super) async fn local(shared: &Shared) -> Vec<Multiaddr> {
     if expires_at.is_some_and(|at| Instant::now() < at) {
         return known;
     }
+
     let addrs = match tokio::time::timeout(LOCAL_TIMEOUT, shared.api.id()).await {
-        Ok(Ok(id)) if id.ipfs.error.is_empty() => choose(std::iter::once((
-            id.ipfs.id,
-            id.ipfs.addresses.unwrap_or_default(),
-        ))),
+        Ok(Ok(id)) if id.ipfs.error.is_empty() => {
+            let daemon = (id.ipfs.id, id.ipfs.addresses.unwrap_or_default());
+            choose(std::iter::once(daemon))
+        }
         // A daemon that is down may be starting, so the next request asks again.
         Ok(_) => return known,
         // A daemon that hangs must not delay every request.
         Err(_) => known,
     };
+
     *shared.local_daemon.0.lock() = (addrs.clone(), Some(Instant::now() + LOCAL_TTL));
     addrs
 }
 
 /// Gives the local daemon's addresses to the statuses that have no delegates.
 pub(super) async fn fill(shared: &Shared, statuses: &mut [PinStatus]) {
-    if statuses.iter().any(|status| status.delegates.is_empty()) {
-        let local = local(shared).await;
-        statuses
-            .iter_mut()
-            .for_each(|status| status.default_delegates(&local));
+    if statuses.iter().all(|status| !status.delegates.is_empty()) {
+        return;
+    }
+
+    let local = local(shared).await;
+    for status in statuses {
+        status.default_delegates(&local);
     }
 }

@@ -53,10 +53,9 @@ impl Failure {
             .map(|failure| failure.reason.as_str())
             .collect();
         let reason = reasons.join("; ");
-        failures
-            .into_iter()
-            .next()
-            .map(|first| Self { reason, ..first })
+
+        let first = failures.into_iter().next()?;
+        Some(Self { reason, ..first })
     }
 }
 

@@ -52,9 +52,11 @@ pub(super) async fn list(call: Call) -> Answer {
     let shared = &call.shared;
     let lookup = &call.lookup;
     options.filters.party = Some(lookup.party.clone());
+
     if !options.cids.is_empty() {
         return Ok(page_response(shared, list_cids(lookup, &options).await?).await);
     }
+
     let page_size = usize::try_from(options.limit).unwrap_or(usize::MAX);
     if (1..=MAX_PAGE).contains(&page_size)
         && let Some(cached) = shared
@@ -71,23 +73,18 @@ pub(super) async fn list(call: Call) -> Answer {
             return Ok(page_response(shared, page).await);
         }
     }
+
     let found = search(shared, lookup, &options, page_size).await?;
     if page_size > MAX_PAGE && found.count > MAX_PAGE as u64 {
-        return Ok(stream_list(
-            lookup,
-            &options,
-            &found,
-            delegates::local(shared).await,
-        ));
+        let local = delegates::local(shared).await;
+        return Ok(stream_list(lookup, &options, &found, local));
     }
-    Ok(page_response(
-        shared,
-        PinList {
-            count: found.count,
-            results: found.results,
-        },
-    )
-    .await)
+
+    let page = PinList {
+        count: found.count,
+        results: found.results,
+    };
+    Ok(page_response(shared, page).await)
 }
 
 async fn page_response(shared: &Shared, mut page: PinList) -> Response {
@@ -104,6 +101,7 @@ async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Fa
         )
     });
     let mut statuses = statuses.buffered(MAX_CONCURRENT);
+
     let mut results = Vec::<PinStatus>::new();
     let mut failures = Vec::new();
     while let Some(item) = statuses.next().await {
@@ -112,16 +110,19 @@ async fn list_cids(lookup: &Lookup, options: &ListOptions) -> Result<PinList, Fa
             Err(failure) => failures.push(failure),
         }
     }
+
     let page_size = usize::try_from(options.limit).unwrap_or(usize::MAX);
     results.sort_by_key(|status| Reverse((status.created, status.request_id)));
     results.dedup_by_key(|status| status.request_id);
     let count = (results.len() + failures.len()) as u64;
+
     // A request with `limit=0` wants only the count, so failed lookups do not fail it.
     if page_size > 0
         && let Some(failure) = Failure::joined(failures)
     {
         return Err(failure);
     }
+
     results.truncate(page_size);
     Ok(PinList { count, results })
 }
@@ -141,6 +142,7 @@ async fn next_page(
         if n_next == 0 {
             break;
         }
+
         let next: Vec<SortKey> = list.next.drain(..n_next).collect();
         let boundary = list.boundary;
         let mut statuses = stream::iter(next)
@@ -149,6 +151,7 @@ async fn next_page(
                 Ok::<_, Failure>(info.and_then(|info| entry(cid, info, &options.filters, boundary)))
             })
             .buffered(MAX_CONCURRENT);
+
         while let Some(status) = statuses.try_next().await? {
             match status {
                 Some(status) => results.push(status),
@@ -158,10 +161,12 @@ async fn next_page(
             }
         }
     }
+
     let n_results = results.len() as u64;
     if results.len() < page_size && n_results < list.n_left {
         return Ok(None);
     }
+
     let count = list.n_left;
     if let Some(last) = results.last() {
         list.boundary = last.created;
@@ -187,27 +192,23 @@ async fn search_index(
     let Some(query) = filters.to_query(before) else {
         return Ok(None);
     };
-    let page = lookup
-        .api
-        .find_pins(PinQuery {
-            limit: Some(MAX_PAGE),
-            ..query
-        })
-        .await?;
+
+    let query = PinQuery {
+        limit: Some(MAX_PAGE),
+        ..query
+    };
+    let page = lookup.api.find_pins(query).await?;
     if page.next.is_some() || !is_larger_than(lookup, page.items.len() * LOOKUP_COST).await? {
         return Ok(None);
     }
+
     let lookup = lookup.clone();
     let statuses = stream::iter(page.items).map(move |pin| {
         let lookup = lookup.clone();
         async move { lookup.status(pin.cid).await }
     });
-    Ok(Some(
-        statuses
-            .buffered(MAX_CONCURRENT)
-            .try_filter_map(future::ok)
-            .boxed(),
-    ))
+    let found = statuses.buffered(MAX_CONCURRENT).try_filter_map(future::ok);
+    Ok(Some(found.boxed()))
 }
 
 /// Streams the statuses of all pins that the client sees. The status of a pin depends on all of its
@@ -227,14 +228,11 @@ fn scan(lookup: &Lookup) -> Items<Found> {
 
 /// Returns whether the pinset has more than `n_pins` pins.
 async fn is_larger_than(lookup: &Lookup, n_pins: usize) -> Result<bool, Failure> {
-    let limit = Some(n_pins.clamp(1, MAX_PAGE_PINS));
-    let first = lookup
-        .api
-        .find_pins(PinQuery {
-            limit,
-            ..PinQuery::default()
-        })
-        .await?;
+    let query = PinQuery {
+        limit: Some(n_pins.clamp(1, MAX_PAGE_PINS)),
+        ..PinQuery::default()
+    };
+    let first = lookup.api.find_pins(query).await?;
     Ok(first.next.is_some())
 }
 
@@ -247,6 +245,7 @@ struct SearchResult {
     oldest: Time,
 }
 
+/// Counts the matching pins and returns the first page. Caches the sort keys of the later pages.
 async fn search(
     shared: &Shared,
     lookup: &Lookup,
@@ -263,6 +262,7 @@ async fn search(
     let mut keys: TopK<SortKey, bool> = TopK::new(n_cached);
     let mut times: TopK<i64, ()> = TopK::new(if is_paged { 0 } else { page_size });
     let mut count = 0;
+
     let mut items = match search_index(lookup, &options.filters, options.before).await? {
         Some(items) => items,
         None => scan(lookup),
@@ -273,17 +273,20 @@ async fn search(
         if !is_listed(&found, at, &options.filters, options.before) {
             continue;
         }
+
         count += 1;
         times.push(at.unix_nanos(), ());
         let n_excess_bytes = found.info.excess_bytes();
         keys.push((at, cid), n_excess_bytes <= MAX_CACHED_EXCESS_BYTES);
         page.push((at, cid), found, n_excess_bytes);
     }
+
     let results: Vec<PinStatus> = page
         .into_sorted()
         .into_iter()
         .map(|((_, cid), found)| to_pin_status(cid, found))
         .collect();
+
     if is_paged && let Some(last) = results.last() {
         let later = keys.into_sorted().into_iter().skip(results.len());
         let next = later
@@ -298,6 +301,7 @@ async fn search(
         };
         shared.cache.put(list, Instant::now());
     }
+
     let oldest = times
         .into_sorted()
         .last()
@@ -321,6 +325,7 @@ fn stream_list(
     let n_results = usize::try_from(found.count.min(options.limit)).unwrap_or(usize::MAX);
     let oldest = found.oldest;
     let options = options.clone();
+
     let items = scan(lookup);
     let results = items.try_filter_map(move |found| {
         let result = found
@@ -329,6 +334,7 @@ fn stream_list(
             .and_then(|cid| entry(cid, found, &options.filters, options.before));
         future::ok(result.filter(|entry| entry.created.unix_nanos() >= oldest.unix_nanos()))
     });
+
     let results = results.take(n_results).enumerate().map(move |(n, result)| {
         let mut result = result.map_err(|failure| Box::new(failure) as BodyError)?;
         result.default_delegates(&local);
@@ -336,10 +342,12 @@ fn stream_list(
         json::write_into(&mut text, &result);
         Ok(Frame::data(Bytes::from(text)))
     });
+
     let start = Bytes::from(format!("{{\"count\":{},\"results\":[", found.count));
     let frames = stream::iter([Ok(Frame::data(start))])
         .chain(results)
         .chain(stream::iter([Ok(Frame::data(Bytes::from_static(b"]}\n")))]));
+
     let mut response = respond::empty_json(StatusCode::OK);
     *response.body_mut() = Body::frames(Coalesce::new(frames.boxed()));
     response

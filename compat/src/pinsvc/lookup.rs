@@ -41,9 +41,9 @@ impl Lookup {
         let Some(pin) = visible(self.api.submitted_allocation(cid).await)? else {
             return Ok(None);
         };
-        Ok(Some(
-            self.judge(self.api.status(cid, false).await?, pin).await,
-        ))
+
+        let info = self.api.status(cid, false).await?;
+        Ok(Some(self.judge(info, pin).await))
     }
 
     /// Completes a status from a listing, or returns `None` if the client does not see its pin.
@@ -52,11 +52,13 @@ impl Lookup {
         let Some(pin) = visible(self.api.allocation(cid).await)? else {
             return Ok(None);
         };
+
         Ok(Some(self.judge(info, pin).await))
     }
 
     async fn judge(&self, info: GlobalPinInfo, pin: Pin) -> Found {
         let status = convert::status_of(&self.api.listed_replica_count(&pin, &info).await);
+
         let Pin {
             options,
             timestamp,

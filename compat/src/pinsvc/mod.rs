@@ -142,31 +142,9 @@ impl PinSvc {
             cache: PageCache::default(),
             local_daemon: LocalDaemon::default(),
         });
-        let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
-            let server::Call {
-                params,
-                query,
-                request,
-            } = call;
-            let api = Caller::api_for(&request, &shared.api);
-            let party = match Caller::of(&request) {
-                Some(Caller::Token(session)) => Party::of_token(&session.token),
-                _ => Party::users(),
-            };
-            let lookup = Lookup {
-                api: Arc::clone(&api),
-                party,
-            };
-            let answer = endpoint.answer(Call {
-                shared: Arc::clone(&shared),
-                api,
-                lookup,
-                params,
-                query,
-                request,
-            });
-            async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()
-        });
+
+        let answer: server::Answer<Endpoint> =
+            Arc::new(move |endpoint, call| handle(&shared, endpoint, call));
         let site = Site {
             facility: Facility::PinSvc,
             routes: &ROUTES,
@@ -174,14 +152,39 @@ impl PinSvc {
             document: error::document,
             front: None,
         };
-        Ok(Self(Server::with_permissions(
-            config,
-            base_dir,
-            site,
-            cluster,
-            Self::permissions(),
-        )?))
+
+        let server =
+            Server::with_permissions(config, base_dir, site, cluster, Self::permissions())?;
+        Ok(Self(server))
     }
+}
+
+/// Runs the handler of `endpoint` with the view of the cluster that the caller is allowed.
+fn handle(
+    shared: &Arc<Shared>,
+    endpoint: Endpoint,
+    call: server::Call,
+) -> BoxFuture<'static, Response> {
+    let request = call.request;
+    let api = Caller::api_for(&request, &shared.api);
+    let party = match Caller::of(&request) {
+        Some(Caller::Token(session)) => Party::of_token(&session.token),
+        _ => Party::users(),
+    };
+    let lookup = Lookup {
+        api: Arc::clone(&api),
+        party,
+    };
+
+    let answer = endpoint.answer(Call {
+        shared: Arc::clone(shared),
+        api,
+        lookup,
+        params: call.params,
+        query: call.query,
+        request,
+    });
+    async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()
 }
 
 server_methods!(PinSvc, permissions);

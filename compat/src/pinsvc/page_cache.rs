@@ -55,6 +55,7 @@ impl<K: Ord + Copy, T> TopK<K, T> {
         if !self.wants(key) {
             return;
         }
+
         self.items.push((key, item));
         if self.items.len() >= self.limit.saturating_mul(2) {
             self.prune();
@@ -72,6 +73,7 @@ impl<K: Ord + Copy, T> TopK<K, T> {
         if self.limit == 0 || self.items.len() <= self.limit {
             return;
         }
+
         let (_, least, _) = self
             .items
             .select_nth_unstable_by_key(self.limit - 1, |(key, _)| Reverse(*key));
@@ -127,8 +129,10 @@ impl PageCache {
         if before.is_zero() {
             return None;
         }
+
         let mut cached = self.cached.lock();
         cached.retain(|(since, _)| now.duration_since(*since) < CACHE_TTL);
+
         let at = cached
             .iter()
             .rposition(|(_, list)| list.filters == *filters && list.continues_at(before))?;
@@ -141,6 +145,7 @@ impl PageCache {
         if list.next.is_empty() {
             return;
         }
+
         let mut cached = self.cached.lock();
         if cached.len() >= MAX_LISTINGS {
             cached.pop_front();

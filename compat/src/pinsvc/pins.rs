@@ -25,6 +25,7 @@ pub(super) async fn add(call: Call) -> Answer {
         Body::Refused(response) => return Ok(response),
     };
     debug!(target: "pinsvcapi", "addPin: {cid}");
+
     let pin = call.api.pin(convert::to_cluster(wanted, cid)).await?;
     accepted(&call.shared, &call.lookup, pin).await
 }
@@ -40,43 +41,38 @@ pub(super) async fn replace(call: Call) -> Answer {
     };
     let old = request_id(&id)?;
     debug!(target: "pinsvcapi", "addPin: {cid} instead of {old}");
+
     let api = &*call.api;
     let mut wanted = convert::to_cluster(wanted, cid);
     let replaced = api.allocation_for_write(old).await?;
     if replaced.pin_type == PinType::Data && replaced.is_internal() {
         return Err(api::Error::not_found().into());
     }
+
     let replaced = call.lookup.shown(replaced);
     wanted.options.replication_factor_min = replaced.options.replication_factor_min;
     wanted.options.replication_factor_max = replaced.options.replication_factor_max;
     wanted.options.expire_at = replaced.options.expire_at;
+
     if old == cid {
-        return accepted(&call.shared, &call.lookup, api.pin(wanted).await?).await;
+        let pin = api.pin(wanted).await?;
+        return accepted(&call.shared, &call.lookup, pin).await;
     }
     if !matches!(replaced.pin_type, PinType::Data | PinType::Meta) {
         return Err(api::Error::internal("this pin type cannot be updated").into());
     }
-    // A token with the scope `own` reads its claim as a pin without marks.
-    let is_own = |pin: &types::Pin| {
-        !pin.options.has_marks()
-            || pin
-                .claims()
-                .iter()
-                .any(|claim| claim.party == call.lookup.party)
-    };
-    if let Some(existing) = visible(api.allocation_for_write(cid).await)?.filter(is_own) {
-        let own = call.lookup.shown(existing).options;
-        wanted
-            .options
-            .set_factors(larger_factors(wanted.options.factors(), own.factors()));
-        wanted.options.expire_at = later_expiry(wanted.options.expire_at, own.expire_at);
+
+    if let Some(existing) = visible(api.allocation_for_write(cid).await)? {
+        keep_stronger_claim(&call.lookup, &mut wanted, existing);
     }
+
     if wanted.options.name.is_empty() {
         wanted.options.name = replaced.options.name;
     }
     // The peers of the old pin are preferred, because they have the blocks that both DAGs share.
     // `pin_update` would choose them too, but it also copies the metadata and origins.
     wanted.options.user_allocations = replaced.allocations.filter(|peers| !peers.is_empty());
+
     let pin = api.pin(wanted).await?;
     match api.release_pin_for(old, cid, Requester::User).await {
         Ok(()) => {}
@@ -84,17 +80,39 @@ pub(super) async fn replace(call: Call) -> Answer {
         Err(failure) if failure.kind == ErrorKind::NotFound => {}
         Err(failure) => return Err(failure.after_other_writes().into()),
     }
+
     accepted(&call.shared, &call.lookup, pin).await
+}
+
+/// Raises the replication factors and the expiry time of `wanted` to those of the client's claim on
+/// the `existing` pin of the same CID, if it has one.
+fn keep_stronger_claim(lookup: &Lookup, wanted: &mut types::Pin, existing: types::Pin) {
+    // A token with the scope `own` reads its claim as a pin without marks.
+    let is_own = !existing.options.has_marks()
+        || existing
+            .claims()
+            .iter()
+            .any(|claim| claim.party == lookup.party);
+    if !is_own {
+        return;
+    }
+
+    let own = lookup.shown(existing).options;
+    let factors = larger_factors(wanted.options.factors(), own.factors());
+    wanted.options.set_factors(factors);
+    wanted.options.expire_at = later_expiry(wanted.options.expire_at, own.expire_at);
 }
 
 /// Handles `GET /pins/{requestID}`: returns the status of one pin.
 pub(super) async fn get(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "getPin: {cid}");
-    let info = call.lookup.status(cid).await?;
-    let status = info
-        .map(|info| convert::to_pin_status(cid, info))
-        .ok_or_else(Failure::no_pin)?;
+
+    let Some(found) = call.lookup.status(cid).await? else {
+        return Err(Failure::no_pin());
+    };
+
+    let status = convert::to_pin_status(cid, found);
     Ok(status_response(&call.shared, StatusCode::OK, status).await)
 }
 
@@ -139,6 +157,7 @@ async fn body(request: Request) -> Result<Body, Failure> {
             return Ok(Body::Refused(response));
         }
     };
+
     let pin = Pin::from_body(&lossy(&bytes)).map_err(failed)?;
     let cid = pin.cid.ok_or_else(|| failed("cid is missing".into()))?;
     Ok(Body::Pin(cid, pin))
@@ -146,16 +165,11 @@ async fn body(request: Request) -> Result<Body, Failure> {
 
 async fn accepted(shared: &Shared, lookup: &Lookup, pin: types::Pin) -> Answer {
     let delegates = delegates::of_new_pin(&*shared.api, &pin).await;
-    let pin = lookup.shown(pin);
-    Ok(status_response(
-        shared,
-        StatusCode::ACCEPTED,
-        PinStatus {
-            delegates,
-            ..convert::submitted(pin)
-        },
-    )
-    .await)
+    let status = PinStatus {
+        delegates,
+        ..convert::submitted(lookup.shown(pin))
+    };
+    Ok(status_response(shared, StatusCode::ACCEPTED, status).await)
 }
 
 async fn status_response(shared: &Shared, code: StatusCode, mut status: PinStatus) -> Response {

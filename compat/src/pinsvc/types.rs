@@ -65,7 +65,7 @@ impl Status {
         let text = text.replace(' ', "");
         let known = text
             .split(',')
-            .filter_map(|go_type_name| Self::NAMES.iter().find(|(_, name)| *name == go_type_name));
+            .filter_map(|word| Self::NAMES.iter().find(|(_, name)| *name == word));
         let union = known.fold(0, |union, (status, _)| union | status.0);
         (union != 0).then_some(Self(union))
     }
@@ -141,18 +141,9 @@ impl ListOptions {
     pub(super) fn from_query(query: &Query) -> Result<Self, String> {
         let cids = match query.get("cid") {
             "" => Vec::new(),
-            list => list
-                .split(',')
-                .map(|cid| {
-                    parse_cid(cid).map_err(|error| {
-                        format!(
-                            "error decoding cid {}: {error}",
-                            cluster_types::excerpt(cid)
-                        )
-                    })
-                })
-                .collect::<Result<_, _>>()?,
+            list => parse_cids(list)?,
         };
+
         let name = query.get("name");
         if name.len() > MAX_NAME_BYTES {
             return Err("error in 'name' query param: longer than 255 chars".into());
@@ -163,11 +154,13 @@ impl ListOptions {
             "ipartial" => Matching::Ipartial,
             _ => Matching::Exact,
         };
+
         let status = match query.get("status") {
             "" => Status::ANY,
             list => Status::parse_filter(list)
                 .ok_or("error decoding 'status' query param: no valid filter")?,
         };
+
         let time = |key: &str| match query.get(key) {
             "" => Ok(Time::ZERO),
             text => Time::parse_rfc3339(text)
@@ -175,6 +168,7 @@ impl ListOptions {
         };
         let before = time("before")?;
         let after = time("after")?;
+
         let limit = match query.get("limit") {
             "" => DEFAULT_LIMIT,
             text => parse_uint(text)
@@ -186,6 +180,7 @@ impl ListOptions {
                 format!("error unmarshalling 'meta' query param: {text}: {error}")
             })?,
         };
+
         let filters = Filters {
             name: name.to_owned(),
             matching,
@@ -201,6 +196,21 @@ impl ListOptions {
             limit,
         })
     }
+}
+
+/// Parses the `cid` parameter, which is a comma-separated list.
+fn parse_cids(list: &str) -> Result<Vec<Cid>, String> {
+    let mut cids = Vec::new();
+    for text in list.split(',') {
+        let cid = parse_cid(text).map_err(|error| {
+            format!(
+                "error decoding cid {}: {error}",
+                cluster_types::excerpt(text)
+            )
+        })?;
+        cids.push(cid);
+    }
+    Ok(cids)
 }
 
 impl Filters {
@@ -223,6 +233,7 @@ impl Filters {
             Matching::Partial => (self.name.clone(), NameMatch::Partial),
             Matching::Ipartial => (without_i(&self.name), NameMatch::Ipartial),
         };
+
         // The pin index stores whole seconds, while the API's `created` times have a fraction, so
         // the time range is widened to whole seconds.
         let after = self.after.truncate_to_secs();
@@ -231,6 +242,7 @@ impl Filters {
         } else {
             before.truncate_to_secs().add(Duration::from_secs(1))
         };
+
         // Metadata filters with an empty value are left out of the index query. They also match
         // pins without that key, which the index would not find.
         let metadata = self
@@ -239,6 +251,7 @@ impl Filters {
             .into_iter()
             .filter(|(_, value)| !value.is_empty())
             .collect();
+
         let query = PinQuery {
             name,
             matching,
@@ -256,6 +269,7 @@ impl Filters {
         if self.name.is_empty() {
             return true;
         }
+
         match self.matching {
             Matching::Exact => name == self.name,
             Matching::Iexact => name.chars().map(folded).eq(self.name.chars().map(folded)),
@@ -290,6 +304,7 @@ fn parse_uint(text: &str) -> Result<u64, String> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(failed("invalid syntax"));
     }
+
     text.parse().map_err(|_| failed("value out of range"))
 }
 
@@ -301,22 +316,23 @@ fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
             kind.go_type_name()
         )
     };
-    let mut meta = BTreeMap::new();
-    let mut failure = None;
-    match parse(text).map_err(|cause| cause.reason)?.kind {
-        Kind::Null => {}
-        Kind::Object(entries) => {
-            for (key, value) in entries {
-                match value.kind {
-                    Kind::String(value) => drop(meta.insert(key, value)),
-                    Kind::Null => drop(meta.insert(key, String::new())),
-                    other => drop(failure.get_or_insert_with(|| mismatch(&other, "string"))),
-                }
-            }
-        }
+
+    let entries = match parse(text).map_err(|cause| cause.reason)?.kind {
+        Kind::Null => Vec::new(),
+        Kind::Object(entries) => entries,
         other => return Err(mismatch(&other, "map[string]string")),
+    };
+
+    let mut meta = BTreeMap::new();
+    for (key, value) in entries {
+        let value = match value.kind {
+            Kind::String(value) => value,
+            Kind::Null => String::new(),
+            other => return Err(mismatch(&other, "string")),
+        };
+        meta.insert(key, value);
     }
-    failure.map_or(Ok(meta), Err)
+    Ok(meta)
 }
 
 /// An error in one field of a request body. `Value` aborts parsing. `Type` is a type mismatch,
@@ -329,32 +345,38 @@ enum FieldError {
 impl Pin {
     /// Parses a request body, with the same error precedence and messages as Go's decoder.
     pub(super) fn from_body(text: &str) -> Result<Self, String> {
-        let mut pin = Self {
-            cid: None,
-            name: String::new(),
-            origins: Vec::new(),
-            meta: BTreeMap::new(),
-        };
-        let mut failure = None;
-        match parse_first(text)?.kind {
-            Kind::Null => {}
-            Kind::Object(entries) => {
-                for (key, value) in entries {
-                    match pin.read_field(&key, value) {
-                        Ok(()) => {}
-                        Err(FieldError::Value(error)) => return Err(error),
-                        Err(FieldError::Type(error)) => drop(failure.get_or_insert(error)),
-                    }
-                }
-            }
+        let entries = match parse_first(text)?.kind {
+            Kind::Null => Vec::new(),
+            Kind::Object(entries) => entries,
             other => {
                 return Err(format!(
                     "json: cannot unmarshal {} into Go value of type pinsvc.Pin",
                     other.go_type_name()
                 ));
             }
+        };
+
+        let mut pin = Self {
+            cid: None,
+            name: String::new(),
+            origins: Vec::new(),
+            meta: BTreeMap::new(),
+        };
+        let mut first_mismatch = None;
+        for (key, value) in entries {
+            match pin.read_field(&key, value) {
+                Ok(()) => {}
+                Err(FieldError::Value(error)) => return Err(error),
+                Err(FieldError::Type(error)) => {
+                    first_mismatch.get_or_insert(error);
+                }
+            }
         }
-        failure.map_or(Ok(pin), Err)
+
+        match first_mismatch {
+            Some(error) => Err(error),
+            None => Ok(pin),
+        }
     }
 
     fn read_field(&mut self, key: &str, value: Json<'_>) -> Result<(), FieldError> {
@@ -381,11 +403,8 @@ impl Pin {
                     .map(read_origin)
                     .collect::<Result<_, _>>()?,
                 other => {
-                    return Err(FieldError::Type(mismatch(
-                        &other,
-                        "origins",
-                        "[]api.Multiaddr",
-                    )));
+                    let error = mismatch(&other, "origins", "[]api.Multiaddr");
+                    return Err(FieldError::Type(error));
                 }
             };
         } else if key.eq_ignore_ascii_case("meta") {
@@ -393,14 +412,12 @@ impl Pin {
                 Kind::Null => self.meta.clear(),
                 Kind::Object(entries) => return self.read_meta(entries),
                 other => {
-                    return Err(FieldError::Type(mismatch(
-                        &other,
-                        "meta",
-                        "map[string]string",
-                    )));
+                    let error = mismatch(&other, "meta", "map[string]string");
+                    return Err(FieldError::Type(error));
                 }
             }
         }
+
         Ok(())
     }
 
@@ -413,6 +430,7 @@ impl Pin {
                 other => drop(failure.get_or_insert_with(|| mismatch(&other, "meta", "string"))),
             }
         }
+
         failure.map_or(Ok(()), |error| Err(FieldError::Type(error)))
     }
 }
