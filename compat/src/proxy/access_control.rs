@@ -69,13 +69,16 @@ pub(super) fn layer(
             if may_write && request.method() != Method::OPTIONS {
                 Caller::record_write(&request);
             }
-            request.headers_mut().remove(AUTHORIZATION);
-            request
-                .headers_mut()
-                .extend(secret.clone().map(|secret| (AUTHORIZATION, secret)));
+
+            let headers = request.headers_mut();
+            headers.remove(AUTHORIZATION);
+            if let Some(secret) = &secret {
+                headers.insert(AUTHORIZATION, secret.clone());
+            }
         }
         handler(request, peer)
     });
+
     let admitted = admission::layer(with_secret, admission, super::error::with_status);
     let handler = guard.layer(admitted, access::rpc_permission, Arc::clone(&reject));
     let handler = origin_layer(handler, &config.cors_allowed_origins, Arc::clone(&reject));
@@ -88,6 +91,7 @@ fn reject(has_passwords: bool) -> Reject {
     Arc::new(move |refusal| {
         let (status, message) = refusal.status_and_message();
         warn!(target: "ipfsproxy", "refusing a request: {message}");
+
         let mut response = access::rpc_refusal(&refusal);
         if has_passwords && status == StatusCode::UNAUTHORIZED {
             *response.status_mut() = status;
@@ -103,6 +107,7 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
     if allowed.is_empty() {
         return handler;
     }
+
     let origins = Cors::new(&CorsOptions {
         allowed_origins: allowed.to_vec(),
         ..CorsOptions::default()
@@ -112,6 +117,7 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
         .allow_methods([Method::POST])
         .allow_headers(AllowHeaders::mirror_request())
         .expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
+
     Arc::new(move |request, peer| {
         let origin = request.headers().get(ORIGIN);
         if origin.is_some_and(|origin| origins.allows_origin(origin)) {
@@ -124,9 +130,11 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
                 response
             });
         }
+
         if !access::is_cross_origin(request.headers()) {
             return handler(request, peer);
         }
+
         let origin = quote(&String::from_utf8_lossy(
             origin.map_or(b"null", HeaderValue::as_bytes),
         ));
@@ -147,7 +155,9 @@ async fn handle_as_non_browser(
     for name in [ORIGIN, REFERER, USER_AGENT] {
         request.headers_mut().remove(name);
     }
+
     let mut response = handler(request, peer).await;
+
     let is_cors_header = |name: &&HeaderName| name.as_str().starts_with("access-control-");
     let names: Vec<HeaderName> = response
         .headers()
@@ -158,5 +168,6 @@ async fn handle_as_non_browser(
     for name in names {
         response.headers_mut().remove(name);
     }
+
     Ok(response)
 }

@@ -49,51 +49,43 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         }
         Err(message) => return error::internal(&format!("error reading request: {message}")),
     };
+
     let parsed = if is_kubo_mode {
         parse_like_kubo(&context).await
     } else {
         parse_like_go(&context.query)
     };
-    let (
-        AddRequest {
-            mut params,
-            import,
-            to_files,
-            output,
-            ..
-        },
-        deadline,
-    ) = match parsed {
+    let (parsed, deadline) = match parsed {
         Ok(parsed) => parsed,
         Err(refusal) => return refusal,
     };
+    let AddRequest {
+        mut params,
+        import,
+        to_files,
+        output,
+        ..
+    } = parsed;
     if to_files.is_some() && !may_write {
         return error::from_api(&Error::forbidden(
             "to-files changes MFS, which needs a token with the scope write",
         ));
     }
+
     let cluster = &*context.api;
     if let Err(cause) =
         cluster_api::resolve_allocations(cluster, &context.query, &mut params.options).await
     {
         return error::from_api(&cause);
     }
+
     let provide = Provide::of(&context.query);
-    // Unpinned blocks and MFS depend on this daemon, so it is used for them even if it was too slow
-    // for the access check.
-    let needs_daemon = params.no_pin || to_files.is_some();
-    let is_down =
-        !context.is_daemon_up && (!needs_daemon || context.shared.daemon.connect().await.is_err());
-    let local = match () {
-        () if is_down && to_files.is_some() => {
-            return error::daemon_is_down("no connection", ", and to-files needs it");
-        }
-        () if is_down => LocalBlocks::Never,
-        () if params.no_pin => LocalBlocks::Only,
-        () if to_files.is_some() || provide.is_wanted() => LocalBlocks::Always,
-        () => LocalBlocks::IfAllocated,
+    let Some(local) = local_blocks(&context, params.no_pin, to_files.is_some(), provide).await
+    else {
+        return error::daemon_is_down("no connection", ", and to-files needs it");
     };
-    let is_streamed = params.stream_channels || is_kubo_mode;
+
+    let is_streamed = params.stream_channels;
     let pins = !params.no_pin && !import.only_hash;
     let provide = (!import.only_hash).then_some(provide);
     let can_be_pinned = PinOptions::can_be_stored(&context.query)
@@ -106,8 +98,9 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         api::import_unpinnable(&*context.api, params, import, Box::new(upload))
     };
     let events = api::space::explained_items(std::sync::Arc::clone(&context.api), events);
+
     let errors = output.clone();
-    let lines = Upload {
+    let upload = Upload {
         context,
         events,
         output,
@@ -117,21 +110,46 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
         provide,
         roots: Vec::new(),
         held: Held::default(),
+    };
+    let lines = upload.lines();
+
+    if is_kubo_mode {
+        let lines = lines.map_err(move |cause| kubo_failure(&errors, cause));
+        Reply::Many(lines.boxed()).into_response(None).await
+    } else if is_streamed {
+        streamed(lines).await
+    } else {
+        collected(lines).await
     }
-    .lines();
-    match (is_kubo_mode, is_streamed) {
-        (true, _) => {
-            Reply::Many(
-                lines
-                    .map_err(move |cause| kubo_failure(&errors, cause))
-                    .boxed(),
-            )
-            .into_response(None)
-            .await
-        }
-        (false, true) => streamed(lines).await,
-        (false, false) => collected(lines).await,
+}
+
+/// Decides whether this peer's daemon stores the blocks. Returns `None` if the upload is to be
+/// linked into MFS, but the daemon is down.
+async fn local_blocks(
+    context: &Context,
+    no_pin: bool,
+    links_into_mfs: bool,
+    provide: Provide,
+) -> Option<LocalBlocks> {
+    // Unpinned blocks and MFS depend on this daemon, so it is used for them even if it was too slow
+    // for the access check.
+    let needs_daemon = no_pin || links_into_mfs;
+    let is_down =
+        !context.is_daemon_up && (!needs_daemon || context.shared.daemon.connect().await.is_err());
+    if is_down && links_into_mfs {
+        return None;
     }
+
+    let local = if is_down {
+        LocalBlocks::Never
+    } else if no_pin {
+        LocalBlocks::Only
+    } else if links_into_mfs || provide.is_wanted() {
+        LocalBlocks::Always
+    } else {
+        LocalBlocks::IfAllocated
+    };
+    Some(local)
 }
 
 fn kubo_failure(output: &Output, cause: Error) -> Failure {
@@ -153,12 +171,10 @@ fn parse_options(query: &Query) -> Result<Call, String> {
 /// Reads the options that only a cluster has, such as `replication`.
 fn cluster_options(query: &Query) -> Result<AddParams, String> {
     let mut query = query.clone();
-    for option in ADD
-        .options
-        .iter()
-        .filter(|option| option.kind == Kind::Bool)
-    {
-        options::normalize_bool(&mut query, option.names);
+    for option in ADD.options.iter() {
+        if option.kind == Kind::Bool {
+            options::normalize_bool(&mut query, option.names);
+        }
     }
     options::normalize_bool(&mut query, &["stream-channels"]);
     AddParams::from_query(&query)
@@ -169,26 +185,28 @@ async fn parse_like_kubo(context: &Context) -> Result<(AddRequest, Option<Instan
     let call = parse_options(&context.query)
         .map_err(|message| reply::plain(StatusCode::BAD_REQUEST, &message))?;
     let deadline = options::deadline(&context.query).map_err(|_| reply::empty())?;
-    let parsed = async {
-        // Kubo has no text output for `add`, and responds with JSON.
-        if call.text("encoding") != "text" {
-            call.require_json()?;
-        }
-        let settings = context
-            .shared
-            .import_settings
-            .current(&*context.api, context.is_daemon_up)
-            .await;
-        AddRequest::parse(
-            &call,
-            &settings.map_err(Failure::new)?,
-            cluster_options(&context.query).map_err(Failure::new)?,
-        )
-    };
-    match parsed.await {
+
+    match add_request(context, call).await {
         Ok(request) => Ok((request, deadline)),
         Err(failure) => Err(Reply::Failure(failure).into_response(None).await),
     }
+}
+
+/// Combines Kubo's options with the daemon's settings and the cluster's options.
+async fn add_request(context: &Context, call: Call) -> Result<AddRequest, Failure> {
+    // Kubo has no text output for `add`, and responds with JSON.
+    if call.text("encoding") != "text" {
+        call.require_json()?;
+    }
+
+    let settings = context
+        .shared
+        .import_settings
+        .current(&*context.api, context.is_daemon_up)
+        .await
+        .map_err(Failure::new)?;
+    let params = cluster_options(&context.query).map_err(Failure::new)?;
+    AddRequest::parse(&call, &settings, params)
 }
 
 /// Parses a request in the default mode, which also accepts what only the Go implementation
@@ -202,12 +220,25 @@ fn parse_like_go(query: &Query) -> Result<(AddRequest, Option<Instant>), Respons
     for names in [&["only-hash", "n"][..], &["trickle", "t"], &["pin"]] {
         options::switch(query, names).map_err(bad_request)?;
     }
+
     let mut base = cluster_options(query)
         .map_err(|message| error::internal(&format!("error parsing options:{message}")))?;
     if base.options.name.is_empty() {
         query.get("pin-name").clone_into(&mut base.options.name);
     }
+
     let is_sha256 = base.hash.eq_ignore_ascii_case("sha2-256");
+    let call = parse_options(&lenient_query(query, is_sha256)).map_err(bad_request)?;
+
+    let internal = |failure: Failure| error::internal(&failure.to_string());
+    let request = AddRequest::parse(&call, &ImportDefaults::default(), base).map_err(internal)?;
+    let deadline = options::deadline(query).map_err(internal)?;
+    Ok((request, deadline))
+}
+
+/// Returns the query without repeated keys, and without the values that the Go implementation
+/// accepts but Kubo's parser would reject.
+fn lenient_query(query: &Query, is_sha256: bool) -> Query {
     let mut lenient = Query::default();
     for (key, value) in query.iter() {
         let is_bool = ADD
@@ -222,15 +253,12 @@ fn parse_like_go(query: &Query) -> Result<(AddRequest, Option<Instant>), Respons
             "cid-version" if !is_sha256 && value == "0" => true,
             _ => value.is_empty() && !is_bool && key != "to-files",
         };
+
         if !is_skipped && !lenient.contains(key) {
             lenient.set(key, value);
         }
     }
-    let call = parse_options(&lenient).map_err(bad_request)?;
-    let parsed = AddRequest::parse(&call, &ImportDefaults::default(), base);
-    parsed
-        .and_then(|request| Ok((request, options::deadline(query)?)))
-        .map_err(|failure| error::internal(&failure.to_string()))
+    lenient
 }
 
 /// The output lines that wait for the end of the upload.
@@ -291,16 +319,19 @@ impl Upload {
             let Some(mut upload) = upload else {
                 return Ok(None);
             };
-            let part: (BoxStream<'static, Bytes>, _) = match upload.next_early_line().await? {
-                Some(line) => (stream::iter([line]).boxed(), Some(upload)),
-                None => (
-                    stream::iter(upload.finish().await?.into_lines()).boxed(),
-                    None,
-                ),
-            };
-            Ok::<_, Error>(Some((part.0.map(Ok), part.1)))
+
+            if let Some(line) = upload.next_early_line().await? {
+                let part: BoxStream<'static, Bytes> = stream::iter([line]).boxed();
+                return Ok::<_, Error>(Some((part, Some(upload))));
+            }
+
+            let held = upload.finish().await?;
+            Ok(Some((stream::iter(held.into_lines()).boxed(), None)))
         });
-        parts.try_flatten().boxed()
+        parts
+            .map_ok(|part| part.map(Ok::<Bytes, Error>))
+            .try_flatten()
+            .boxed()
     }
 
     /// Runs the import until there is a line that need not wait for its end.
@@ -309,9 +340,11 @@ impl Upload {
             if let Some(line) = self.held.pop_excess(MAX_HELD_BYTES) {
                 return Ok(Some(line));
             }
+
             let Some(event) = self.next_event().await? else {
                 return Ok(None);
             };
+
             let root = Output::root(&event);
             match self.output.event(event) {
                 Some(event) if event.is_progress() => return Ok(Some(reply::line(&event))),
@@ -334,6 +367,7 @@ impl Upload {
                 .map_err(|_| Error::internal(Failure::deadline().to_string()))?,
             None => event.await,
         };
+
         event.unwrap_or_else(|| {
             Err(Error::internal(
                 "the upload was aborted, because the peer is shutting down",
@@ -352,35 +386,32 @@ impl Upload {
             held,
             ..
         } = self;
+
         if context.shared.is_kubo_mode && pins {
             for (_, root) in &roots {
                 super::kubo_mode::commit_batch(&*context.api, *root).await;
             }
         }
+
         if let Some(path) = to_files {
             to_files::link(&context, &path, &roots)
                 .await
                 .map_err(Error::internal)?;
         }
+
         if let Some(provide) = provide {
-            provide
-                .announce(
-                    &context,
-                    &roots.iter().map(|(_, cid)| *cid).collect::<Vec<Cid>>(),
-                )
-                .await;
+            let cids: Vec<Cid> = roots.iter().map(|(_, cid)| *cid).collect();
+            provide.announce(&context, &cids).await;
         }
+
         Ok(held)
     }
 }
 
 fn no_cache(mut response: Response) -> Response {
-    response
-        .headers_mut()
-        .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    response
-        .headers_mut()
-        .insert(CONNECTION, HeaderValue::from_static("close"));
+    let headers = response.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    headers.insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }
 
@@ -398,6 +429,7 @@ async fn streamed(lines: Items<Bytes>) -> Response {
         Ok(first) => first,
         Err(cause) => return error::with_status(status_of(&cause), &cause.message),
     };
+
     let frames = stream::iter(first.map(Ok)).chain(lines).map(|line| {
         Ok::<_, BodyError>(match line {
             Ok(line) => Frame::data(line),
@@ -407,13 +439,11 @@ async fn streamed(lines: Items<Bytes>) -> Response {
             )])),
         })
     });
+
     let mut response = no_cache(Response::new(Body::frames(frames)));
-    response
-        .headers_mut()
-        .insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
-    response
-        .headers_mut()
-        .insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
+    let headers = response.headers_mut();
+    headers.insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
+    headers.insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
     response
 }
 
@@ -430,16 +460,15 @@ async fn collected(lines: Items<Bytes>) -> Response {
             Ok(list)
         })
     });
+
     no_cache(match list.await {
         Err(cause) => {
             let status = status_of(&cause);
-            respond::json(
-                status,
-                &ErrorBody {
-                    code: status.as_u16(),
-                    message: api::split_reason(&cause.message).0,
-                },
-            )
+            let body = ErrorBody {
+                code: status.as_u16(),
+                message: api::split_reason(&cause.message).0,
+            };
+            respond::json(status, &body)
         }
         Ok(list) if list.is_empty() => respond::document(StatusCode::OK, "null\n"),
         Ok(list) => respond::document(StatusCode::OK, [&list[..], b"]\n"].concat()),

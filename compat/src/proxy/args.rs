@@ -16,13 +16,14 @@ const MAX_FILE_BYTES: usize = 16 << 20;
 /// empty argument.
 pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>, Response> {
     let mut args: Vec<String> = query.get_all("arg").map(str::to_string).collect();
-    let lines = lines(request).await;
-    args.extend(
-        lines.map_err(|message| error::internal(&format!("error reading request: {message}")))?,
-    );
+    let lines = lines(request)
+        .await
+        .map_err(|message| error::internal(&format!("error reading request: {message}")))?;
+    args.extend(lines);
     if args.is_empty() {
         args.push(String::new());
     }
+
     let paths: Result<Vec<String>, String> = args.iter().map(|arg| path::parse(arg)).collect();
     paths.map_err(|message| error::internal(&format!("Error parsing IPFS Path: {message}")))
 }
@@ -45,6 +46,7 @@ async fn lines(request: Request) -> Result<Vec<String>, String> {
             ));
         }
     }
+
     let mut text = Vec::new();
     while let Some(chunk) = form.read().await.map_err(|e| e.message)? {
         if text.len() + chunk.len() > MAX_FILE_BYTES {
@@ -52,6 +54,7 @@ async fn lines(request: Request) -> Result<Vec<String>, String> {
         }
         text.extend_from_slice(&chunk);
     }
+
     Ok(String::from_utf8_lossy(&text)
         .lines()
         .map(str::to_string)

@@ -114,6 +114,7 @@ impl Verdicts {
         let is_daemon_up = preflight
             .as_ref()
             .is_some_and(|response| !matches!(response.status().as_u16(), 502..=504));
+
         let needs_post = access.is_browser() || self.headers.was_refused();
         let verdict = match preflight.map(verdict_of) {
             None => Verdict::Unknown,
@@ -130,6 +131,7 @@ impl Verdicts {
                 response.map_or(Verdict::Unknown, verdict_of)
             }
         };
+
         let mut cache = self.cache.lock();
         match verdict {
             Verdict::Allowed => cache.record(&access, true),
@@ -145,6 +147,7 @@ impl Verdicts {
                 )));
             }
         }
+
         Ok(Permit {
             headers,
             is_daemon_up,
@@ -156,6 +159,7 @@ impl Verdicts {
         if self.cache.lock().allows(&access) {
             return true;
         }
+
         let preflight = self
             .prober
             .send(Method::OPTIONS, access.command, access.preflight_headers())
@@ -165,6 +169,7 @@ impl Verdicts {
             preflight.map(verdict_of),
             Some(Verdict::Allowed | Verdict::Unsupported)
         );
+
         self.cache.lock().record_client(&access, is_allowed);
         is_allowed
     }
@@ -209,6 +214,7 @@ impl VerdictCache {
                 return;
             }
         }
+
         self.record_client(access, is_allowed);
     }
 
@@ -216,11 +222,12 @@ impl VerdictCache {
         if self.allowed.len() >= MAX_CACHED_VERDICTS {
             self.allowed.clear();
         }
+
         if is_allowed {
-            self.allowed.insert(access.digest())
+            self.allowed.insert(access.digest());
         } else {
-            self.allowed.remove(&access.digest())
-        };
+            self.allowed.remove(&access.digest());
+        }
     }
 
     fn allows(&self, access: &AccessRequest) -> bool {
@@ -243,6 +250,7 @@ impl AccessRequest {
                 headers.append(name.clone(), value.clone());
             }
         }
+
         let is_authenticated = Caller::of(request).is_some();
         let mut access = Self {
             command,
@@ -250,6 +258,7 @@ impl AccessRequest {
             headers,
             is_authenticated,
         };
+
         if !access.is_browser() {
             // Kubo rejects the user agent of a different Kubo version, but intercepted commands
             // work with every version.

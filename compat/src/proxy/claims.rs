@@ -29,11 +29,12 @@ pub(super) fn api_for(
     let (secret, unpin) = match Caller::of(request) {
         Some(Caller::Secret(secret)) => (secret.party_unless_allowed(PIN_RM), None),
         Some(_) => (None, None),
-        None => (
-            None,
-            Some(AccessRequest::new(PIN_RM, request)).filter(AccessRequest::has_secret),
-        ),
+        None => {
+            let unpin = AccessRequest::new(PIN_RM, request);
+            (None, Some(unpin).filter(AccessRequest::has_secret))
+        }
     };
+
     async move {
         let secret = match unpin {
             Some(unpin) if !shared.verdicts.allows(unpin.clone()).await => {
@@ -41,10 +42,9 @@ pub(super) fn api_for(
             }
             _ => secret,
         };
-        secret
-            .or(upper)
-            .and_then(|party| api.acting_for(party))
-            .unwrap_or(api)
+
+        let party = secret.or(upper);
+        party.and_then(|party| api.acting_for(party)).unwrap_or(api)
     }
 }
 
@@ -57,24 +57,23 @@ pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
         ..
     } = context;
     api.release_pin(cid, *requester).await?;
-    if *requester == Requester::UpperCluster
-        && api
-            .allocation(cid)
-            .await
-            .is_ok_and(|pin| has_anonymous_claim(&**api, &pin))
-        && !shared.anonymous_upper.runs_beside(context.upper_peer).await
-    {
-        // The upper peer may have made its claim before it was upgraded.
-        return shared
-            .api
-            .release_pin(cid, *requester)
-            .await
-            .or_else(|cause| match cause.kind {
-                ErrorKind::NotFound => Ok(()),
-                _ => Err(cause),
-            });
+    if *requester != Requester::UpperCluster {
+        return Ok(());
     }
-    Ok(())
+
+    // The upper peer may have made its claim before it was upgraded.
+    let is_claimed_anonymously = api
+        .allocation(cid)
+        .await
+        .is_ok_and(|pin| has_anonymous_claim(&**api, &pin));
+    if !is_claimed_anonymously || shared.anonymous_upper.runs_beside(context.upper_peer).await {
+        return Ok(());
+    }
+
+    match shared.api.release_pin(cid, *requester).await {
+        Err(cause) if cause.kind == ErrorKind::NotFound => Ok(()),
+        released => released,
+    }
 }
 
 /// Returns whether a pin has the claim of the upper peers that do not identify themselves. It is
@@ -100,20 +99,20 @@ pub(super) async fn claim_listed(context: &Context) -> Result<()> {
     let Ok(pin) = api.allocation(cid).await else {
         return Ok(());
     };
+
     let mode = PinMode::parse(context.query.get("type"));
-    if !has_anonymous_claim(&**api, &pin)
+    let needs_claim = !has_anonymous_claim(&**api, &pin)
         && matches!(pin.pin_type, PinType::Data | PinType::Meta)
-        && mode == PinMode::from_depth(pin.max_depth)
-    {
-        let pin = Pin::with_options(
-            cid,
-            PinOptions {
-                mode,
-                ..PinOptions::default()
-            },
-        );
-        api.merge_pin(PinRequest::new(pin, Requester::UpperCluster))
-            .await?;
+        && mode == PinMode::from_depth(pin.max_depth);
+    if !needs_claim {
+        return Ok(());
     }
+
+    let options = PinOptions {
+        mode,
+        ..PinOptions::default()
+    };
+    let claim = PinRequest::new(Pin::with_options(cid, options), Requester::UpperCluster);
+    api.merge_pin(claim).await?;
     Ok(())
 }

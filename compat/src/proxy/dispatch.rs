@@ -111,6 +111,16 @@ struct Matched {
     arg: String,
 }
 
+/// How the proxy handles a request.
+enum Handling {
+    Intercept(Matched),
+    /// A command that reads content, with its path.
+    Read(&'static str),
+    Version,
+    WriteMfs,
+    Forward,
+}
+
 /// The proxy's request handler.
 pub(super) struct Dispatcher {
     shared: Arc<Shared>,
@@ -135,6 +145,7 @@ impl Dispatcher {
                 target,
             })
         });
+
         Self {
             mux: Mux::new(routes),
             shared,
@@ -153,39 +164,54 @@ impl Dispatcher {
             return boxed(async { redirect });
         }
         uri_args::rewrite(&mut request);
+
         let shared = Arc::clone(&self.shared);
-        let is_post = request.method() == Method::POST;
-        let (matched, read, is_version, writes_mfs) = {
-            let path = mux::decoded_path(request.uri());
-            let text = std::str::from_utf8(&path)
-                .ok()
-                .filter(|_| is_post)
-                .unwrap_or_default();
-            let matched = match self.mux.find(request.method(), &path) {
-                Found::Route(&(target, path), params) => Some(Matched {
-                    target,
-                    path,
-                    arg: params.get("arg").to_owned(),
-                }),
-                Found::NotFound | Found::MethodNotAllowed => with_extra_segment(text),
-            };
-            let writes_mfs = text
-                .strip_prefix("/api/v0/files/")
-                .is_some_and(|command| !MFS_READS.contains(&command));
-            let read = reads::PATHS.into_iter().find(|read| *read == text);
-            if read.is_some() || text.starts_with("/api/v0/files/") {
-                shared.api.on_read();
-            }
-            (matched, read, text == "/api/v0/version", writes_mfs)
-        };
-        match (matched, read) {
-            (Some(matched), _) => self.intercept(matched, request, peer),
-            (None, Some(path)) => {
+        match self.route(&request) {
+            Handling::Intercept(matched) => self.intercept(matched, request, peer),
+            Handling::Read(path) => {
                 admission::download(boxed(reads::read(shared, path, request, peer)))
             }
-            _ if is_version => boxed(reads::version(shared, request, peer)),
-            _ if writes_mfs && shared.is_kubo_mode => boxed(write_mfs(shared, request, peer)),
-            _ => forward(shared, request, peer),
+            Handling::Version => boxed(reads::version(shared, request, peer)),
+            Handling::WriteMfs => boxed(write_mfs(shared, request, peer)),
+            Handling::Forward => forward(shared, request, peer),
+        }
+    }
+
+    /// Decides how to handle a request, and tells the cluster if the request uses content or MFS.
+    fn route(&self, request: &Request) -> Handling {
+        let path = mux::decoded_path(request.uri());
+        let posted_path = if request.method() == Method::POST {
+            std::str::from_utf8(&path).unwrap_or_default()
+        } else {
+            ""
+        };
+
+        let read = reads::PATHS.into_iter().find(|read| *read == posted_path);
+        let mfs_command = posted_path.strip_prefix("/api/v0/files/");
+        if read.is_some() || mfs_command.is_some() {
+            self.shared.api.on_read();
+        }
+
+        let matched = match self.mux.find(request.method(), &path) {
+            Found::Route(&(target, path), params) => Some(Matched {
+                target,
+                path,
+                arg: params.get("arg").to_owned(),
+            }),
+            Found::NotFound | Found::MethodNotAllowed => with_extra_segment(posted_path),
+        };
+        let writes_mfs = mfs_command.is_some_and(|command| !MFS_READS.contains(&command));
+
+        if let Some(matched) = matched {
+            Handling::Intercept(matched)
+        } else if let Some(path) = read {
+            Handling::Read(path)
+        } else if posted_path == "/api/v0/version" {
+            Handling::Version
+        } else if writes_mfs && self.shared.is_kubo_mode {
+            Handling::WriteMfs
+        } else {
+            Handling::Forward
         }
     }
 
@@ -198,6 +224,7 @@ impl Dispatcher {
         let shared = Arc::clone(&self.shared);
         let is_kubo_mode = self.shared.is_kubo_mode;
         let query = Query::parse(request.uri().query().unwrap_or_default());
+
         match matched.target {
             Target::Put(put) if !put.may_pin(&query) => forward(shared, request, peer),
             // A follower cannot pin in the cluster, and its daemon holds its owner's own content.
@@ -233,6 +260,10 @@ impl Dispatcher {
 
     /// Logs, once for each command, the options that have an effect only in `kubo` mode.
     fn log_kubo_options(&self, command: Command, query: &Query, requester: Requester) {
+        if requester != Requester::User {
+            return;
+        }
+
         let is_on = |name: &str| options::is_on(query, &[name]);
         let ignored = [
             (
@@ -246,14 +277,15 @@ impl Dispatcher {
             ),
             ("silent", is_on("silent") && command == Command::RepoGc),
         ];
+
         let path = command.signature().path;
-        for (name, _) in ignored
-            .into_iter()
-            .filter(|(_, is_set)| *is_set && requester == Requester::User)
-        {
-            if self.logged.lock().insert((path, name)) {
-                warn!(target: "ipfsproxy", "a client sent {path} with the option {name}, which has \
-                    an effect only if api.ipfsproxy.mode is \"kubo\"");
+        for (name, is_set) in ignored {
+            if is_set && self.logged.lock().insert((path, name)) {
+                warn!(
+                    target: "ipfsproxy",
+                    "a client sent {path} with the option {name}, which has an effect only if \
+                     api.ipfsproxy.mode is \"kubo\""
+                );
             }
         }
     }
@@ -264,8 +296,9 @@ impl Dispatcher {
 fn with_extra_segment(path: &str) -> Option<Matched> {
     let (parent, arg) = path.rsplit_once('/')?;
     let (path, target) = PATHS.into_iter().find(|(pattern, _)| *pattern == parent)?;
+
     let pins = matches!(target, Target::Add | Target::Put(_))
-        || target == Target::Command(Command::PinUpdate) && !arg.is_empty();
+        || (target == Target::Command(Command::PinUpdate) && !arg.is_empty());
     pins.then(|| Matched {
         target,
         path,
@@ -279,20 +312,20 @@ fn forward(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> BoxFuture<'
 
 /// Forwards a command that changes MFS, and tells the cluster, which replicates the new root.
 async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Response {
-    let is_copy = request.uri().path().starts_with("/api/v0/files/cp");
-    let source = Query::parse(
-        request
-            .uri()
-            .query()
-            .filter(|_| is_copy)
-            .unwrap_or_default(),
-    );
-    let linked = ContentPath::parse(source.get("arg"), parse_cid)
-        .ok()
-        .and_then(|path| path.root);
+    let linked = if request.uri().path().starts_with("/api/v0/files/cp") {
+        let query = Query::parse(request.uri().query().unwrap_or_default());
+        let source = ContentPath::parse(query.get("arg"), parse_cid).ok();
+        source.and_then(|path| path.root)
+    } else {
+        None
+    };
+
     shared.api.on_mfs_write(MfsWrite::Starting).await;
     let response = shared.forward.send(request, &peer).await;
-    if let Some(cid) = linked.filter(|_| response.status() == StatusCode::OK) {
+
+    if response.status() == StatusCode::OK
+        && let Some(cid) = linked
+    {
         shared.api.on_mfs_link(cid).await;
     }
     // A command that fails with status 500 may have changed MFS in part. With another error it has
@@ -310,22 +343,21 @@ async fn write_mfs(shared: Arc<Shared>, request: Request, peer: PeerAddr) -> Res
 async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Request) -> Response {
     // Refuse a cross-site GET without `Origin`, which an image or link on another site can trigger.
     // Kubo would not run a command for such a request either.
-    if request.method() == Method::GET
+    let is_cross_site_get = request.method() == Method::GET
         && !request.headers().contains_key(ORIGIN)
-        && is_cross_origin(request.headers())
-    {
+        && is_cross_origin(request.headers());
+    if is_cross_site_get {
         return rpc_refusal(&Refusal::Forbidden(
             "a web page of another origin may not call this command by GET".into(),
         ));
     }
-    let mut permit = match shared
-        .verdicts
-        .check(AccessRequest::new(matched.path, &request))
-        .await
-    {
+
+    let access = AccessRequest::new(matched.path, &request);
+    let mut permit = match shared.verdicts.check(access).await {
         Ok(permit) => permit,
         Err(refusal) => return *refusal,
     };
+
     headers::match_go_for_path_argument(&mut permit.headers, &matched.arg);
     let asks_for_statuses =
         matched.target == Target::Command(Command::PinLs) && pin_ls_status::is_requested(&query);
@@ -334,6 +366,7 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
             .headers
             .insert(MERGES_PINS, HeaderValue::from_static("true"));
     }
+
     let is_anonymous_upper = shared.anonymous_upper.observe(request.headers());
     let api = claims::api_for(&shared, &request).await;
     let context = Context {
@@ -345,15 +378,16 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
         shared,
         query,
     };
+
     let lists_pins = matched.target == Target::Command(Command::PinLs) && !asks_for_statuses;
-    if is_anonymous_upper
+    let claims_by_listing = is_anonymous_upper
         && lists_pins
         && Caller::may_write(&request)
-        && !context.shared.is_follower
-        && let Err(cause) = claims::claim_listed(&context).await
-    {
+        && !context.shared.is_follower;
+    if claims_by_listing && let Err(cause) = claims::claim_listed(&context).await {
         return with_headers(permit.headers, reply::from_api(&cause));
     }
+
     let arg = Some(matched.arg.as_str()).filter(|arg| !arg.is_empty());
     let response = match matched.target {
         Target::Add => add::add(context, request).await,
@@ -381,18 +415,27 @@ async fn like_go(
 ) -> Result<Response, Failure> {
     let query = &mut context.query;
     if let Some(arg) = arg {
-        error!(target: "ipfsproxy", path = %request.uri().path(), "an undocumented form of the API was used: the argument belongs into the query");
-        let others: Vec<String> = query
-            .get_all("arg")
-            .filter(|_| command == Command::PinUpdate)
-            .map(str::to_owned)
-            .collect();
+        error!(
+            target: "ipfsproxy",
+            path = %request.uri().path(),
+            "an undocumented form of the API was used: the argument belongs into the query"
+        );
+        let others: Vec<String> = if command == Command::PinUpdate {
+            query.get_all("arg").map(str::to_owned).collect()
+        } else {
+            Vec::new()
+        };
         query.set("arg", arg);
-        others.into_iter().for_each(|other| query.add("arg", other));
+        for other in others {
+            query.add("arg", other);
+        }
     }
+
     let upgrades = options::switch(query, &["upgrade-cidv0-in-output"]).map_err(Failure::new)?;
     context.encoder = Encoder::new(query.get("cid-base"), upgrades)?;
-    let (context, query) = (&context, &context.query);
+
+    let context = &context;
+    let query = &context.query;
     kubo_mode::within(options::deadline(query)?, async {
         Ok(match command {
             Command::PinAdd => pin::add(context, query, request).await,

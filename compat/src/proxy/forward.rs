@@ -76,12 +76,14 @@ impl ReverseProxy {
             Ok(outgoing) => outgoing,
             Err(e) => return Ok(bad_gateway(&e.to_string())),
         };
+
         let sent = if request.headers().contains_key(UPGRADE) {
             self.daemon.send_upgradable(request, &self.tunnels).await
         } else {
             self.daemon.send(request).await
         };
         let response = sent.map_err(|e| e.to_string())?;
+
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(self.tunnel(response, on_upgrade));
         }
@@ -104,44 +106,13 @@ impl ReverseProxy {
             .path_and_query()
             .map_or("/", |target| target.as_str());
         let uri = self.daemon.uri(target)?;
-        let asks_upgrade = has_token(&head.headers, &CONNECTION, "upgrade");
-        let upgrade = head.headers.get(UPGRADE).filter(|_| asks_upgrade).cloned();
-        let wants_trailers = has_token(&head.headers, &TE, "trailers");
-        let is_chunked = !body.is_end_stream() && body.size_hint().exact().is_none();
-        let announced: Vec<HeaderValue> = head
-            .headers
-            .get_all(TRAILER)
-            .iter()
-            .filter(|_| is_chunked)
-            .cloned()
-            .collect();
-        remove_hop_by_hop(&mut head.headers);
-        for names in announced {
-            head.headers.append(TRAILER, names);
-        }
-        if wants_trailers {
-            head.headers
-                .insert(TE, HeaderValue::from_static("trailers"));
-        }
-        if let Some(upgrade) = upgrade {
-            head.headers
-                .insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-            head.headers.insert(UPGRADE, upgrade);
-        }
-        if let PeerAddr::Ip(ip) = peer {
-            let mut hops: Vec<String> = head
-                .headers
-                .get_all(X_FORWARDED_FOR)
-                .iter()
-                .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
-                .collect();
-            hops.push(ip.to_string());
-            head.headers
-                .insert(X_FORWARDED_FOR, HeaderValue::from_str(&hops.join(", "))?);
-        }
+
+        remove_request_hop_by_hop(&mut head.headers, &body);
+        add_forwarded_for(&mut head.headers, peer)?;
         set_host(&head.uri, &mut head.headers)?;
         keep_first_agent(&mut head.headers);
         let decompresses = add_accept_encoding(&head.method, &mut head.headers);
+
         let mut outgoing = http::Request::new(client_body(&head.method, &mut head.headers, body));
         *outgoing.method_mut() = head.method;
         *outgoing.uri_mut() = uri;
@@ -155,6 +126,7 @@ impl ReverseProxy {
         let Some(client) = client else {
             return bad_gateway("the daemon switched to a protocol that was not asked for");
         };
+
         let stop = self.stop.clone();
         self.tunnels.spawn(async move {
             let joined = async {
@@ -169,11 +141,58 @@ impl ReverseProxy {
                 _ = joined => {}
             }
         });
+
         let (head, _) = response.into_parts();
         let mut response = respond::empty(StatusCode::SWITCHING_PROTOCOLS);
         *response.headers_mut() = head.headers;
         response
     }
+}
+
+/// Removes the hop-by-hop headers of a request, except those that announce trailers, accept
+/// trailers or ask for a protocol upgrade.
+fn remove_request_hop_by_hop(headers: &mut HeaderMap, body: &RequestBody) {
+    let upgrade = if has_token(headers, &CONNECTION, "upgrade") {
+        headers.get(UPGRADE).cloned()
+    } else {
+        None
+    };
+    let wants_trailers = has_token(headers, &TE, "trailers");
+    let is_chunked = !body.is_end_stream() && body.size_hint().exact().is_none();
+    let announced: Vec<HeaderValue> = if is_chunked {
+        headers.get_all(TRAILER).iter().cloned().collect()
+    } else {
+        Vec::new()
+    };
+
+    remove_hop_by_hop(headers);
+
+    for names in announced {
+        headers.append(TRAILER, names);
+    }
+    if wants_trailers {
+        headers.insert(TE, HeaderValue::from_static("trailers"));
+    }
+    if let Some(upgrade) = upgrade {
+        headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+        headers.insert(UPGRADE, upgrade);
+    }
+}
+
+/// Appends the client's IP address, if it has one, to `X-Forwarded-For`.
+fn add_forwarded_for(headers: &mut HeaderMap, peer: &PeerAddr) -> Result<(), http::Error> {
+    let PeerAddr::Ip(ip) = peer else {
+        return Ok(());
+    };
+
+    let mut hops: Vec<String> = headers
+        .get_all(X_FORWARDED_FOR)
+        .iter()
+        .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
+        .collect();
+    hops.push(ip.to_string());
+    headers.insert(X_FORWARDED_FOR, HeaderValue::from_str(&hops.join(", "))?);
+    Ok(())
 }
 
 /// Sets `Host` from an absolute request target. An empty `Host` is removed, so that the daemon's
@@ -215,12 +234,14 @@ pub(super) fn client_body(
 ) -> ClientBody {
     headers.remove(CONTENT_LENGTH);
     headers.remove(TRANSFER_ENCODING);
+
     if body.is_end_stream() {
         if matches!(*method, Method::POST | Method::PUT | Method::PATCH) {
             headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
         return no_body();
     }
+
     match body.size_hint().exact() {
         Some(length) => headers.insert(CONTENT_LENGTH, HeaderValue::from(length)),
         // The header is set explicitly, because hyper otherwise assumes that a GET has no body.
@@ -238,6 +259,7 @@ pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Respons
     );
     let is_http_11 = response.version() == Version::HTTP_11;
     let headers = response.headers_mut();
+
     let codings: Vec<&HeaderValue> = headers.get_all(TRANSFER_ENCODING).iter().collect();
     match codings[..] {
         [] => {}
@@ -246,18 +268,19 @@ pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Respons
         }
         _ => return Err(format!("unsupported transfer encoding: {codings:?}")),
     }
+
     let Some(length) = headers.get(CONTENT_LENGTH).cloned() else {
         return Ok(response);
     };
     let is_number = !length.is_empty() && length.as_bytes().iter().all(u8::is_ascii_digit);
-    if !is_number
-        || headers
-            .get_all(CONTENT_LENGTH)
-            .iter()
-            .any(|other| *other != length)
-    {
+    let is_ambiguous = headers
+        .get_all(CONTENT_LENGTH)
+        .iter()
+        .any(|other| *other != length);
+    if !is_number || is_ambiguous {
         return Err(format!("bad Content-Length {length:?}"));
     }
+
     if has_body {
         headers.insert(CONTENT_LENGTH, length);
     } else {
@@ -271,6 +294,7 @@ async fn incoming(response: http::Response<Reply>, decompresses: bool, is_head: 
     let is_chunked = response.headers().contains_key(TRANSFER_ENCODING);
     let is_http_11 = response.version() == Version::HTTP_11;
     let (mut head, body) = response.into_parts();
+
     if has_token(&head.headers, &CONNECTION, "close") {
         head.headers.remove(CONNECTION);
     }
@@ -279,14 +303,17 @@ async fn incoming(response: http::Response<Reply>, decompresses: bool, is_head: 
     for value in announced {
         head.headers.append(TRAILER, value);
     }
-    let body = if decompresses && is_gzip(&head.headers) && !is_head && !body.is_end_stream() {
+
+    let must_decompress =
+        decompresses && is_gzip(&head.headers) && !is_head && !body.is_end_stream();
+    let must_sniff = needs_content_type(&head.headers)
+        && !is_head
+        && body.size_hint().exact().is_some_and(|length| length > 0);
+    let body = if must_decompress {
         head.headers.remove(CONTENT_ENCODING);
         head.headers.remove(CONTENT_LENGTH);
         Body::frames(decompress(body))
-    } else if needs_content_type(&head.headers)
-        && !is_head
-        && body.size_hint().exact().is_some_and(|length| length > 0)
-    {
+    } else if must_sniff {
         match sniff_content_type(body, &mut head.headers).await {
             Ok(body) => body,
             Err(e) => return bad_gateway(&e.to_string()),
@@ -294,6 +321,7 @@ async fn incoming(response: http::Response<Reply>, decompresses: bool, is_head: 
     } else {
         Body::upstream(body)
     };
+
     let mut response = http::Response::new(body);
     *response.status_mut() = head.status;
     *response.headers_mut() = head.headers;
@@ -313,6 +341,7 @@ async fn sniff_content_type(mut body: Reply, headers: &mut HeaderMap) -> Result<
     let Some(first) = body.frame().await.transpose()? else {
         return Ok(Body::empty());
     };
+
     let first = first.into_data().unwrap_or_default();
     let is_binary = first
         .iter()
@@ -323,6 +352,7 @@ async fn sniff_content_type(mut body: Reply, headers: &mut HeaderMap) -> Result<
     } else {
         "text/plain; charset=utf-8"
     };
+
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     Ok(Body::upstream_behind(&first, body))
 }
@@ -334,6 +364,7 @@ fn decompress(body: Reply) -> Frames {
         decoder: GzDecoder::new(Vec::new()),
         last: None,
     };
+
     let frames = futures::stream::try_unfold(gzip, |mut gzip| async move {
         // Yield so that the headers are sent first. Corrupt data then aborts the body, not the
         // entire response.
@@ -365,6 +396,7 @@ impl GzipBody {
                 }
                 None => self.finish()?,
             }
+
             let decompressed = std::mem::take(self.decoder.get_mut());
             if !decompressed.is_empty() {
                 return Ok(Some(Frame::data(Bytes::from(decompressed))));
@@ -411,6 +443,7 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
         .flat_map(|value| value.split(','))
         .filter_map(|name| name.trim().parse().ok())
         .collect();
+
     for name in listed
         .iter()
         .filter(|name| **name != HOST)

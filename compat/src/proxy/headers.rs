@@ -56,6 +56,7 @@ impl DaemonHeaders {
         for name in extra {
             names.push(name.parse().map_err(|_| Error::HeaderName(name.clone()))?);
         }
+
         let path = if path.starts_with('/') {
             path.to_string()
         } else {
@@ -82,6 +83,7 @@ impl DaemonHeaders {
                 headers.append(name.clone(), value.clone());
             }
         }
+
         // `extend` overwrites headers that are present in both maps.
         headers.extend(self.extracted().await);
         headers
@@ -106,15 +108,18 @@ impl DaemonHeaders {
             }
             cache.headers.clone()
         };
+
         let response = self
             .prober
             .send(Method::POST, &self.path, HeaderMap::new())
             .await;
+
         let mut cache = self.cache.lock();
         let Some(response) = response else {
             cache.failed_at = Some(Instant::now());
             return stale;
         };
+
         cache.headers = HeaderMap::new();
         for name in &self.names {
             for value in response.headers().get_all(name) {
@@ -139,12 +144,13 @@ pub(super) fn match_go_for_path_argument(headers: &mut HeaderMap, argument: &str
         rest.get(..2)
             .is_some_and(|hex| hex.bytes().all(|byte| byte.is_ascii_hexdigit()))
     };
-    if !argument.split('%').skip(1).all(is_escape)
-        || argument.contains(|c: char| c == ' ' || c.is_ascii_control())
-    {
-        CORS_HEADERS
-            .iter()
-            .for_each(|name| _ = headers.remove(name));
+    let has_bad_escape = !argument.split('%').skip(1).all(is_escape);
+    let has_bad_character = argument.contains(|c: char| c == ' ' || c.is_ascii_control());
+
+    if has_bad_escape || has_bad_character {
+        for name in CORS_HEADERS {
+            headers.remove(name);
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use cluster_api::{Class, ClusterApi, DaemonResponse, Error, Items, Result};
 use cluster_types::byte_text::query_escape;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, PeerId, Pin, parse_cid};
-use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use futures::{TryStreamExt as _, future};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
@@ -83,12 +83,11 @@ impl<'a> Daemons<'a> {
         command: &str,
         limit: Duration,
     ) -> Vec<PeerId> {
-        let results = future::join_all(
-            peers
-                .iter()
-                .map(|peer| self.succeeds(*peer, command, limit)),
-        )
-        .await;
+        let attempts = peers
+            .iter()
+            .map(|peer| self.succeeds(*peer, command, limit));
+        let results = future::join_all(attempts).await;
+
         peers
             .iter()
             .zip(results)
@@ -104,13 +103,12 @@ impl<'a> Daemons<'a> {
     }
 
     async fn first_that_succeeds(&self, peers: Vec<PeerId>, command: &str) -> Option<PeerId> {
-        let tried = stream::iter(peers)
-            .then(|peer| async move { (peer, self.succeeds(peer, command, LOOKUP_TIMEOUT).await) });
-        Box::pin(
-            tried.filter_map(|(peer, has_succeeded)| future::ready(has_succeeded.then_some(peer))),
-        )
-        .next()
-        .await
+        for peer in peers {
+            if self.succeeds(peer, command, LOOKUP_TIMEOUT).await {
+                return Some(peer);
+            }
+        }
+        None
     }
 
     /// Returns a daemon that has pinned `pin`. The allocated peers are asked first.
@@ -126,8 +124,9 @@ impl<'a> Daemons<'a> {
         let age = Time::now()
             .unix_nanos()
             .saturating_sub(pin.timestamp.unix_nanos());
-        let until = Instant::now()
-            + NEW_PIN_TIMEOUT.saturating_sub(Duration::from_nanos(u64::try_from(age).unwrap_or(0)));
+        let age = Duration::from_nanos(u64::try_from(age).unwrap_or(0));
+        let until = Instant::now() + NEW_PIN_TIMEOUT.saturating_sub(age);
+
         loop {
             match self.one_with_pin(pin).await {
                 None if Instant::now() < until => sleep(NEW_PIN_POLL_EVERY).await,
@@ -149,16 +148,19 @@ impl<'a> Daemons<'a> {
         let Some(root) = root_of(path) else {
             return self.any().await;
         };
+
         if let Ok(pin) = self.api.allocation(root).await
             && pin.max_depth != 0
             && let Some(peer) = self.one_with_pin(&pin).await
         {
             return Some(peer);
         }
+
         let has_root = format!("block/stat?arg={root}&offline=true");
         let peers = self
             .all_that_succeed(&self.peers, &has_root, LOOKUP_TIMEOUT)
             .await;
+
         let has_dag = format!("dag/stat?arg={root}&progress=false&offline=true");
         let complete = match peers.len() {
             0 | 1 => Vec::new(),
@@ -178,6 +180,7 @@ impl<'a> Daemons<'a> {
         let options =
             format!("offline={is_offline}&cid-base=base58btc&upgrade-cidv0-in-output=false");
         let command = format!("resolve?arg={}&{options}", query_escape(path));
+
         let holder = if is_offline {
             self.holder_of(path).await
         } else {
@@ -187,6 +190,7 @@ impl<'a> Daemons<'a> {
             Some(peer) => peer,
             None => self.any().await?,
         };
+
         let resolved = self.document::<Resolved>(peer, &command).await;
         Some(resolved.and_then(|Resolved { path }| {
             root_of(&path).ok_or_else(|| {
@@ -204,15 +208,12 @@ struct Resolved {
 }
 
 fn pin_lookup(pin: &Pin) -> String {
-    format!(
-        "pin/ls?arg={}&type={}",
-        pin.cid,
-        if pin.max_depth == 0 {
-            "direct"
-        } else {
-            "recursive"
-        }
-    )
+    let kind = if pin.max_depth == 0 {
+        "direct"
+    } else {
+        "recursive"
+    };
+    format!("pin/ls?arg={}&type={kind}", pin.cid)
 }
 
 /// Returns the CID with which a content path starts. The prefix `/ipfs/` is optional.
@@ -242,9 +243,11 @@ pub(super) async fn resolve_like_kubo(
     path: &str,
     is_offline: bool,
 ) -> Result<Cid> {
-    if let Some(root) = root_of(path).filter(|_| path.trim_matches('/').matches('/').count() <= 1) {
+    let is_bare_root = path.trim_matches('/').matches('/').count() <= 1;
+    if is_bare_root && let Some(root) = root_of(path) {
         return Ok(root);
     }
+
     api.on_read();
     let resolved = Daemons::all(api).resolve(path, is_offline).await;
     resolved.unwrap_or_else(|| {

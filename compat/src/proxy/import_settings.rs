@@ -60,31 +60,35 @@ impl ImportSettings {
         let unknown = |cause: &dyn std::fmt::Display| {
             format!("cannot read the Import settings of the IPFS daemon ({COMMAND}): {cause}")
         };
+
         if is_daemon_up {
             return self.read().await.map_err(|cause| unknown(&cause));
         }
+
         let last = self.last.lock().clone();
         if let Some(last) = last {
             return Ok(last);
         }
+
         let daemons = Daemons::others(api);
         let peer = daemons
             .any()
             .await
             .ok_or_else(|| unknown(&"no daemon of the cluster responds"))?;
         match daemons.document::<Value>(peer, COMMAND).await {
+            Ok(section) => ImportDefaults::parse(&section["Value"]),
             Err(cause) if is_absent(&cause.message) => Ok(ImportDefaults::default()),
-            section => ImportDefaults::parse(&section.map_err(|cause| unknown(&cause))?["Value"]),
+            Err(cause) => Err(unknown(&cause)),
         }
     }
 
     async fn value_of(&self, command: &str) -> Result<Value, String> {
         match self.daemon.call(command, TIMEOUT).await {
-            Ok(body) => Ok(serde_json::from_slice::<Value>(&body)
-                .map_err(|cause| cause.to_string())?
-                .get("Value")
-                .cloned()
-                .unwrap_or_default()),
+            Ok(body) => {
+                let entry: Value =
+                    serde_json::from_slice(&body).map_err(|cause| cause.to_string())?;
+                Ok(entry.get("Value").cloned().unwrap_or_default())
+            }
             Err(CallError::Failed(
                 StatusCode::NOT_FOUND | StatusCode::INTERNAL_SERVER_ERROR,
                 message,
@@ -96,12 +100,13 @@ impl ImportSettings {
     async fn read(&self) -> Result<ImportDefaults, String> {
         let (mut section, old_threshold) =
             tokio::try_join!(self.value_of(COMMAND), self.value_of(OLD_THRESHOLD))?;
-        if !old_threshold.is_null()
-            && (section.is_object() || section.is_null())
-            && section[THRESHOLD].is_null()
-        {
+
+        let lacks_threshold =
+            (section.is_object() || section.is_null()) && section[THRESHOLD].is_null();
+        if lacks_threshold && !old_threshold.is_null() {
             section[THRESHOLD] = old_threshold;
         }
+
         let settings = ImportDefaults::parse(&section)?;
         *self.last.lock() = Some(settings.clone());
         Ok(settings)

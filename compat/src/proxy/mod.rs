@@ -166,18 +166,21 @@ impl Proxy {
             .map(|(certificate, key)| tls::Server::load(&certificate, &key));
         let tls = tls.transpose().map_err(Error::Https)?;
         let guard = access_control::guard(config, rules, &api);
+
         let node = config.node_multiaddress.clone();
         let mut endpoint = listen::endpoint(&node).map_err(|_| Error::Node(node.clone()))?;
         if config.node_https {
             endpoint = endpoint.over(cluster_http::tls::Client::checking().map_err(Error::Https)?);
         }
         let daemon = Client::new(endpoint);
+
         let log_path = config.log_path(base_dir);
         let log =
             AccessLog::open(log_path.as_deref(), Facility::Proxy).map_err(|source| Error::Log {
                 path: log_path.unwrap_or_default(),
                 source,
             })?;
+
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
         let prober = Prober::new(daemon.clone());
@@ -203,30 +206,14 @@ impl Proxy {
             tasks,
             stop,
         });
+
         let dispatcher = Dispatcher::new(Arc::clone(&shared));
         let is_open = guard.is_open();
         let handler: Handler = Arc::new(move |request, peer| dispatcher.handle(request, peer));
-        let handler = log.layer(access_control::layer(
-            handler,
-            config,
-            rules,
-            guard,
-            shared.api.admission(),
-        ));
-        let mut options = ConnOptions {
-            read_header_timeout: config.read_header_timeout.to_std(),
-            read_timeout: config.read_timeout.to_std(),
-            write_timeout: config.write_timeout.to_std(),
-            idle_timeout: config.idle_timeout.to_std(),
-            max_header_bytes: usize::try_from(config.max_header_bytes).unwrap_or(4096),
-            large_bodies: true,
-            ..ConnOptions::default()
-        };
-        if shared.is_kubo_mode {
-            // Kubo cancels a command as soon as its client closes the connection, for example after
-            // Ctrl-C.
-            options.half_closed_grace = std::time::Duration::from_millis(100);
-        }
+        let guarded = access_control::layer(handler, config, rules, guard, shared.api.admission());
+        let handler = log.layer(guarded);
+
+        let options = conn_options(config);
         Ok(Self {
             shared,
             handler,
@@ -270,7 +257,12 @@ impl Proxy {
     pub async fn serve(self, listeners: Vec<Listener>, stop: CancellationToken) {
         let mut servers = JoinSet::new();
         for listener in listeners {
-            info!(target: "ipfsproxy", "IPFS Proxy: {} -> {}", listener.local_addr(), self.shared.node);
+            info!(
+                target: "ipfsproxy",
+                "IPFS Proxy: {} -> {}",
+                listener.local_addr(),
+                self.shared.node
+            );
             if self.is_open && !listen::is_local(&listener.local_addr()) {
                 warn!(
                     target: "ipfsproxy",
@@ -280,6 +272,7 @@ impl Proxy {
                     listener.local_addr()
                 );
             }
+
             servers.spawn(conn::serve_with_tls(
                 listener,
                 self.tls.clone(),
@@ -288,12 +281,33 @@ impl Proxy {
                 stop.clone(),
             ));
         }
+
         stop.cancelled().await;
         self.shared.stop.cancel();
         while servers.join_next().await.is_some() {}
         self.shared.tasks.close();
         self.shared.tasks.wait().await;
     }
+}
+
+/// Returns the limits of the clients' connections.
+fn conn_options(config: &config::Proxy) -> ConnOptions {
+    let mut options = ConnOptions {
+        read_header_timeout: config.read_header_timeout.to_std(),
+        read_timeout: config.read_timeout.to_std(),
+        write_timeout: config.write_timeout.to_std(),
+        idle_timeout: config.idle_timeout.to_std(),
+        max_header_bytes: usize::try_from(config.max_header_bytes).unwrap_or(4096),
+        large_bodies: true,
+        ..ConnOptions::default()
+    };
+
+    if config.is_kubo_mode() {
+        // Kubo cancels a command as soon as its client closes the connection, for example after
+        // Ctrl-C.
+        options.half_closed_grace = std::time::Duration::from_millis(100);
+    }
+    options
 }
 
 /// Merges the response headers. In rising precedence: the daemon's, the proxy's defaults, the
@@ -304,12 +318,14 @@ fn with_headers(mut headers: HeaderMap, mut response: Response) -> Response {
         http::HeaderValue::from_static("application/json"),
     );
     headers.insert(http::header::SERVER, http::HeaderValue::from_static(SERVER));
+
     let mut own = std::mem::take(response.headers_mut());
     // An upper cluster recognises the proxy by its `Server` header.
     own.remove(http::header::SERVER);
     if headers.contains_key(http::header::ACCESS_CONTROL_EXPOSE_HEADERS) {
         own.remove(http::header::ACCESS_CONTROL_EXPOSE_HEADERS);
     }
+
     for (name, value) in own {
         if let Some(name) = name {
             headers.insert(name, value);

@@ -41,6 +41,7 @@ pub(super) fn switch(query: &Query, names: &[&str]) -> Result<Option<bool>, Stri
             }
         }
     }
+
     let Some((key, value)) = found else {
         return Ok(None);
     };
@@ -93,6 +94,7 @@ pub(super) fn normalize_bool(query: &mut Query, names: &[&str]) {
     let Some(given) = names.iter().find(|name| query.contains(name)) else {
         return;
     };
+
     if let Some(is_on) = parse_switch(query.get(given)) {
         query.set(names[0], is_on.to_string());
     } else if *given != names[0] {

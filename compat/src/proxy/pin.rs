@@ -59,12 +59,14 @@ pub(super) async fn add(context: &Context, query: &Query, request: Request) -> R
     if query.is_altered(|key| matches!(key, "name" | "n")) {
         return error::internal(NOT_UTF8);
     }
+
     let is_direct = query.get("type") == "direct" || recursive == Some(false);
     let mode = if is_direct {
         PinMode::Direct
     } else {
         PinMode::Recursive
     };
+
     let mut cids = Vec::with_capacity(paths.len());
     for path in &paths {
         let name = options::text(query, &["name", "n"]).to_string();
@@ -82,6 +84,7 @@ pub(super) async fn add(context: &Context, query: &Query, request: Request) -> R
             Err(e) => return failure(e, &cids),
         }
     }
+
     Provide::of(query).announce(context, &cids).await;
     pins(&cids, context.encoder)
 }
@@ -92,6 +95,7 @@ pub(super) async fn rm(context: &Context, query: &Query, request: Request) -> Re
         Ok(arguments) => arguments,
         Err(refusal) => return refusal,
     };
+
     let mut cids = Vec::with_capacity(paths.len());
     for path in &paths {
         match remove(context, path, recursive).await {
@@ -109,6 +113,7 @@ async fn remove(context: &Context, path: &str, recursive: Option<bool>) -> Resul
     if recursive == Some(false) {
         check_direct(api, cid).await?;
     }
+
     match claims::release(context, cid).await {
         // An upper cluster unpins every CID on all of its peers, and tolerates only Kubo's message
         // for a missing pin.
@@ -124,11 +129,11 @@ async fn remove(context: &Context, path: &str, recursive: Option<bool>) -> Resul
 
 /// Returns the error response for a request that failed after it had written the pins in `done`.
 fn failure(cause: Error, done: &[Cid]) -> Response {
-    error::from_api(&if done.is_empty() {
-        cause
+    if done.is_empty() {
+        error::from_api(&cause)
     } else {
-        cause.after_other_writes()
-    })
+        error::from_api(&cause.after_other_writes())
+    }
 }
 
 /// Fails with Kubo's message if `cid` is pinned recursively. A missing pin is left for the unpin
@@ -178,6 +183,7 @@ impl Filter {
                 ));
             }
         };
+
         let name =
             Some(options::text(query, &["name", "n"]).to_string()).filter(|name| !name.is_empty());
         Ok(Self {
@@ -197,11 +203,12 @@ impl Filter {
             Kind::Recursive => !self.streams || mode == PinMode::Recursive,
             Kind::Direct => mode == PinMode::Direct,
         };
-        is_kind
-            && self
-                .name
-                .as_ref()
-                .is_none_or(|name| pin.options.name.contains(name.as_str()))
+        let has_name = self
+            .name
+            .as_ref()
+            .is_none_or(|name| pin.options.name.contains(name.as_str()));
+
+        is_kind && has_name
     }
 
     /// Returns the type (`recursive` or `direct`) that the `pin/ls` response shows for `pin`.
@@ -258,6 +265,7 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
         Ok(filter) => filter,
         Err(message) => return error::internal(&message),
     };
+
     let shows_statuses = pin_ls_status::is_requested(query) && filter.streams;
     if args.is_empty() && shows_statuses {
         return pin_ls_status::all(
@@ -273,6 +281,7 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
             list_all(pins, &filter).await
         };
     }
+
     let mut found = Vec::with_capacity(args.len());
     for arg in args {
         match find(api, arg, &filter).await {
@@ -281,10 +290,10 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
         }
     }
     if !filter.streams {
-        return ok(document(
-            found.iter().map(|pin| key(&filter, pin)).collect(),
-        ));
+        let keys = found.iter().map(|pin| key(&filter, pin)).collect();
+        return ok(document(keys));
     }
+
     let mut lines: Vec<Vec<u8>> = Vec::with_capacity(found.len());
     for pin in &found {
         let line = if shows_statuses {
@@ -297,6 +306,7 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
             Err(message) => return error::internal(&message),
         }
     }
+
     // A response with a single line has no trailing line feed, as in the Go implementation.
     let end: &[u8] = if lines.len() > 1 { b"\n" } else { b"" };
     ok([lines.join(&b'\n'), end.to_vec()].concat())
@@ -316,6 +326,7 @@ async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, S
         // Go implementation accepts only CIDs here.
         (Err(error), Err(_)) => return Err(error),
     };
+
     match api.allocation(cid).await {
         Ok(pin) if filter.matches(&pin) => Ok(pin),
         _ => Err(format!("Error: path '{arg}' is not pinned")),
@@ -324,19 +335,18 @@ async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, S
 
 fn key(filter: &Filter, pin: &Pin) -> (String, Key) {
     let name = filter.shows_names.then(|| pin.options.name.clone());
-    (
-        filter.encoder.text(&pin.cid),
-        Key {
-            kind: filter.reported_type(pin),
-            name,
-        },
-    )
+    let key = Key {
+        kind: filter.reported_type(pin),
+        name,
+    };
+    (filter.encoder.text(&pin.cid), key)
 }
 
 /// Encodes `{"Keys":{…}}` with the keys sorted and deduplicated.
 fn document(mut keys: Vec<(String, Key)>) -> Vec<u8> {
     keys.sort_by(|one, other| one.0.cmp(&other.0));
     keys.dedup_by(|one, other| one.0 == other.0);
+
     let mut text = Vec::with_capacity(32 + keys.len() * 84);
     text.extend_from_slice(b"{\"Keys\":{");
     for (i, (cid, key)) in keys.iter().enumerate() {
@@ -366,6 +376,8 @@ async fn list_all(mut pins: Items<Pin>, filter: &Filter) -> Response {
 fn stream_all(pins: Items<Pin>, filter: Filter) -> Response {
     let mut lines = Lines::default();
     let mut trailers = HeaderMap::new();
+
+    // The final `None` marks the end of the pins, where the collected errors are sent as trailers.
     let frames = pins
         .map(Some)
         .chain(stream::once(async { None }))

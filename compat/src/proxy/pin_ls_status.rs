@@ -76,6 +76,7 @@ pub(super) async fn one(
     } else {
         Purpose::Report
     };
+
     let counts = api
         .replica_counts(&[cid], purpose)
         .await
@@ -97,6 +98,7 @@ async fn count(api: Arc<dyn ClusterApi>, info: GlobalPinInfo) -> api::Result<Opt
     if listed.has(Threshold::One) {
         return Ok(Some(listed));
     }
+
     // A status does not tell a lost replica from a first download, so the peers are asked.
     Ok(api.replica_counts(&[cid], Purpose::Report).await?.pop())
 }
@@ -112,6 +114,7 @@ pub(super) fn all(api: Arc<dyn ClusterApi>, is_direct: bool) -> Response {
     let pins = infos
         .map_ok(move |info| count(Arc::clone(&api), info))
         .try_buffered(MAX_CONCURRENT);
+
     let mut lines = Lines::default();
     let mut trailers = HeaderMap::new();
     let frames = pins

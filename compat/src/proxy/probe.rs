@@ -41,11 +41,16 @@ impl Prober {
         path: &str,
         headers: HeaderMap,
     ) -> Option<Response<Bytes>> {
-        let sent = self.try_send(method.clone(), path, headers).await;
-        sent.inspect_err(
-            |e| error!(target: "ipfsproxy", "error making {method} {path} request to the daemon: {e}"),
-        )
-        .ok()
+        match self.try_send(method.clone(), path, headers).await {
+            Ok(response) => Some(response),
+            Err(e) => {
+                error!(
+                    target: "ipfsproxy",
+                    "error making {method} {path} request to the daemon: {e}"
+                );
+                None
+            }
+        }
     }
 
     /// Like [`Prober::send`], but returns the error instead of logging it.
@@ -57,31 +62,21 @@ impl Prober {
     ) -> Result<Response<Bytes>, String> {
         let mut request = Request::new(no_body());
         *request.uri_mut() = self.daemon.uri(path).map_err(|e| e.to_string())?;
-        request
-            .headers_mut()
-            .insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
-        request
-            .headers_mut()
-            .insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        let sent_headers = request.headers_mut();
+        sent_headers.insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
+        sent_headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         if method == Method::POST {
-            request
-                .headers_mut()
-                .insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+            sent_headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
-        request.headers_mut().extend(headers);
+        sent_headers.extend(headers);
         *request.method_mut() = method;
+
         let exchange = async {
-            let (head, body) = self
-                .daemon
-                .send(request)
-                .await
-                .map_err(|e| e.to_string())?
-                .into_parts();
+            let response = self.daemon.send(request).await.map_err(|e| e.to_string())?;
+            let (head, body) = response.into_parts();
             let body = Limited::new(body, MAX_BODY_BYTES).collect().await;
-            Ok(Response::from_parts(
-                head,
-                body.map(|body| body.to_bytes()).unwrap_or_default(),
-            ))
+            let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+            Ok(Response::from_parts(head, body))
         };
         let timed_out = || Err(format!("no answer in {:?}", self.timeout));
         tokio::time::timeout(self.timeout, exchange)
@@ -116,7 +111,10 @@ impl OwnCalls {
     pub(super) async fn call(&self, command: &str, timeout: Duration) -> Result<Bytes, CallError> {
         let mut headers =
             HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
-        headers.extend(self.secret.clone().map(|secret| (AUTHORIZATION, secret)));
+        if let Some(secret) = &self.secret {
+            headers.insert(AUTHORIZATION, secret.clone());
+        }
+
         let prober = Prober {
             timeout,
             ..self.prober.clone()
@@ -128,11 +126,12 @@ impl OwnCalls {
         if head.status == StatusCode::OK {
             return Ok(body);
         }
+
         let document: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let message = document["Message"].as_str().map_or_else(
-            || String::from_utf8_lossy(&body).trim().to_owned(),
-            str::to_owned,
-        );
+        let message = match document["Message"].as_str() {
+            Some(message) => message.to_owned(),
+            None => String::from_utf8_lossy(&body).trim().to_owned(),
+        };
         Err(CallError::Failed(head.status, message))
     }
 }

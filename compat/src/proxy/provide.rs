@@ -12,6 +12,7 @@ use tracing::warn;
 
 use super::dispatch::Context;
 use super::options::is_on;
+use super::probe::{CallError, OwnCalls};
 
 /// Maximum time for announcing one root.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -29,7 +30,7 @@ impl Provide {
         let waits = is_on(query, &["fast-provide-wait"]);
         // Waiting implies Kubo's default, which is to announce the root.
         let root =
-            is_on(query, &["fast-provide-root"]) || waits && !query.contains("fast-provide-root");
+            is_on(query, &["fast-provide-root"]) || (waits && !query.contains("fast-provide-root"));
         Self {
             root,
             dag: is_on(query, &["fast-provide-dag"]),
@@ -47,35 +48,35 @@ impl Provide {
         if !self.is_wanted() {
             return;
         }
+
         let daemon = context.shared.own_calls.clone();
         let roots = roots.to_vec();
         let work = async move {
             for root in roots {
-                // A daemon announces only what it has, so it first fetches the root from the
-                // cluster.
-                let announced = async {
-                    daemon
-                        .call(&format!("block/stat?arg={root}"), TIMEOUT)
-                        .await?;
-                    daemon
-                        .call(
-                            &format!("routing/provide?arg={root}&recursive={}", self.dag),
-                            TIMEOUT,
-                        )
-                        .await
-                };
-                if let Err(cause) = announced.await {
+                if let Err(cause) = self.announce_root(&daemon, root).await {
                     warn!(target: "ipfsproxy", "{root} was not announced immediately: {cause}");
                 }
             }
         };
+
         if self.waits {
             work.await;
         } else {
+            let stop = context.shared.stop.clone();
             context
                 .shared
                 .tasks
-                .spawn(context.shared.stop.clone().run_until_cancelled_owned(work));
+                .spawn(stop.run_until_cancelled_owned(work));
         }
+    }
+
+    async fn announce_root(self, daemon: &OwnCalls, root: Cid) -> Result<(), CallError> {
+        // A daemon announces only what it has, so it first fetches the root from the cluster.
+        let fetch = format!("block/stat?arg={root}");
+        daemon.call(&fetch, TIMEOUT).await?;
+
+        let provide = format!("routing/provide?arg={root}&recursive={}", self.dag);
+        daemon.call(&provide, TIMEOUT).await?;
+        Ok(())
     }
 }

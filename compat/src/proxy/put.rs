@@ -77,8 +77,11 @@ impl Put {
     /// garbage collection fail.
     fn needs_fetching(self, query: &Query) -> bool {
         let is_raw = |names: &[&str]| matches!(options::text(query, names), "" | "raw");
-        self == Self::Dag
-            || self == Self::Block && !(is_raw(&["cid-codec"]) && is_raw(&["format", "f"]))
+        match self {
+            Self::Dag => true,
+            Self::Block => !(is_raw(&["cid-codec"]) && is_raw(&["format", "f"])),
+            Self::Import => false,
+        }
     }
 
     /// Returns the CID that a line of the daemon's output reports as pinned, if there is one.
@@ -95,13 +98,12 @@ impl Put {
                 root.and_then(|root| root.cid).map(|link| link.cid)
             }
             (Self::Block, _) => Some(parse_line::<Line>(line)?.key.unwrap_or_default()),
-            (Self::Dag, _) => Some(
-                parse_line::<Line>(line)?
-                    .cid
-                    .map(|link| link.cid)
-                    .unwrap_or_default(),
-            ),
+            (Self::Dag, _) => {
+                let link = parse_line::<Line>(line)?.cid;
+                Some(link.map(|link| link.cid).unwrap_or_default())
+            }
         };
+
         cid.map(|cid| parse_cid(&cid).map_err(api::Error::internal))
             .transpose()
     }
@@ -146,6 +148,7 @@ impl Pinner {
                 )));
             }
         };
+
         let is_silent = is_text && put == Put::Import && options::is_on(&query, &["silent"]);
         let before = query.encode();
         if is_silent {
@@ -154,14 +157,11 @@ impl Pinner {
         if put.needs_fetching(&query) {
             query.set("pin", "false");
         }
-        // The daemon rejects invalid values itself.
-        let upgrades = options::switch(&query, &[UPGRADE]).ok();
-        let encoder =
-            upgrades.and_then(|upgrades| Encoder::new(query.get("cid-base"), upgrades).ok());
-        let encoder = encoder.filter(|_| {
-            (is_text || put == Put::Block)
-                && (query.contains("cid-base") || query.contains(UPGRADE))
-        });
+        let encoder = if is_text || put == Put::Block {
+            requested_encoder(&query)
+        } else {
+            None
+        };
         if encoder.is_some() {
             query.set(UPGRADE, "false");
         }
@@ -170,27 +170,26 @@ impl Pinner {
             *request.uri_mut() =
                 target.map_err(|cause| Box::new(error::internal(&cause.to_string())))?;
         }
+
         let requester = requester(request.headers());
-        if shared
+        let has_lower_cluster = shared
             .is_cluster
             .as_ref()
-            .is_some_and(|is_cluster| is_cluster())
-        {
+            .is_some_and(|is_cluster| is_cluster());
+        if has_lower_cluster {
             let peer = api
                 .daemon_peers()
                 .first()
                 .and_then(|peer| HeaderValue::try_from(peer.to_string()).ok());
-            request.headers_mut().insert(
-                FROM_CLUSTER,
-                peer.unwrap_or(HeaderValue::from_static("true")),
-            );
+            let sender = peer.unwrap_or(HeaderValue::from_static("true"));
+            request.headers_mut().insert(FROM_CLUSTER, sender);
         }
-        let is_kubo_mode = shared.is_kubo_mode;
+
         Ok(Self {
             api,
             put,
             requester,
-            is_kubo_mode,
+            is_kubo_mode: shared.is_kubo_mode,
             is_text,
             is_silent,
             encoder,
@@ -205,12 +204,14 @@ impl Pinner {
             if self.is_kubo_mode {
                 kubo_mode::commit_batch(&*self.api, cid).await;
             }
+
             if let Some(encoder) = self.encoder {
                 line = String::from_utf8_lossy(&line)
                     .replace(&cid.to_string(), &encoder.text(&cid))
                     .into();
             }
         }
+
         Ok(if self.is_silent { Bytes::new() } else { line })
     }
 
@@ -224,6 +225,7 @@ impl Pinner {
             // one is invalid.
             output = stream::once(hold_back(output)).try_flatten().boxed();
         }
+
         let pinned = output.map_ok(move |line| Arc::clone(&pinner).pin(line));
         // A failure of the daemon is passed on in order, so that the lines before it are pinned and
         // sent first.
@@ -235,6 +237,7 @@ impl Pinner {
             .await
             .transpose()
             .map_err(|cause| error::from_api(&cause))?;
+
         let frames = stream::iter(first.map(Ok))
             .chain(pinned)
             .scan(false, |has_failed, line| {
@@ -244,16 +247,25 @@ impl Pinner {
                     Err(cause) => {
                         *has_failed = true;
                         let message = header_safe(&cause.after_other_writes().message);
-                        Some(Frame::trailers(HeaderMap::from_iter([(
-                            X_STREAM_ERROR,
-                            message,
-                        )])))
+                        let trailers = HeaderMap::from_iter([(X_STREAM_ERROR, message)]);
+                        Some(Frame::trailers(trailers))
                     }
                 };
                 future::ready(frame.map(Ok::<_, BodyError>))
             });
         Ok(frames.boxed())
     }
+}
+
+/// Returns the format of CIDs that the query asks for. It is `None` if there is none or if it is
+/// invalid, because the daemon rejects invalid values itself.
+fn requested_encoder(query: &Query) -> Option<Encoder> {
+    if !query.contains("cid-base") && !query.contains(UPGRADE) {
+        return None;
+    }
+
+    let upgrades = options::switch(query, &[UPGRADE]).ok()?;
+    Encoder::new(query.get("cid-base"), upgrades).ok()
 }
 
 /// Returns the data of a daemon's response. The failure in its trailer becomes an error.
@@ -308,11 +320,13 @@ pub(super) async fn forwarded(
         Ok(pinner) => pinner,
         Err(refusal) => return *refusal,
     };
+
     request.headers_mut().remove(ACCEPT_ENCODING);
     let response = shared.forward.send(request, &peer).await;
     if response.status() != StatusCode::OK {
         return response;
     }
+
     let (mut head, body) = response.into_parts();
     head.headers.remove(http::header::CONTENT_LENGTH);
     match pinner.relay(BodyStream::new(body).boxed()).await {
@@ -344,15 +358,17 @@ pub(super) async fn like_go(
         Ok(pinner) => pinner,
         Err(refusal) => return *refusal,
     };
+
     let (mut head, body) = request.into_parts();
-    let uri = match shared.daemon.uri(
-        head.uri
-            .path_and_query()
-            .map_or("/", |target| target.as_str()),
-    ) {
+    let target = head
+        .uri
+        .path_and_query()
+        .map_or("/", |target| target.as_str());
+    let uri = match shared.daemon.uri(target) {
         Ok(uri) => uri,
         Err(e) => return error::internal(&e.to_string()),
     };
+
     head.headers.remove(HOST);
     if head.headers.contains_key(USER_AGENT) {
         forward::keep_first_agent(&mut head.headers);
@@ -361,10 +377,12 @@ pub(super) async fn like_go(
             .insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
     }
     add_accept_encoding(&head.method, &mut head.headers);
+
     let mut outgoing = http::Request::new(client_body(&head.method, &mut head.headers, body));
     *outgoing.method_mut() = head.method;
     *outgoing.uri_mut() = uri;
     *outgoing.headers_mut() = head.headers;
+
     let response = shared
         .daemon
         .send(outgoing)
@@ -374,13 +392,14 @@ pub(super) async fn like_go(
         Ok(response) => response.into_parts(),
         Err(cause) => return error::internal(&cause),
     };
+
     let body = forward::frames(&head.headers, body);
-    match head.status {
-        StatusCode::OK => pinner
-            .relay(body)
-            .await
-            .map_or_else(|failure| failure, streamed),
-        status => relay_error(status, body).await,
+    if head.status != StatusCode::OK {
+        return relay_error(head.status, body).await;
+    }
+    match pinner.relay(body).await {
+        Ok(frames) => streamed(frames),
+        Err(failure) => failure,
     }
 }
 
@@ -403,6 +422,7 @@ async fn relay_error(status: StatusCode, mut frames: Frames) -> Response {
             Some(Err(e)) => break Body::frames(stream::once(async { Err(e) })),
         }
     };
+
     let mut response = Response::new(body);
     *response.status_mut() = status;
     response

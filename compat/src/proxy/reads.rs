@@ -49,30 +49,31 @@ pub(super) async fn read(
     let access = AccessRequest::new(command, &request);
     let uri = request.uri().clone();
     let raw_query = uri.query().unwrap_or_default();
-    if shared.is_kubo_mode && options::is_on(&Query::parse(raw_query), &["offline", "local", "L"]) {
-        let permit = match shared
-            .verdicts
-            .check(AccessRequest::new(command, &request))
-            .await
-        {
+
+    let is_offline =
+        shared.is_kubo_mode && options::is_on(&Query::parse(raw_query), &["offline", "local", "L"]);
+    if is_offline {
+        let permit = match shared.verdicts.check(access.clone()).await {
             Ok(permit) => permit,
             Err(refusal) => return *refusal,
         };
+
         let daemons = Daemons::all(&*shared.api);
         let query = Query::parse(raw_query);
-        let holder = daemons.holder_of(query.get("arg")).await;
-        if let Some(holder) = holder.filter(|holder| Some(holder) != daemons.peers.first()) {
-            return with_headers(
-                permit.headers,
-                relay(&shared, holder, command, raw_query).await,
-            );
+        if let Some(holder) = daemons.holder_of(query.get("arg")).await
+            && Some(&holder) != daemons.peers.first()
+        {
+            let response = relay(&shared, holder, command, raw_query).await;
+            return with_headers(permit.headers, response);
         }
     }
+
     let sent = tokio::select! {
         biased;
         sent = shared.forward.try_send(request, &peer) => sent,
         (permit, holder) = wait_for_stall(&shared, &access, raw_query) => {
-            return with_headers(permit.headers, relay(&shared, holder, command, raw_query).await);
+            let response = relay(&shared, holder, command, raw_query).await;
+            return with_headers(permit.headers, response);
         }
     };
     let cause = match sent {
@@ -82,24 +83,29 @@ pub(super) async fn read(
         }
         Err(cause) => cause,
     };
+
     let Ok(permit) = shared.verdicts.check(access).await else {
         return error::daemon_is_down(&cause, "");
     };
-    let query = Query::parse(raw_query);
-    let response = match query.get("arg") {
-        "" => error::daemon_is_down(
-            &cause,
-            "; another peer can serve only arguments that are in the URL",
-        ),
-        path => match Daemons::others(&*shared.api).holder_of(path).await {
-            Some(holder) => relay(&shared, holder, command, raw_query).await,
-            None => error::daemon_is_down(
-                &cause,
-                &format!(", and no other trusted peer can serve {path:?}"),
-            ),
-        },
-    };
+    let response = read_elsewhere(&shared, command, raw_query, &cause).await;
     with_headers(permit.headers, response)
+}
+
+/// Serves a command from another peer, because this peer's daemon has failed with `cause`.
+async fn read_elsewhere(shared: &Shared, command: &str, raw_query: &str, cause: &str) -> Response {
+    let query = Query::parse(raw_query);
+    let path = query.get("arg");
+    if path.is_empty() {
+        let detail = "; another peer can serve only arguments that are in the URL";
+        return error::daemon_is_down(cause, detail);
+    }
+
+    let daemons = Daemons::others(&*shared.api);
+    let Some(holder) = daemons.holder_of(path).await else {
+        let detail = format!(", and no other trusted peer can serve {path:?}");
+        return error::daemon_is_down(cause, &detail);
+    };
+    relay(shared, holder, command, raw_query).await
 }
 
 /// Repeats the access check of a request that the daemon has not responded to, and yields the
@@ -135,9 +141,10 @@ async fn wait_for_stall(
         } else {
             Daemons::others(&*shared.api)
         };
-        if let Some(holder) = Box::pin(asked.holder_of(query.get("arg")))
-            .await
-            .filter(|holder| Some(*holder) != own)
+
+        let holder = Box::pin(asked.holder_of(query.get("arg"))).await;
+        if let Some(holder) = holder
+            && Some(holder) != own
         {
             return (permit, holder);
         }
@@ -162,6 +169,7 @@ async fn relay(shared: &Shared, holder: PeerId, command: &str, raw_query: &str) 
             return error::with_status(StatusCode::BAD_GATEWAY, &message);
         }
     };
+
     let mut response = reply.into_response(None).await;
     if response.status() == StatusCode::OK {
         response.headers_mut().extend(headers);
@@ -176,15 +184,26 @@ pub(super) async fn version(shared: Arc<Shared>, request: Request, peer: PeerAdd
     let mut hangs = pin!(
         repeated_checks(&shared, &access).filter(|permit| future::ready(!permit.is_daemon_up))
     );
+
     let headers = tokio::select! {
         biased;
         sent = shared.forward.try_send(request, &peer) => match sent {
             Ok(response) => return response,
             // The response says nothing about the daemon, so it needs no permission from it.
-            Err(_) => shared.verdicts.check(access.clone()).await.map(|permit| permit.headers).unwrap_or_default(),
+            Err(_) => {
+                let checked = shared.verdicts.check(access.clone()).await;
+                checked.map(|permit| permit.headers).unwrap_or_default()
+            }
         },
         Some(permit) = hangs.next() => permit.headers,
     };
-    let version = json!({ "Version": KUBO_VERSION, "Commit": "ipfs-cluster-rs", "Repo": "", "System": "", "Golang": "" });
+
+    let version = json!({
+        "Version": KUBO_VERSION,
+        "Commit": "ipfs-cluster-rs",
+        "Repo": "",
+        "System": "",
+        "Golang": "",
+    });
     with_headers(headers, ok(reply::line(&version).into()))
 }

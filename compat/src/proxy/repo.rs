@@ -31,14 +31,9 @@ pub(super) async fn stat(shared: &Shared, query: &Query, request: Request) -> Re
     let (head, _) = request.into_parts();
     let is_human = options::text(query, &["encoding", "enc"]) == "text";
     let raw_query = head.uri.query().filter(|_| !is_human);
-    match sum(
-        shared,
-        options::is_on(query, &["size-only", "s"]),
-        raw_query,
-        &head.headers,
-    )
-    .await
-    {
+    let wants_sizes_only = options::is_on(query, &["size-only", "s"]);
+
+    match sum(shared, wants_sizes_only, raw_query, &head.headers).await {
         Ok(stat) => ok(json::to_vec(&stat)),
         Err(e) => reply::from_api(&e),
     }
@@ -62,6 +57,7 @@ pub(super) async fn sum(
             details_of_daemon(shared, raw_query, secret).await
         }
     };
+
     let (sum, details) = tokio::join!(shared.api.repo_stat(), details);
     sum.map(|sum| RepoStat {
         repo_size: sum.repo_size,
@@ -77,19 +73,20 @@ async fn details_of_daemon(
     secret: Option<&HeaderValue>,
 ) -> RepoDetails {
     let exchange = async {
-        let target = format!(
-            "/api/v0/repo/stat{}",
-            raw_query.map_or_else(String::new, |query| format!("?{query}"))
-        );
-        let mut request =
-            http::Request::post(shared.daemon.uri(&target).map_err(|e| e.to_string())?)
-                .header(CONTENT_LENGTH, "0")
-                .header(USER_AGENT, "Go-http-client/1.1")
-                .body(no_body())
-                .map_err(|e| e.to_string())?;
-        request
-            .headers_mut()
-            .extend(secret.map(|secret| (AUTHORIZATION, secret.clone())));
+        let target = match raw_query {
+            Some(query) => format!("/api/v0/repo/stat?{query}"),
+            None => "/api/v0/repo/stat".to_owned(),
+        };
+        let uri = shared.daemon.uri(&target).map_err(|e| e.to_string())?;
+        let mut request = http::Request::post(uri)
+            .header(CONTENT_LENGTH, "0")
+            .header(USER_AGENT, "Go-http-client/1.1")
+            .body(no_body())
+            .map_err(|e| e.to_string())?;
+        if let Some(secret) = secret {
+            request.headers_mut().insert(AUTHORIZATION, secret.clone());
+        }
+
         let response = shared
             .daemon
             .send(request)
@@ -101,6 +98,7 @@ async fn details_of_daemon(
             .map_err(|e| e.to_string())?;
         serde_json::from_slice(&body.to_bytes()).map_err(|e| e.to_string())
     };
+
     let timed_out = || Err(format!("no answer in {LOCAL_STAT_TIMEOUT:?}"));
     let details = tokio::time::timeout(LOCAL_STAT_TIMEOUT, exchange)
         .await
@@ -118,31 +116,31 @@ pub(super) async fn gc(api: &dyn ClusterApi, query: &Query) -> Response {
         Ok(result) => result,
         Err(e) => return with_trailer_header(reply::from_api(&e)),
     };
+
     let mut lines = Lines::default();
     let mut frames = Vec::new();
     let mut errors = String::new();
-    for key in result
-        .peer_map
-        .into_values()
-        .flat_map(|peer| peer.keys.unwrap_or_default())
-    {
-        let failed = !key.error.is_empty();
-        let cid = key.key.filter(|_| !failed).map(|cid: Cid| Link {
-            cid: cid.to_string(),
-        });
-        if failed && !shows_errors {
+    let peers = result.peer_map.into_values();
+    for key in peers.flat_map(|peer| peer.keys.unwrap_or_default()) {
+        let has_failed = !key.error.is_empty();
+        if has_failed && !shows_errors {
             errors.push_str(&key.error);
             errors.push_str("; ");
         }
+
+        let removed = if has_failed { None } else { key.key };
+        let link = removed.map(|cid: Cid| Link {
+            cid: cid.to_string(),
+        });
         let error = if shows_errors {
             key.error
         } else {
             String::new()
         };
-        frames.push(Ok(Frame::data(
-            lines.line(&RemovedBlock { key: cid, error }),
-        )));
+        let line = lines.line(&RemovedBlock { key: link, error });
+        frames.push(Ok(Frame::data(line)));
     }
+
     if !errors.is_empty() {
         let mut trailers = HeaderMap::new();
         trailers.insert(X_STREAM_ERROR, header_safe(&errors));

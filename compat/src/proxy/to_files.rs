@@ -10,7 +10,7 @@ use cluster_types::go::quote::quote;
 use serde_json::Value;
 
 use super::dispatch::Context;
-use super::probe::OwnCalls;
+use super::probe::{CallError, OwnCalls};
 
 /// Timeout of one MFS command. The daemon may have to fetch directories from other peers.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -21,27 +21,16 @@ pub(super) async fn link(
     path: &str,
     roots: &[(String, Cid)],
 ) -> Result<(), String> {
+    let path = if path.is_empty() { "/" } else { path };
+
     context.api.on_mfs_write(MfsWrite::Starting).await;
-    let linked = link_all(
-        &context.shared.own_calls,
-        if path.is_empty() { "/" } else { path },
-        roots,
-    )
-    .await;
+    let linked = link_all(&context.shared.own_calls, path, roots).await;
     context.api.on_mfs_write(MfsWrite::Finished).await;
+
     linked.map_err(|cause| format!("to-files: {cause}"))
 }
 
 async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Result<(), String> {
-    let is_directory = async |path: &str| {
-        let stat = daemon
-            .call(&format!("files/stat?arg={}", query_escape(path)), TIMEOUT)
-            .await
-            .map_err(|cause| cause.to_string())?;
-        Ok::<_, String>(
-            serde_json::from_slice::<Value>(&stat).is_ok_and(|stat| stat["Type"] == "directory"),
-        )
-    };
     for (n_linked, (name, cid)) in roots.iter().enumerate() {
         if name.is_empty() {
             return Err("cannot add unnamed files to MFS".to_owned());
@@ -56,7 +45,8 @@ async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Res
                 "MFS destination is a file: only one entry can be copied to {shown}"
             ));
         }
-        let target = match (last, is_directory(parent).await) {
+
+        let target = match (last, is_directory(daemon, parent).await) {
             ("", Ok(true)) => format!("{path}{name}"),
             ("", Ok(false)) => return Err(format!("MFS destination {shown} is not a directory")),
             ("", Err(cause)) => {
@@ -72,21 +62,31 @@ async fn link_all(daemon: &OwnCalls, path: &str, roots: &[(String, Cid)]) -> Res
                 ));
             }
         };
-        if let Err(cause) = daemon
-            .call(
-                &format!("files/cp?arg=/ipfs/{cid}&arg={}", query_escape(&target)),
-                TIMEOUT,
-            )
-            .await
-        {
-            let cause = cause.to_string();
-            let prefix = format!("cp: cannot put node in path {target}: ");
-            return Err(format!(
-                "cannot put node in path {}: {}",
-                quote(&target),
-                cause.strip_prefix(&prefix).unwrap_or(&cause)
-            ));
-        }
+        copy(daemon, *cid, &target).await?;
     }
     Ok(())
+}
+
+/// Returns whether an MFS path is a directory. A missing path is an error.
+async fn is_directory(daemon: &OwnCalls, path: &str) -> Result<bool, CallError> {
+    let command = format!("files/stat?arg={}", query_escape(path));
+    let stat = daemon.call(&command, TIMEOUT).await?;
+    Ok(serde_json::from_slice::<Value>(&stat).is_ok_and(|stat| stat["Type"] == "directory"))
+}
+
+/// Links `cid` into MFS at `target`.
+async fn copy(daemon: &OwnCalls, cid: Cid, target: &str) -> Result<(), String> {
+    let command = format!("files/cp?arg=/ipfs/{cid}&arg={}", query_escape(target));
+    let Err(cause) = daemon.call(&command, TIMEOUT).await else {
+        return Ok(());
+    };
+
+    // Kubo words this error differently for `add` than for `files/cp`.
+    let cause = cause.to_string();
+    let prefix = format!("cp: cannot put node in path {target}: ");
+    Err(format!(
+        "cannot put node in path {}: {}",
+        quote(target),
+        cause.strip_prefix(&prefix).unwrap_or(&cause)
+    ))
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_api::{ClusterApi, PinRequest};
+use cluster_api::{ClusterApi, ErrorKind, PinRequest};
 use cluster_types::backoff::Policy;
 use cluster_types::go::query::Query;
 use cluster_types::{Cid, Pin, PinOptions, Purpose, Threshold, TrackerStatus};
@@ -22,6 +22,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pauses between checks whether the new pin is pinned.
 const POLL_BACKOFF: Policy = Policy::new(Duration::from_millis(20), Duration::from_secs(1));
 
+/// The state of a new pin at the end of [`wait`].
+pub(super) enum Replication {
+    /// The pin has its minimum of replicas.
+    Reached,
+    Failed,
+    TimedOut,
+}
+
 /// Pins `to` as an update of `from`. Then unpins `from`, unless the client passed `unpin=false` or
 /// the CIDs are equal.
 pub(super) async fn update(context: &Context, query: &Query) -> super::Response {
@@ -35,6 +43,7 @@ pub(super) async fn update(context: &Context, query: &Query) -> super::Response 
     let Some(to) = args.next() else {
         return reply::with_status(StatusCode::BAD_REQUEST, "argument \"to-path\" is required");
     };
+
     let from = match path::parse(from) {
         Ok(path) => path,
         Err(e) => return reply::internal(&format!("error parsing \"from-path\" argument: {e}")),
@@ -47,6 +56,7 @@ pub(super) async fn update(context: &Context, query: &Query) -> super::Response 
         Ok(unpin) => unpin == Some(false),
         Err(message) => return reply::with_status(StatusCode::BAD_REQUEST, &message),
     };
+
     match perform(context, &from, &to, keeps).await {
         Ok((from, to)) => {
             Provide::of(query).announce(context, &[to]).await;
@@ -65,61 +75,67 @@ async fn perform(
     let Context { api, requester, .. } = context;
     let from = resolve(&**api, from).await?;
     let to = resolve(&**api, to).await?;
+
     let options = PinOptions {
         pin_update: Some(from).filter(|from| *from != to),
         ..PinOptions::default()
     };
     api.merge_pin(PinRequest::new(Pin::with_options(to, options), *requester))
         .await?;
+
     if keeps || from == to {
         return Ok((from, to));
     }
+
     let released = match wait(&**api, to, RESPONSE_TIMEOUT).await {
-        Some(true) => match claims::release(context, from).await {
-            // A restricted secret may give up its claim only for a successor. A pin that only
-            // published names keep cannot be unpinned, but it can be updated.
-            Err(cause)
-                if matches!(
-                    cause.kind,
-                    cluster_api::ErrorKind::Unauthorized | cluster_api::ErrorKind::BadRequest
-                ) =>
-            {
-                api.release_pin_after(from, to, *requester).await
-            }
-            released => released,
-        },
-        Some(false) => {
+        Replication::Reached => release_old(context, from, to).await,
+        Replication::Failed => {
             warn!(target: "ipfsproxy", %from, %to, "the updated pin failed: the old one stays");
             Ok(())
         }
-        None => api.release_pin_after(from, to, *requester).await,
+        Replication::TimedOut => api.release_pin_after(from, to, *requester).await,
     };
-    released
-        .map(|()| (from, to))
-        .map_err(cluster_api::Error::after_other_writes)
+    released.map_err(cluster_api::Error::after_other_writes)?;
+    Ok((from, to))
 }
 
-/// Waits until a pin may take the place of another. Returns `Some(true)` once it has its minimum of
-/// replicas, `Some(false)` if it has failed, and `None` on timeout.
-pub(super) async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> Option<bool> {
+/// Ends the client's claims on `from`, whose successor `to` has its replicas.
+async fn release_old(context: &Context, from: Cid, to: Cid) -> cluster_api::Result<()> {
+    match claims::release(context, from).await {
+        // A restricted secret may give up its claim only for a successor. A pin that only published
+        // names keep cannot be unpinned, but it can be updated.
+        Err(cause) if matches!(cause.kind, ErrorKind::Unauthorized | ErrorKind::BadRequest) => {
+            context
+                .api
+                .release_pin_after(from, to, context.requester)
+                .await
+        }
+        released => released,
+    }
+}
+
+/// Waits until a pin may take the place of another.
+pub(super) async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> Replication {
     let until = Instant::now() + timeout;
     let mut backoff = POLL_BACKOFF.start();
+
     loop {
-        let counts = timeout_at(until, api.replica_counts(&[cid], Purpose::Release))
-            .await
-            .ok()?;
+        let Ok(counts) = timeout_at(until, api.replica_counts(&[cid], Purpose::Release)).await
+        else {
+            return Replication::TimedOut;
+        };
         if let Ok([count]) = counts.as_deref() {
             if count.has(Threshold::Minimum) {
-                return Some(true);
+                return Replication::Reached;
             }
             if count.n_trying() == 0 && count.has_status(TrackerStatus::PIN_ERROR) {
-                return Some(false);
+                return Replication::Failed;
             }
         }
 
         let pause = backoff.next_delay();
         if Instant::now() + pause > until {
-            return None;
+            return Replication::TimedOut;
         }
         tokio::time::sleep(pause).await;
     }

@@ -31,7 +31,8 @@ pub(super) fn requester(headers: &HeaderMap) -> Requester {
     let content_type = headers.get(CONTENT_TYPE).map(|value| value.as_bytes());
     let is_peer = content_type
         .is_some_and(|value| value.is_empty() || value.ends_with(ROOTS_BOUNDARY.as_bytes()));
-    if is_go_client && is_peer || headers.contains_key(FROM_CLUSTER) {
+
+    if (is_go_client && is_peer) || headers.contains_key(FROM_CLUSTER) {
         Requester::UpperCluster
     } else {
         Requester::User
@@ -69,15 +70,18 @@ impl AnonymousUpper {
         if requester(headers) != Requester::UpperCluster {
             return false;
         }
+
         let now = Instant::now();
         let Some(peer) = identity(headers) else {
             *self.seen_at.lock() = Some(now);
             return true;
         };
+
         let mut runs = self.runs.lock();
         runs.retain(|_, (_, last_at)| now < *last_at + FIRST_REQUEST_WITHIN);
         if runs.len() < MAX_UPPER_PEERS || runs.contains_key(&peer) {
-            runs.entry(peer).or_insert((now, now)).1 = now;
+            let (_, last_at) = runs.entry(peer).or_insert((now, now));
+            *last_at = now;
         }
         false
     }
@@ -88,6 +92,7 @@ impl AnonymousUpper {
     pub(super) async fn runs_beside(&self, asking: Option<PeerId>) -> bool {
         let run = asking.and_then(|peer| self.runs.lock().get(&peer).copied());
         let since = run.map_or_else(Instant::now, |(first_at, _)| first_at);
+
         loop {
             let seen_at = self.seen_at.lock().filter(|at| at.elapsed() < ACTIVE_FOR);
             match seen_at {

@@ -47,11 +47,14 @@ pub(super) fn rewrite(request: &mut Request) {
 /// Returns `None` if there is nothing to rewrite.
 fn rewritten(uri: &Uri) -> Option<Uri> {
     // Every URI has a colon, which may be escaped.
-    let query = uri.query().filter(|query| {
-        [":", "%3A", "%3a"]
-            .iter()
-            .any(|colon| query.contains(colon))
-    })?;
+    let query = uri.query()?;
+    let has_colon = [":", "%3A", "%3a"]
+        .iter()
+        .any(|colon| query.contains(colon));
+    if !has_colon {
+        return None;
+    }
+
     let path = mux::decoded_path(uri);
     let command = std::str::from_utf8(&path).ok()?.strip_prefix("/api/v0/")?;
     let mut n_left = match command {
@@ -59,6 +62,7 @@ fn rewritten(uri: &Uri) -> Option<Uri> {
         _ if FIRST_ARG.contains(&command) => 1,
         _ => return None,
     };
+
     let mut pairs: Vec<Cow<'_, str>> = query.split('&').map(Cow::Borrowed).collect();
     for pair in &mut pairs {
         let parsed = Query::parse_paths(pair);
@@ -72,6 +76,7 @@ fn rewritten(uri: &Uri) -> Option<Uri> {
     if pairs.iter().all(|pair| matches!(pair, Cow::Borrowed(_))) {
         return None;
     }
+
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(format!("{}?{}", uri.path(), pairs.join("&")).parse().ok()?);
     Uri::from_parts(parts).ok()

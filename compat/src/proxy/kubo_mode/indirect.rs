@@ -79,13 +79,13 @@ pub(super) fn paged_pins(api: Arc<dyn ClusterApi>) -> Items<Pin> {
             let Some(cursor) = cursor else {
                 return Ok(None);
             };
-            let page = api
-                .find_pins(PinQuery {
-                    cursor,
-                    types: PinTypes::ALL,
-                    ..PinQuery::default()
-                })
-                .await?;
+
+            let query = PinQuery {
+                cursor,
+                types: PinTypes::ALL,
+                ..PinQuery::default()
+            };
+            let page = api.find_pins(query).await?;
             Ok::<_, Error>(Some((stream::iter(page.items).map(Ok), page.next)))
         }
     });
@@ -95,23 +95,27 @@ pub(super) fn paged_pins(api: Arc<dyn ClusterApi>) -> Items<Pin> {
 /// Lists each block that is below a recursive pin and has no pin of its own.
 pub(super) fn indirect_pins(api: Arc<dyn ClusterApi>) -> Items<Cid> {
     let walker = Arc::clone(&api);
-    let hashers = [RandomState::new(), RandomState::new()];
-    let mut seen = HashSet::new();
     let walks = recursive_pins(&api).and_then(move |pin| {
         let api = Arc::clone(&walker);
         async move { blocks_below(&*api, &pin).await }
     });
+
+    let hashers = [RandomState::new(), RandomState::new()];
+    let mut seen = HashSet::new();
     let distinct = walks.try_flatten().try_filter_map(move |cid| {
-        future::ready(
-            match seen.insert(hashers.each_ref().map(|hasher| hasher.hash_one(cid))) {
-                true if seen.len() > MAX_INDIRECT_PINS => Err(Error::internal(format!(
-                    "there are more than {MAX_INDIRECT_PINS} indirect pins; list the others with \
+        let fingerprint = hashers.each_ref().map(|hasher| hasher.hash_one(cid));
+        if !seen.insert(fingerprint) {
+            return future::ok(None);
+        }
+        if seen.len() > MAX_INDIRECT_PINS {
+            return future::err(Error::internal(format!(
+                "there are more than {MAX_INDIRECT_PINS} indirect pins; list the others with \
                  --type=recursive"
-                ))),
-                is_new => Ok(is_new.then_some(cid)),
-            },
-        )
+            )));
+        }
+        future::ok(Some(cid))
     });
+
     let unpinned = distinct.try_filter(move |cid| {
         let api = Arc::clone(&api);
         let cid = *cid;
@@ -126,15 +130,17 @@ pub(super) async fn pinned_through(api: &Arc<dyn ClusterApi>, cid: Cid) -> Resul
     if let Some(roots) = ask_daemons(&**api, cid).await {
         return Ok(roots.into_iter().min_by_key(kubo_order));
     }
+
     let mut pins = recursive_pins(api);
     let mut best = None;
     while let Some(pin) = pins.try_next().await? {
-        if best.is_none_or(|best| kubo_order(&pin.cid) < kubo_order(&best))
-            && blocks_below(&**api, &pin)
-                .await?
-                .try_any(|below| future::ready(below == cid))
-                .await?
-        {
+        let is_better = best.is_none_or(|best| kubo_order(&pin.cid) < kubo_order(&best));
+        if !is_better {
+            continue;
+        }
+
+        let blocks = blocks_below(&**api, &pin).await?;
+        if blocks.try_any(|below| future::ready(below == cid)).await? {
             best = Some(pin.cid);
         }
     }
@@ -153,24 +159,24 @@ async fn ask_daemons(api: &dyn ClusterApi, cid: Cid) -> Option<Vec<Cid>> {
     {
         return None;
     }
+
     let daemons = Daemons::all(api);
     let command = format!("pin/ls?arg={cid}&type=indirect&stream=true");
+    let lookups = daemons
+        .peers
+        .iter()
+        .map(|peer| timeout(LOOKUP_TIMEOUT, daemons.document::<Listed>(*peer, &command)));
+    let answers = future::join_all(lookups).await;
+
     let mut roots = Vec::new();
-    for answer in future::join_all(
-        daemons
-            .peers
-            .iter()
-            .map(|peer| timeout(LOOKUP_TIMEOUT, daemons.document::<Listed>(*peer, &command))),
-    )
-    .await
-    {
+    for answer in answers {
         match answer.ok()? {
             Ok(Listed { kind }) => {
                 let root = parse_cid(kind.strip_prefix("indirect through ")?).ok()?;
-                api.allocation(root)
-                    .await
-                    .ok()
-                    .filter(|pin| is_visible(pin) && is_recursive(pin))?;
+                let pin = api.allocation(root).await.ok()?;
+                if !is_visible(&pin) || !is_recursive(&pin) {
+                    return None;
+                }
                 roots.push(root);
             }
             Err(cause) if cause.message.ends_with("is not pinned") => {}

@@ -66,12 +66,16 @@ impl Listing {
         } else {
             "direct"
         };
+        if !self.wants(kind) {
+            return None;
+        }
+
         let name = if self.shows_names {
             pin.options.name
         } else {
             String::new()
         };
-        self.wants(kind).then(|| Row {
+        Some(Row {
             cid: self.format.encoder.text(&pin.cid),
             name,
             kind: kind.to_owned(),
@@ -94,12 +98,13 @@ impl Listing {
         let indirect = stream::iter(indirect)
             .flatten()
             .map_ok(move |cid| listing.indirect_row(&cid, "indirect".into()));
+
         let pins = self
             .api
             .allocations(PinTypes::ALL)
             .try_filter_map(move |pin| {
                 let is_wanted = is_visible(&pin) && pin.options.name.contains(&self.name);
-                future::ok(is_wanted.then(|| self.row(pin)).flatten())
+                future::ok(if is_wanted { self.row(pin) } else { None })
             });
         pins.chain(indirect).map_err(Failure::from).boxed()
     }
@@ -110,6 +115,7 @@ impl Listing {
         for arg in args {
             cids.push(resolve(&*self.api, arg, is_offline).await?);
         }
+
         let mut rows = Vec::with_capacity(args.len());
         for (arg, cid) in args.iter().zip(cids) {
             let pin = found(self.api.allocation(cid).await)?;
@@ -119,16 +125,15 @@ impl Listing {
                 && may_be_indirect
                 && let Some(root) = pinned_through(&self.api, cid).await?
             {
-                row = Some(self.indirect_row(
-                    &cid,
-                    format!("indirect through {}", self.format.encoder.text(&root)),
-                ));
+                let kind = format!("indirect through {}", self.format.encoder.text(&root));
+                row = Some(self.indirect_row(&cid, kind));
             }
-            let is_missing = row.is_none();
-            rows.push(row.ok_or_else(|| Failure::new(format!("path '{arg}' is not pinned"))));
-            if is_missing {
+
+            let Some(row) = row else {
+                rows.push(Err(Failure::new(format!("path '{arg}' is not pinned"))));
                 break;
-            }
+            };
+            rows.push(Ok(row));
         }
         Ok(stream::iter(rows).boxed())
     }
@@ -143,6 +148,7 @@ pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<
             "invalid type '{kind}', must be one of {{direct, indirect, recursive, all}}"
         )));
     }
+
     let shows_names = call.flag("names") || !name.is_empty();
     let listing = Listing {
         api: context.api,
@@ -156,6 +162,7 @@ pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<
     } else {
         listing.some(&call.args, call.is_offline()).await?
     };
+
     let is_quiet = call.flag("quiet");
     let line = move |row: Row| {
         format.encode(&row, |Row { cid, name, kind }| match name.as_str() {
@@ -164,26 +171,26 @@ pub(super) async fn ls(context: Context, call: &Call, format: Format) -> Result<
             name => format!("{cid} {kind} {name}\n"),
         })
     };
-    match (call.flag("stream"), format.is_text) {
-        (true, _) => Ok(Reply::Many(rows.map_ok(line).boxed())),
-        (false, true) => Reply::document(sorted(rows).await?.1.map_ok(line).boxed()).await,
-        (false, false) => match sorted(rows).await? {
-            (0, _) => Ok(Reply::One(Bytes::from_static(b"{}\n"))),
-            (_, rows) => {
-                let members = rows.map_ok(|Row { cid, name, kind }| {
-                    [
-                        json::to_vec(&cid),
-                        json::to_vec(&Value {
-                            kind: &kind,
-                            name: &name,
-                        }),
-                    ]
-                    .join(&b':')
-                });
-                Reply::document(enclosed("{\"Keys\":{", members, "}}\n")).await
-            }
-        },
+    if call.flag("stream") {
+        return Ok(Reply::Many(rows.map_ok(line).boxed()));
     }
+
+    let (n_sorted, rows) = sorted(rows).await?;
+    if format.is_text {
+        return Reply::document(rows.map_ok(line).boxed()).await;
+    }
+    if n_sorted == 0 {
+        return Ok(Reply::One(Bytes::from_static(b"{}\n")));
+    }
+
+    let members = rows.map_ok(|Row { cid, name, kind }| {
+        let value = Value {
+            kind: &kind,
+            name: &name,
+        };
+        [json::to_vec(&cid), json::to_vec(&value)].join(&b':')
+    });
+    Reply::document(enclosed("{\"Keys\":{", members, "}}\n")).await
 }
 
 /// Sorts the first [`MAX_SORTED_PINS`] rows by CID and removes their duplicates. Also returns their
@@ -196,10 +203,8 @@ async fn sorted(rows: Rows) -> Result<(usize, Rows), Failure> {
     {
         by_cid.insert(row.cid.clone(), row);
     }
-    Ok((
-        by_cid.len(),
-        stream::iter(by_cid.into_values().map(Ok))
-            .chain(rows)
-            .boxed(),
-    ))
+
+    let n_sorted = by_cid.len();
+    let rows = stream::iter(by_cid.into_values().map(Ok)).chain(rows);
+    Ok((n_sorted, rows.boxed()))
 }

@@ -64,15 +64,18 @@ pub(super) async fn handle(
         Ok(call) => call,
         Err(message) => return reply::plain(StatusCode::BAD_REQUEST, &message),
     };
+
     let Ok(timeout) = call.timeout() else {
         return reply::empty();
     };
     call.deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
     // These commands apply the deadline only to fetching, so that a failure never leaves a new pin
     // behind.
-    let deadline = call
-        .deadline
-        .filter(|_| !matches!(command, Command::PinAdd | Command::PinUpdate));
+    let deadline = match command {
+        Command::PinAdd | Command::PinUpdate => None,
+        _ => call.deadline,
+    };
+
     let is_text = call.text("encoding") == "text";
     let reply = within(deadline, run(context, command, call))
         .await
@@ -112,7 +115,8 @@ pub(super) async fn within<T>(
 
 /// Resolves an argument, which is a CID or a content path.
 async fn resolve(api: &dyn ClusterApi, arg: &str, is_offline: bool) -> Result<Cid, Failure> {
-    Ok(resolve_like_kubo(api, &path::parse(arg).map_err(Failure::new)?, is_offline).await?)
+    let path = path::parse(arg).map_err(Failure::new)?;
+    Ok(resolve_like_kubo(api, &path, is_offline).await?)
 }
 
 /// Returns whether Kubo's clients see a pin. They do not see MFS roots, replaced pins or the parts

@@ -6,10 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster_api::rpc::call::Call;
 use cluster_api::rpc::reply::Reply;
-use cluster_api::{DaemonResponse, ErrorKind, FetchLimits, FetchProgress, PinRequest, Requester};
+use cluster_api::{
+    ClusterApi, DaemonResponse, ErrorKind, FetchLimits, FetchProgress, PinRequest, Requester,
+};
 use cluster_types::rpc::{Failure, NOT_PINNED};
 use cluster_types::{Cid, PeerId, Pin, PinMode, PinOptions};
-use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
@@ -17,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::super::claims;
 use super::super::dispatch::Context;
 use super::super::provide::Provide;
-use super::super::update::wait;
+use super::super::update::{Replication, wait};
 use super::{Format, is_recursive, pin_name, resolve, visible_pin, within};
 
 /// Interval between the progress lines of `pin/add`, as in Kubo.
@@ -50,24 +53,20 @@ fn is_zero(number: &u64) -> bool {
 /// Encodes the result of a command. `text` formats the CIDs for `encoding=text`.
 fn pins_line(format: Format, cids: &[Cid], text: impl FnOnce(&[String]) -> String) -> Bytes {
     let pins = cids.iter().map(|cid| format.encoder.text(cid)).collect();
-    format.encode(
-        &Line {
-            pins,
-            ..Line::default()
-        },
-        |line| text(&line.pins),
-    )
+    let line = Line {
+        pins,
+        ..Line::default()
+    };
+    format.encode(&line, |line| text(&line.pins))
 }
 
 fn progress_line(format: Format, progress: FetchProgress) -> Bytes {
-    format.encode(
-        &Line {
-            progress: progress.n_blocks,
-            bytes: progress.n_bytes,
-            ..Line::default()
-        },
-        |_| String::new(),
-    )
+    let line = Line {
+        progress: progress.n_blocks,
+        bytes: progress.n_bytes,
+        ..Line::default()
+    };
+    format.encode(&line, |_| String::new())
 }
 
 /// The limits of one request, and its progress so far.
@@ -100,6 +99,7 @@ impl Fetch {
             is_offline: self.is_offline,
             timeout,
         };
+
         let before = *self.progress.lock();
         let reports = context
             .api
@@ -133,27 +133,27 @@ pub(super) async fn add(
     };
     let args = call.take_args().await?;
     let provide = Provide::of(&context.query);
+
     let fetch = Arc::new(Fetch::new(&call));
     let state = Arc::clone(&fetch);
     let pin_all = async move {
         let mut cids = Vec::with_capacity(args.len());
         for arg in &args {
             let cid = fetch.resolve(&context, arg).await?;
-            if mode == PinMode::Direct
-                && context.requester == Requester::User
-                && visible_pin(&*context.api, cid)
-                    .await?
-                    .is_some_and(|pin| is_recursive(&pin))
-            {
+            let must_not_be_recursive =
+                mode == PinMode::Direct && context.requester == Requester::User;
+            if must_not_be_recursive && is_pinned_recursively(&*context.api, cid).await? {
                 return Err(Failure::new(format!(
                     "pin: {cid} already pinned recursively"
                 )));
             }
+
             fetch
                 .pin(&context, Pin::with_options(cid, options.clone()))
                 .await?;
             cids.push(cid);
         }
+
         provide.announce(&context, &cids).await;
         Ok(pins_line(format, &cids, |pins| {
             pins.iter()
@@ -161,19 +161,37 @@ pub(super) async fn add(
                 .collect()
         }))
     };
+
     if !call.flag("progress") {
         return Ok(Reply::One(pin_all.await?));
     }
-    let lines = stream::try_unfold(Some(Box::pin(pin_all)), move |running| {
+    Ok(with_progress(pin_all.boxed(), state, format))
+}
+
+/// Returns whether Kubo's clients see a recursive pin of `cid`.
+async fn is_pinned_recursively(api: &dyn ClusterApi, cid: Cid) -> Result<bool, Failure> {
+    let pin = visible_pin(api, cid).await?;
+    Ok(pin.is_some_and(|pin| is_recursive(&pin)))
+}
+
+/// Streams progress lines while `pin_all` runs, and then its output.
+fn with_progress(
+    pin_all: BoxFuture<'static, Result<Bytes, Failure>>,
+    state: Arc<Fetch>,
+    format: Format,
+) -> Reply {
+    let lines = stream::try_unfold(Some(pin_all), move |running| {
         let state = Arc::clone(&state);
         async move {
             let Some(mut running) = running else {
                 return Ok(None);
             };
-            let ended = timeout(PROGRESS_EVERY, &mut running)
-                .await
-                .ok()
-                .transpose()?;
+
+            let ended = match timeout(PROGRESS_EVERY, &mut running).await {
+                Ok(result) => Some(result?),
+                Err(_elapsed) => None,
+            };
+
             let progress = *state.progress.lock();
             Ok(Some(match ended {
                 None => (progress_line(format, progress), Some(running)),
@@ -185,7 +203,7 @@ pub(super) async fn add(
             }))
         }
     });
-    Ok(Reply::Many(lines.boxed()))
+    Reply::Many(lines.boxed())
 }
 
 /// Handles `pin/rm`.
@@ -203,9 +221,11 @@ pub(super) async fn rm(
         if is_recursive(&pin) && !call.flag("recursive") {
             return Err(Failure::new(format!("{cid} is pinned recursively")));
         }
+
         release(context, &pin).await?;
         cids.push(cid);
     }
+
     Ok(Reply::One(pins_line(format, &cids, |pins| {
         pins.iter().map(|cid| format!("unpinned {cid}\n")).collect()
     })))
@@ -221,6 +241,7 @@ async fn release(context: &Context, pin: &Pin) -> Result<(), Failure> {
             ErrorKind::NotFound => Failure::new(NOT_PINNED),
             _ => cause.into(),
         })?;
+
     if context.requester == Requester::User && api.allocation_for_write(pin.cid).await.is_err() {
         let command = format!(
             "pin/ls?arg={}&type={}",
@@ -233,11 +254,8 @@ async fn release(context: &Context, pin: &Pin) -> Result<(), Failure> {
             }
         };
         // A daemon that is slower drops the pin later, so a timeout is not an error.
-        let _ = timeout(
-            UNPIN_TIMEOUT,
-            future::join_all(api.daemon_peers().into_iter().map(wait)),
-        )
-        .await;
+        let waits = future::join_all(api.daemon_peers().into_iter().map(wait));
+        let _ = timeout(UNPIN_TIMEOUT, waits).await;
     }
     Ok(())
 }
@@ -254,22 +272,23 @@ pub(super) async fn update(
             call.args.len()
         )));
     };
+
     let api = &*context.api;
     let fetch = Fetch::new(call);
     let from = fetch.resolve(context, from).await?;
     let to = fetch.resolve(context, to).await?;
+
     let Some(old) = visible_pin(api, from).await?.filter(is_recursive) else {
         return Err(Failure::new(
             "'from' cid was not recursively pinned already",
         ));
     };
+
     if from != to {
-        if visible_pin(api, to)
-            .await?
-            .is_some_and(|pin| is_recursive(&pin))
-        {
+        if is_pinned_recursively(api, to).await? {
             return Err(Failure::new("'to' cid was already recursively pinned"));
         }
+
         let options = PinOptions {
             pin_update: Some(from),
             ..PinOptions::default()
@@ -283,14 +302,16 @@ pub(super) async fn update(
             .pin(context, Pin::with_options(to, options))
             .await
             .map_err(reword)?;
+
         if call.flag("unpin") {
             match wait(api, to, REPLICATION_TIMEOUT).await {
                 // A restricted secret may give up its claim only for a successor.
-                Some(true) if release(context, &old).await.is_ok() => {}
+                Replication::Reached if release(context, &old).await.is_ok() => {}
                 _ => api.release_pin_for(from, to, context.requester).await?,
             }
         }
     }
+
     Provide::of(&context.query).announce(context, &[to]).await;
     Ok(Reply::One(pins_line(format, &[from, to], |pins| {
         format!("updated {}\n", pins.join(" to "))

@@ -7,7 +7,7 @@ use cluster_api::ClusterApi;
 use cluster_api::rpc::call::Call;
 use cluster_api::rpc::reply::Reply;
 use cluster_types::rpc::Failure;
-use cluster_types::{PeerId, Pin, PinType, parse_cid};
+use cluster_types::{Cid, PeerId, Pin, PinType, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 use serde::Serialize;
 
@@ -44,6 +44,7 @@ pub(super) fn verify(context: Context, call: &Call, format: Format) -> Result<Re
             "the --verbose and --quiet options can not be used at the same time",
         ));
     }
+
     let pins = paged_pins(Arc::clone(&context.api));
     let pins =
         pins.try_filter(|pin| future::ready(pin.pin_type == PinType::Shard || is_walkable(pin)));
@@ -60,18 +61,22 @@ pub(super) fn verify(context: Context, call: &Call, format: Format) -> Result<Re
             })
         }
     });
+
     let shown = verdicts.try_filter(move |verdict| future::ready(is_verbose || !verdict.ok));
     let lines = shown.map_ok(move |verdict| {
-        format.encode(&verdict, |Verdict { cid, ok, bad_nodes }| match ok {
-            true => format!("{cid} ok\n"),
-            false if is_quiet => format!("{cid}\n"),
-            false => {
-                let details: String = bad_nodes
-                    .iter()
-                    .map(|node| format!("  {}: {}\n", node.cid, node.err))
-                    .collect();
-                format!("{cid} broken\n{details}")
+        format.encode(&verdict, |Verdict { cid, ok, bad_nodes }| {
+            if *ok {
+                return format!("{cid} ok\n");
             }
+            if is_quiet {
+                return format!("{cid}\n");
+            }
+
+            let details: String = bad_nodes
+                .iter()
+                .map(|node| format!("  {}: {}\n", node.cid, node.err))
+                .collect();
+            format!("{cid} broken\n{details}")
         })
     });
     Ok(Reply::Many(lines.map_err(Failure::from).boxed()))
@@ -93,27 +98,37 @@ async fn check(api: &dyn ClusterApi, pin: &Pin, format: Format) -> Vec<BadNode> 
             err,
         }];
     }
-    let daemons = &daemons;
-    let walk = |peer: PeerId| async move {
-        let walked = async {
-            refs(daemons, peer, pin.cid)
-                .await?
-                .try_for_each(|_| future::ok(()))
-                .await
-        };
-        let message = walked.await.err()?.message;
-        let missing = message
-            .rsplit(' ')
-            .find_map(|word| parse_cid(word).ok())
-            .unwrap_or(pin.cid);
-        Some(BadNode {
-            cid: format.encoder.text(&missing),
-            err: format!("{message} (on peer {peer})"),
-        })
-    };
-    future::join_all(holders.into_iter().map(walk))
-        .await
+
+    let walks = holders
         .into_iter()
-        .flatten()
-        .collect()
+        .map(|peer| first_bad_node(&daemons, peer, pin.cid, format));
+    let bad_nodes = future::join_all(walks).await;
+    bad_nodes.into_iter().flatten().collect()
+}
+
+/// Walks the DAG below `root` on one daemon. Returns `None` if the daemon has every block.
+async fn first_bad_node(
+    daemons: &Daemons<'_>,
+    peer: PeerId,
+    root: Cid,
+    format: Format,
+) -> Option<BadNode> {
+    let walked = match refs(daemons, peer, root).await {
+        Ok(blocks) => blocks.try_for_each(|_| future::ok(())).await,
+        Err(cause) => Err(cause),
+    };
+    let Err(cause) = walked else {
+        return None;
+    };
+
+    // The daemon's message names the missing block last.
+    let message = cause.message;
+    let missing = message
+        .rsplit(' ')
+        .find_map(|word| parse_cid(word).ok())
+        .unwrap_or(root);
+    Some(BadNode {
+        cid: format.encoder.text(&missing),
+        err: format!("{message} (on peer {peer})"),
+    })
 }
