@@ -206,7 +206,7 @@ fn parsed_parameters_are_documented() {
         ));
     }
     let read = [
-        "mod",
+        "lib",
         "status",
         "allocations",
         "health",
