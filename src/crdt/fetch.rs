@@ -36,6 +36,7 @@ use tracing::debug;
 use wire::crdt_pb::node_cid;
 
 use crate::protocol::nodes_pb::Request;
+use crate::transfer_error::{BadResponse, TransferError};
 
 /// Timeout for fetching one DAG node. Go: `dagSyncerTimeout` of ipfs-cluster, 2 minutes.
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
@@ -131,21 +132,25 @@ impl Want {
 #[async_trait]
 pub(super) trait Exchange: Send + Sync + 'static {
     /// Requests a block from all peers, `likely` first, and waits until one of them sends it.
-    async fn block(&self, cid: Cid, likely: &[PeerId]) -> Result<Vec<u8>, String>;
+    async fn block(&self, cid: Cid, likely: &[PeerId]) -> Result<Vec<u8>, TransferError>;
 
     /// Returns the trusted peers in `likely` that can stream a DAG node together with its
     /// ancestors. Considers all connected peers if none in `likely` is connected.
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId>;
 
     /// Opens a stream of DAG nodes from `peer`.
-    async fn stream(&self, peer: PeerId, request: Request) -> Result<Box<dyn NodeStream>, String>;
+    async fn stream(
+        &self,
+        peer: PeerId,
+        request: Request,
+    ) -> Result<Box<dyn NodeStream>, TransferError>;
 }
 
 /// An incoming stream of DAG nodes.
 #[async_trait]
 pub(super) trait NodeStream: Send {
     /// Returns the next block, or `None` at the end of the stream.
-    async fn next(&mut self) -> Result<Option<Vec<u8>>, String>;
+    async fn next(&mut self) -> Result<Option<Vec<u8>>, TransferError>;
 }
 
 /// Tells the fetcher which DAG nodes are already merged, so that it does not download them again.
@@ -453,7 +458,7 @@ impl<'a> Streaming<'a> {
         exchange: &Arc<dyn Exchange>,
         local_dag: &Arc<dyn LocalDag>,
         arrivals: &mpsc::Sender<Arrival>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, TransferError> {
         let idle_timeout = self.fetcher.limits.stream;
         // If the DAG node is already merged and only its block is missing, request no ancestors:
         // they are merged too and would be discarded.
@@ -468,7 +473,7 @@ impl<'a> Streaming<'a> {
             have: local_dag.have(),
             max_bytes,
         };
-        let timed_out = |_| format!("silent for {idle_timeout:?}");
+        let timed_out = |_| TransferError::Timeout(idle_timeout);
         let mut nodes = timeout(idle_timeout, exchange.stream(peer, request))
             .await
             .map_err(timed_out)??;
@@ -489,7 +494,7 @@ impl<'a> Streaming<'a> {
             let size = data.len() as u64;
             if !has_arrived {
                 if cid != want.cid {
-                    return Err(format!("sent {cid} instead"));
+                    return Err(BadResponse::WrongNode(cid).into());
                 }
                 has_arrived = true;
                 if arrivals.send(Arrival::Block { cid, data }).await.is_err() {

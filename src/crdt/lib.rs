@@ -50,6 +50,7 @@ pub mod takeover;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod transfer_error;
 mod trust;
 mod unfetched;
 mod view;
@@ -537,7 +538,7 @@ impl Consensus for Crdt {
         };
         let keys = snapshot::diff::keys(network, &self.db, &self.digests, peer)
             .await
-            .map_err(Error::Message)?;
+            .map_err(|cause| Error::Message(cause.to_string()))?;
         Ok(keys.map(|keys| {
             keys.iter()
                 .filter_map(|key| key::to_cid(key.as_bytes()))

@@ -22,6 +22,7 @@ use super::fetch::{Exchange, NodeStream};
 use super::unfetched::UnfetchedHeads;
 use crate::protocol::nodes_pb::{MAX_REQUEST_BYTES, PROTOCOL, Request};
 use crate::protocol::set_pb::MAX_ITEM_BYTES;
+use crate::transfer_error::TransferError;
 
 /// Maximum number of requests for DAG nodes that wait to be served.
 const MAX_QUEUED_REQUESTS: usize = 64;
@@ -194,11 +195,8 @@ impl Ancestry {
 
 #[async_trait]
 impl Exchange for Network {
-    async fn block(&self, cid: Cid, likely: &[PeerId]) -> Result<Vec<u8>, String> {
-        self.fetch_block(cid, likely)
-            .await
-            .map(Into::into)
-            .map_err(|cause| cause.to_string())
+    async fn block(&self, cid: Cid, likely: &[PeerId]) -> Result<Vec<u8>, TransferError> {
+        Ok(self.fetch_block(cid, likely).await?.into())
     }
 
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId> {
@@ -213,16 +211,15 @@ impl Exchange for Network {
         candidates.iter().filter(is_streamer).copied().collect()
     }
 
-    async fn stream(&self, peer: PeerId, request: Request) -> Result<Box<dyn NodeStream>, String> {
-        let (mut stream, _) = self
-            .open(peer, &[PROTOCOL])
-            .await
-            .map_err(|cause| cause.to_string())?;
-        let sent = async {
-            stream.write_all(&request.encode()).await?;
-            stream.close().await
-        };
-        sent.await.map_err(|cause| cause.to_string())?;
+    async fn stream(
+        &self,
+        peer: PeerId,
+        request: Request,
+    ) -> Result<Box<dyn NodeStream>, TransferError> {
+        let (mut stream, _) = self.open(peer, &[PROTOCOL]).await?;
+        stream.write_all(&request.encode()).await?;
+        stream.close().await?;
+
         Ok(Box::new(BlockReader(BufReader::new(stream))))
     }
 }
@@ -232,8 +229,8 @@ struct BlockReader<S>(BufReader<S>);
 
 #[async_trait]
 impl<S: AsyncRead + Unpin + Send> NodeStream for BlockReader<S> {
-    async fn next(&mut self) -> Result<Option<Vec<u8>>, String> {
-        self.read().await.map_err(|cause| cause.to_string())
+    async fn next(&mut self) -> Result<Option<Vec<u8>>, TransferError> {
+        Ok(self.read().await?)
     }
 }
 

@@ -22,7 +22,7 @@ struct Chain {
 
 #[async_trait]
 impl NodeStream for Chain {
-    async fn next(&mut self) -> Result<Option<Vec<u8>>, String> {
+    async fn next(&mut self) -> Result<Option<Vec<u8>>, TransferError> {
         match self.left.pop_front() {
             None if self.hangs => std::future::pending().await,
             block => Ok(block),
@@ -32,7 +32,7 @@ impl NodeStream for Chain {
 
 #[async_trait]
 impl Exchange for FakeExchange {
-    async fn block(&self, cid: Cid, _likely: &[PeerId]) -> Result<Vec<u8>, String> {
+    async fn block(&self, cid: Cid, _likely: &[PeerId]) -> Result<Vec<u8>, TransferError> {
         self.requested.lock().push(cid);
         match self.blocks.get(&cid) {
             Some(block) => Ok(block.clone()),
@@ -44,8 +44,15 @@ impl Exchange for FakeExchange {
         self.chain.iter().map(|(peer, ..)| *peer).collect()
     }
 
-    async fn stream(&self, _peer: PeerId, request: Request) -> Result<Box<dyn NodeStream>, String> {
-        let (_, chain, n) = self.chain.as_ref().ok_or("no streams here")?;
+    async fn stream(
+        &self,
+        _peer: PeerId,
+        request: Request,
+    ) -> Result<Box<dyn NodeStream>, TransferError> {
+        let (_, chain, n) = self
+            .chain
+            .as_ref()
+            .ok_or_else(|| TransferError::Refused("no streams here".into()))?;
         let mut bytes = 0;
         let left = chain
             .iter()

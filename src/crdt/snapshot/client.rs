@@ -30,6 +30,7 @@ use crate::protocol::set_pb::{
 };
 use crate::snapshot::digests::{Digests, differing_ranges};
 use crate::snapshot::install::{InstallRequest, InstallStep};
+use crate::transfer_error::{BadResponse, TransferError};
 use crate::trust::Trust;
 
 /// How long this peer fetches missing DAG nodes individually before it requests a snapshot instead.
@@ -74,16 +75,19 @@ pub(crate) struct SnapshotClient {
 }
 
 /// The reason why a snapshot transfer did not complete.
+#[derive(Debug, thiserror::Error)]
 enum Failure {
     /// The local replica declined the snapshot, or could not install it.
+    #[error("the snapshot was not installed")]
     Unwanted,
     /// The server, the connection or a local database read failed.
-    Peer(String),
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
 }
 
-impl From<String> for Failure {
-    fn from(cause: String) -> Self {
-        Self::Peer(cause)
+impl From<BadResponse> for Failure {
+    fn from(cause: BadResponse) -> Self {
+        Self::Transfer(cause.into())
     }
 }
 
@@ -116,7 +120,7 @@ impl SnapshotClient {
                     match self.transfer(peer, since.elapsed() >= OVERDUE_AFTER).await {
                         Ok(()) => break,
                         Err(Failure::Unwanted) => {}
-                        Err(Failure::Peer(cause)) => {
+                        Err(Failure::Transfer(cause)) => {
                             debug!(target: "crdt", %peer, "cannot take its pinset: {cause}");
                         }
                     }
@@ -155,12 +159,8 @@ impl SnapshotClient {
         let mut response = Response::of(&self.network, peer, &Request::Extent).await?;
         let header = match response.next().await? {
             Frame::Extent(header) => header,
-            Frame::Refused(cause) => return Err(Failure::Peer(cause)),
-            other => {
-                return Err(Failure::Peer(format!(
-                    "sent {other:?} in place of an extent"
-                )));
-            }
+            Frame::Refused(reason) => return Err(TransferError::Refused(reason).into()),
+            other => return Err(BadResponse::unexpected(other, "an extent").into()),
         };
         self.submit(InstallStep::Begin).await?;
         let outcome = async {
@@ -169,9 +169,7 @@ impl SnapshotClient {
                     Frame::Nodes(nodes) => self.submit(InstallStep::Nodes(nodes)).await?,
                     Frame::Deletes(pairs) => self.submit(InstallStep::Deletes(pairs)).await?,
                     Frame::End => break,
-                    other => {
-                        return Err(Failure::Peer(format!("sent {other:?} in place of names")));
-                    }
+                    other => return Err(BadResponse::unexpected(other, "names").into()),
                 }
             }
             // A few missing DAG nodes may hold most of the pins, for example after an import. So a
@@ -191,10 +189,10 @@ impl SnapshotClient {
         outcome
     }
 
-    fn n_keys(&self) -> Result<u64, String> {
+    fn n_keys(&self) -> Result<u64, TransferError> {
         self.db
             .len(Table::Values)
-            .map_err(|cause| cause.to_string())
+            .map_err(|cause| TransferError::Database(cause.into()))
     }
 
     /// Returns the key ranges that differ from those of `peer`. If few keys are stored locally,
@@ -203,17 +201,14 @@ impl SnapshotClient {
         &self,
         peer: PeerId,
         n_remote_keys: u64,
-    ) -> Result<Vec<String>, Failure> {
+    ) -> Result<Vec<String>, TransferError> {
         if self.n_keys()? < MIN_KEYS.max(n_remote_keys / MISSING_DIVISOR) {
             return Ok(vec![String::new()]);
         }
         let remote = fetch_digests(&self.network, peer).await?;
         let db = self.db.clone();
         let digests = Arc::clone(&self.digests);
-        let local = tokio::task::spawn_blocking(move || digests.list(&db)).await;
-        let local = local
-            .map_err(|cause| cause.to_string())?
-            .map_err(|cause| cause.to_string())?;
+        let local = tokio::task::spawn_blocking(move || digests.list(&db)).await??;
         Ok(differing_ranges(&local, &remote))
     }
 
@@ -228,7 +223,7 @@ impl SnapshotClient {
             let before = rest.clone();
             match self.request_rows(peer, &mut rest).await {
                 Ok(()) => return Ok(()),
-                Err(Failure::Peer(cause))
+                Err(Failure::Transfer(cause))
                     if n_failures < MAX_FAILURES && self.trust.is_trusted(&peer) =>
                 {
                     n_failures = if rest == before { n_failures + 1 } else { 1 };
@@ -254,9 +249,7 @@ impl SnapshotClient {
                 let (rows, is_partial) = match frame? {
                     (Frame::Rows(rows), is_partial) => (rows, is_partial),
                     (Frame::End, _) => break,
-                    (other, _) => {
-                        return Err(Failure::Peer(format!("sent {other:?} in place of rows")));
-                    }
+                    (other, _) => return Err(BadResponse::unexpected(other, "rows").into()),
                 };
                 // The next snapshot message is downloaded while the current one is written to the
                 // database.
@@ -277,17 +270,15 @@ impl SnapshotClient {
         rest: &mut RemainingRanges,
     ) -> Result<(), Failure> {
         let Some(range) = rest.ranges.front().cloned() else {
-            return Err(Failure::Peer("sent more ranges than were requested".into()));
+            return Err(BadResponse::TooManyRanges.into());
         };
         let is_in_order = rows.is_sorted_by(|a, b| a.key < b.key);
         let is_of_range = rows
             .iter()
             .all(|row| row.key.starts_with(&range) && row.key > rest.after);
         if !is_in_order || !is_of_range {
-            return Err(Failure::Peer(format!(
-                "sent other keys than those of {range:?} after {:?}",
-                rest.after
-            )));
+            let after = rest.after.clone();
+            return Err(BadResponse::WrongKeys { range, after }.into());
         }
         if is_partial {
             for entry in rows {
@@ -325,15 +316,20 @@ struct RemainingRanges {
 }
 
 /// Requests the digests of all key ranges from `peer`.
-pub(crate) async fn fetch_digests(network: &Network, peer: PeerId) -> Result<Vec<Digest>, String> {
+pub(crate) async fn fetch_digests(
+    network: &Network,
+    peer: PeerId,
+) -> Result<Vec<Digest>, TransferError> {
     let mut response = Response::of(network, peer, &Request::Digests).await?;
     let mut digests = Vec::new();
     loop {
         match response.next().await? {
             Frame::Digests(more) if digests.len() < MAX_DIGESTS => digests.extend(more),
-            Frame::Digests(_) => return Err(format!("sent more than {MAX_DIGESTS} digests")),
+            Frame::Digests(_) => {
+                return Err(BadResponse::TooManyDigests { max: MAX_DIGESTS }.into());
+            }
             Frame::End => return Ok(digests),
-            other => return Err(format!("sent {other:?} in place of digests")),
+            other => return Err(BadResponse::unexpected(other, "digests").into()),
         }
     }
 }
@@ -350,18 +346,13 @@ impl Response {
         network: &Network,
         peer: PeerId,
         request: &Request,
-    ) -> Result<Self, String> {
-        let (mut stream, _) = network
-            .open(peer, &[PROTOCOL])
-            .await
-            .map_err(|cause| cause.to_string())?;
-        let sent = async {
-            stream
-                .write_all(&set_pb::set_flag(&request.encode()))
-                .await?;
-            stream.close().await
-        };
-        sent.await.map_err(|cause| cause.to_string())?;
+    ) -> Result<Self, TransferError> {
+        let (mut stream, _) = network.open(peer, &[PROTOCOL]).await?;
+        stream
+            .write_all(&set_pb::set_flag(&request.encode()))
+            .await?;
+        stream.close().await?;
+
         let max_joined_bytes = if network.has_trusted_quota(&peer) {
             MAX_ITEM_BYTES
         } else {
@@ -373,41 +364,35 @@ impl Response {
         })
     }
 
-    pub(crate) async fn next(&mut self) -> Result<Frame, String> {
+    pub(crate) async fn next(&mut self) -> Result<Frame, TransferError> {
         Ok(self.next_flagged().await?.0)
     }
 
     /// Reads the next snapshot message and reassembles its fragments. Also returns whether further
     /// versions of the same key follow in the next message.
-    pub(crate) async fn next_flagged(&mut self) -> Result<(Frame, bool), String> {
+    pub(crate) async fn next_flagged(&mut self) -> Result<(Frame, bool), TransferError> {
         let mut joined = Vec::new();
         let message = loop {
-            let read = timeout(
-                IO_TIMEOUT,
-                read_length_prefixed(&mut self.stream, MAX_FRAME_BYTES),
-            )
-            .await;
-            let message = read
-                .map_err(|_| format!("silent for {IO_TIMEOUT:?}"))?
-                .map_err(|cause| cause.to_string())?;
-            let message = message.ok_or("the stream ended before the answer")?;
+            let read = read_length_prefixed(&mut self.stream, MAX_FRAME_BYTES);
+            let message = timeout(IO_TIMEOUT, read)
+                .await
+                .map_err(|_| TransferError::Timeout(IO_TIMEOUT))??;
+            let message = message.ok_or(BadResponse::Truncated)?;
             let bytes = match set_pb::as_fragment(&message) {
                 Some(bytes) if !bytes.is_empty() => bytes,
                 None if joined.is_empty() => break message,
-                _ => return Err("sent an incomplete frame".into()),
+                _ => return Err(BadResponse::IncompleteFrame.into()),
             };
             if joined.len() + bytes.len() > self.max_joined_bytes {
-                let limit = self.max_joined_bytes;
-                return Err(format!(
-                    "sent a pin of more than {limit} bytes: pin it again there with less metadata"
-                ));
+                let max_bytes = self.max_joined_bytes;
+                return Err(BadResponse::PinTooLarge { max_bytes }.into());
             }
             joined.extend_from_slice(bytes);
             if !set_pb::has_flag(&message) {
                 break joined;
             }
         };
-        let frame = Frame::decode(&message).map_err(|cause| cause.to_string())?;
+        let frame = Frame::decode(&message).map_err(BadResponse::Malformed)?;
         Ok((frame, set_pb::has_flag(&message)))
     }
 }

@@ -13,6 +13,7 @@ use crate::core::{self, snapshot_export};
 use crate::protocol::set_pb::{Frame, Request};
 use crate::snapshot::client::{MAX_RANGES, Response, fetch_digests};
 use crate::snapshot::digests::{Digests, differing_ranges, digest_of_entry};
+use crate::transfer_error::{BadResponse, TransferError};
 
 /// Maximum number of differing keys to report. With more differences, it is just as cheap for the
 /// caller to list all pins of both peers.
@@ -31,14 +32,11 @@ pub(crate) async fn keys(
     db: &Db,
     digests: &Arc<Digests>,
     peer: PeerId,
-) -> Result<Option<Vec<String>>, String> {
+) -> Result<Option<Vec<String>>, TransferError> {
     let remote = fetch_digests(network, peer).await?;
     let own_db = db.clone();
     let own_digests = Arc::clone(digests);
-    let local = tokio::task::spawn_blocking(move || own_digests.list(&own_db)).await;
-    let local = local
-        .map_err(|cause| cause.to_string())?
-        .map_err(|cause| cause.to_string())?;
+    let local = tokio::task::spawn_blocking(move || own_digests.list(&own_db)).await??;
     let mut found = Vec::new();
     for ranges in differing_ranges(&local, &remote).chunks(MAX_RANGES) {
         let request = Request::Rows {
@@ -49,10 +47,8 @@ pub(crate) async fn keys(
         for range in ranges {
             let mut after = String::new();
             loop {
-                let Some(rows) = next_rows(&mut response)
-                    .await
-                    .map_err(|cause| format!("{peer}: {cause}"))?
-                else {
+                let rows = next_rows(&mut response).await;
+                let Some(rows) = rows.map_err(|cause| cause.with_peer(peer))? else {
                     return Ok(None);
                 };
                 let last = rows.last().map(|(key, _)| key.clone());
@@ -71,14 +67,14 @@ pub(crate) async fn keys(
 
 /// Reads the next keys of a response and computes their digests. Returns `None` if a key has too
 /// many adds.
-async fn next_rows(response: &mut Response) -> Result<Option<Vec<Row>>, String> {
+async fn next_rows(response: &mut Response) -> Result<Option<Vec<Row>>, TransferError> {
     let mut nodes = Vec::new();
     while nodes.len() <= MAX_ADDS {
         let (Frame::Rows(rows), is_partial) = response.next_flagged().await? else {
-            return Err("sent no rows of a range".into());
+            return Err(BadResponse::MissingRows.into());
         };
         if is_partial && rows.is_empty() {
-            return Err("sent an empty part of an entry".into());
+            return Err(BadResponse::EmptyPart.into());
         }
         let mut found = Vec::new();
         for entry in rows {
@@ -105,7 +101,7 @@ async fn local_rows(
     range: String,
     after: String,
     last: Option<String>,
-) -> Result<Vec<Row>, String> {
+) -> Result<Vec<Row>, TransferError> {
     let read = tokio::task::spawn_blocking(move || {
         let mut found = Vec::new();
         kv::read(&db, |view| {
@@ -120,9 +116,7 @@ async fn local_rows(
         })?;
         Ok::<_, core::Error>(found)
     });
-    read.await
-        .map_err(|cause| cause.to_string())?
-        .map_err(|cause| cause.to_string())
+    Ok(read.await??)
 }
 
 /// Returns the keys that are in only one of two lists, or that have different digests in them.
