@@ -12,9 +12,10 @@ use std::sync::Arc;
 
 use base::task::Tasks;
 use parking_lot::Mutex;
-use state::consensus::Error;
 use store::{Db, Kv, KvWrite, kv};
 use tokio::sync::{mpsc, oneshot};
+
+use super::error::DiskError;
 
 /// Capacity of the database write queue, and the maximum number of writes in one group commit.
 const MAX_QUEUED_WRITES: usize = 64;
@@ -30,14 +31,14 @@ pub(super) type BlockingRead = Box<dyn FnOnce(&dyn Kv) + Send>;
 /// error if the write is dropped without being run.
 struct Completion(Option<Callback>);
 
-type Callback = Box<dyn FnOnce(Result<(), String>) + Send>;
+type Callback = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 
 impl Completion {
-    fn new(done: impl FnOnce(Result<(), String>) + Send + 'static) -> Self {
+    fn new(done: impl FnOnce(Result<(), DiskError>) + Send + 'static) -> Self {
         Self(Some(Box::new(done)))
     }
 
-    fn call(mut self, outcome: Result<(), String>) {
+    fn call(mut self, outcome: Result<(), DiskError>) {
         if let Some(done) = self.0.take() {
             done(outcome);
         }
@@ -47,7 +48,7 @@ impl Completion {
 impl Drop for Completion {
     fn drop(&mut self) {
         if let Some(done) = self.0.take() {
-            done(Err(closed().to_string()));
+            done(Err(DiskError::Closed));
         }
     }
 }
@@ -64,7 +65,7 @@ pub(super) struct QueuedWrite {
 
 /// The error of a failed asynchronous write. While this error is set, all writes fail, because they
 /// may depend on the lost write.
-type StickyError = Arc<Mutex<Option<String>>>;
+type StickyError = Arc<Mutex<Option<DiskError>>>;
 
 /// The storage of a Raft node: LMDB in production, a simulated disk in tests.
 pub(super) trait Disk: Send + Sync + 'static {
@@ -134,15 +135,12 @@ impl WriteQueue {
     pub(super) async fn commit(
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
-    ) -> Result<(), Error> {
+    ) -> Result<(), DiskError> {
         let (respond_to, response) = oneshot::channel();
         // Sending fails only if the caller no longer waits for the result.
         let done = Completion::new(move |outcome| drop(respond_to.send(outcome)));
         self.send(Box::new(job), done, false).await?;
-        response
-            .await
-            .map_err(|_| closed())?
-            .map_err(Error::Message)
+        response.await.map_err(|_| DiskError::Closed)?
     }
 
     /// Queues `job` without waiting for the transaction; `done` receives the result. If the job
@@ -150,19 +148,19 @@ impl WriteQueue {
     pub(super) async fn enqueue(
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
-        done: impl FnOnce(Result<(), String>) + Send + 'static,
-    ) -> Result<(), Error> {
+        done: impl FnOnce(Result<(), DiskError>) + Send + 'static,
+    ) -> Result<(), DiskError> {
         self.send(Box::new(job), Completion::new(done), true).await
     }
 
-    async fn send(&self, job: Job, done: Completion, is_async: bool) -> Result<(), Error> {
+    async fn send(&self, job: Job, done: Completion, is_async: bool) -> Result<(), DiskError> {
         let write = QueuedWrite {
             job,
             done,
             is_async,
             sticky_error: Arc::clone(&self.sticky_error),
         };
-        self.queue.send(write).await.map_err(|_| closed())
+        self.queue.send(write).await.map_err(|_| DiskError::Closed)
     }
 
     /// Clears the error that blocks all writes after a failed asynchronous write. First waits until
@@ -173,10 +171,6 @@ impl WriteQueue {
         let _ = self.commit(|_| Ok(())).await;
         *self.sticky_error.lock() = None;
     }
-}
-
-fn closed() -> Error {
-    Error::Message("the database has been closed".into())
 }
 
 /// Returns `first` and the writes queued behind it, up to the size limit of a group commit.
@@ -219,7 +213,7 @@ pub(super) fn write_group(kv: &dyn Kv, group: Vec<QueuedWrite>) {
                 }
                 Ok::<_, store::Error>(())
             });
-            written.map_err(|cause| cause.to_string())
+            written.map_err(|cause| DiskError::Transaction(Arc::new(cause)))
         }
     };
     if let Err(cause) = &response

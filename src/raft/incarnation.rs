@@ -24,6 +24,7 @@ use store::kv;
 use tracing::{error, info};
 
 use super::disk::{Disk, WeakWriteQueue, WriteQueue};
+use super::error::HandshakeError;
 use super::{rng, schema};
 use crate::protocol::{
     BatchId, ClusterIdentity, LogId, Member, StoredMembership, decode_log_id, encode_log_id,
@@ -102,8 +103,12 @@ impl Registry {
         })
     }
 
-    fn check_cluster(&mut self, peer: &PeerId, handshake: &Handshake<'_>) -> Result<(), String> {
-        let own = self.cluster().ok_or(NO_CLUSTER)?;
+    fn check_cluster(
+        &mut self,
+        peer: &PeerId,
+        handshake: &Handshake<'_>,
+    ) -> Result<(), HandshakeError> {
+        let own = self.cluster().ok_or(HandshakeError::NoCluster)?;
         // A version 1.0.0 handshake identifies the sender's cluster by its id at most, so assume
         // that the missing part of the cluster identity matches ours.
         let theirs = handshake.cluster.unwrap_or(ClusterIdentity {
@@ -114,17 +119,17 @@ impl Registry {
             self.foreign_peers.remove(peer);
             return Ok(());
         }
-        let refusal = format!(
-            "{peer} is refused, because it belongs to {theirs} and this peer belongs to {own}"
-        );
+        let refusal = HandshakeError::OtherCluster {
+            peer: Box::new(*peer),
+            theirs,
+            own,
+        };
         if self.foreign_peers.insert(*peer) {
             error!(target: "raft", "{refusal}");
         }
         Err(refusal)
     }
 }
-
-const NO_CLUSTER: &str = "this peer has not chosen a cluster yet";
 
 struct IncarnationRecord {
     incarnation: Vec<u8>,
@@ -227,9 +232,12 @@ impl IncarnationGate {
 
     /// Builds this node's handshake: the cluster identity (if `is_identified`), the incarnation id,
     /// and the cluster id and latest membership if they are known.
-    pub(super) fn handshake(&self, is_identified: bool) -> Result<Vec<u8>, String> {
+    pub(super) fn handshake(&self, is_identified: bool) -> Result<Vec<u8>, HandshakeError> {
         let registry = self.lock();
-        let identity = registry.cluster().ok_or(NO_CLUSTER)?.encode();
+        let identity = registry
+            .cluster()
+            .ok_or(HandshakeError::NoCluster)?
+            .encode();
         let mut handshake = Vec::new();
         if is_identified {
             handshake = [&IDENTITY_PREFIX[..], &[identity.len() as u8], &identity].concat();
@@ -249,9 +257,8 @@ impl IncarnationGate {
 
     /// Checks a peer's handshake. The peer must belong to this cluster. It must also use the data
     /// directory that is on record for it, unless a leader has since admitted it with a new one.
-    pub(super) fn admit(&self, peer: &PeerId, handshake: &[u8]) -> Result<(), String> {
-        let parsed =
-            parse_handshake(handshake).ok_or_else(|| format!("{peer} does not say who it is"))?;
+    pub(super) fn admit(&self, peer: &PeerId, handshake: &[u8]) -> Result<(), HandshakeError> {
+        let parsed = parse_handshake(handshake).ok_or(HandshakeError::Malformed(*peer))?;
         let mut registry = self.lock();
         registry.check_cluster(peer, &parsed)?;
         let presented = parsed.incarnation;
@@ -264,12 +271,10 @@ impl IncarnationGate {
         if !records.contains_key(peer) {
             let stored = kv::read(self.disk.kv(), |view| {
                 schema::incarnation_of(view, &peer.to_bytes())
-            });
-            let stored = stored.map_err(|cause: store::Error| cause.to_string())?;
+            })?;
             let is_persisted = stored.is_some();
             let incarnation = stored.unwrap_or_else(|| presented.to_vec());
-            let seen_at = kv::read(self.disk.kv(), |view| schema::seen_at(view, &incarnation));
-            let seen_at = seen_at.map_err(|cause| cause.to_string())?;
+            let seen_at = kv::read(self.disk.kv(), |view| schema::seen_at(view, &incarnation))?;
             records.insert(
                 *peer,
                 IncarnationRecord {
@@ -307,11 +312,7 @@ impl IncarnationGate {
             };
             return Ok(());
         }
-        let refusal = format!(
-            "{peer} is not the member of that name: its raft folder is another one. If its \
-             folder was lost or replaced, it joins again when it starts. Otherwise a second peer \
-             runs with the same identity; stop that one"
-        );
+        let refusal = HandshakeError::OtherIncarnation(*peer);
         if member.conflicting_id.as_deref() != Some(presented) {
             member.conflicting_id = Some(presented.to_vec());
             error!(target: "raft", "{refusal}");
@@ -379,7 +380,7 @@ impl IncarnationGate {
                     .try_for_each(|at| schema::put_seen_at(t, id, at))
             })
         });
-        written.await
+        Ok(written.await?)
     }
 }
 

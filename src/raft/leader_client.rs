@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::NO_LEADER;
 use cluster_compat::types::PeerId;
 use parking_lot::Mutex;
 use state::consensus::{Error, operation};
@@ -12,6 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, error, warn};
 
+use super::error::LeaderError;
 use super::network::Transport;
 use super::node::RaftNode;
 use crate::protocol::{Reply, Request};
@@ -30,16 +30,16 @@ pub(super) struct LeaderClient {
 #[derive(Debug, Clone)]
 pub(super) enum DeliveryError {
     /// The request was never sent to a leader.
-    NotSent(String),
+    NotSent(LeaderError),
     /// A leader may have received the request. This includes a node that responds that it is no
     /// longer the leader, because it may have replicated the entry before it stepped down.
-    NoReply(String),
+    NoReply(LeaderError),
     /// The leader rejected the last attempt with this reason.
-    Refused(String),
+    Refused(LeaderError),
 }
 
 impl DeliveryError {
-    pub(super) fn without_reply(cause: String, was_sent: bool) -> Self {
+    pub(super) fn without_reply(cause: LeaderError, was_sent: bool) -> Self {
         if was_sent {
             Self::NoReply(cause)
         } else {
@@ -47,7 +47,7 @@ impl DeliveryError {
         }
     }
 
-    fn cause(&self) -> &str {
+    fn cause(&self) -> &LeaderError {
         let (Self::NotSent(cause) | Self::NoReply(cause) | Self::Refused(cause)) = self;
         cause
     }
@@ -56,8 +56,8 @@ impl DeliveryError {
     /// effect.
     pub(super) fn into_error(self) -> Error {
         match self {
-            Self::NotSent(cause) => Error::not_applied(&cause),
-            Self::NoReply(cause) | Self::Refused(cause) => Error::in_doubt(&cause),
+            Self::NotSent(cause) => Error::not_applied(&cause.to_string()),
+            Self::NoReply(cause) | Self::Refused(cause) => Error::in_doubt(&cause.to_string()),
         }
     }
 }
@@ -98,7 +98,7 @@ impl LeaderClient {
 
     /// The read barrier: waits until the local pinset contains every write that any member
     /// acknowledged before this call.
-    pub(super) async fn catch_up(&self) -> Result<(), String> {
+    pub(super) async fn catch_up(&self) -> Result<(), LeaderError> {
         let deadline = self.deadline();
         let index = timeout_at(deadline, self.read_index(deadline))
             .await
@@ -110,7 +110,7 @@ impl LeaderClient {
 
     /// Returns the commit index from a leader whose leadership a quorum confirmed after this call
     /// started.
-    async fn read_index(&self, deadline: Instant) -> Result<u64, String> {
+    async fn read_index(&self, deadline: Instant) -> Result<u64, LeaderError> {
         let n_earlier = self.read_barrier.rounds.lock().n_started;
         let _permit = self.read_barrier.round_permit.acquire().await;
         let round = {
@@ -135,30 +135,30 @@ impl LeaderClient {
                 };
                 Ok(index)
             }
-            Ok((_, other)) => Err(format!("unexpected reply {other:?}")),
-            Err(failure) => Err(failure.cause().to_owned()),
+            Ok((_, other)) => Err(LeaderError::UnexpectedReply(Box::new(other))),
+            Err(failure) => Err(failure.cause().clone()),
         }
     }
 
     /// Waits until the committed entry at `index` is applied to the local pinset.
-    pub(super) async fn wait_applied(&self, index: u64) -> Result<(), String> {
+    pub(super) async fn wait_applied(&self, index: u64) -> Result<(), LeaderError> {
         if self.local.is_applied(index, self.wait_for_leader).await {
             Ok(())
         } else {
-            Err(format!(
-                "this peer is behind the others and has not applied entry {index} within {:?}",
-                self.wait_for_leader
-            ))
+            Err(LeaderError::Behind {
+                index,
+                timeout: self.wait_for_leader,
+            })
         }
     }
 
     /// Sends a request to the leader within the deadline of the current client request. If the
     /// leader rejects the request, the error is the leader's own text.
-    pub(super) async fn deliver(&self, request: Request) -> Result<Reply, String> {
+    pub(super) async fn deliver(&self, request: Request) -> Result<Reply, Error> {
         match self.deliver_by(request, self.deadline()).await {
             Ok((_, reply)) => Ok(reply),
-            Err(DeliveryError::Refused(cause)) => Err(cause),
-            Err(failure) => Err(failure.into_error().to_string()),
+            Err(DeliveryError::Refused(cause)) => Err(Error::Message(cause.to_string())),
+            Err(failure) => Err(failure.into_error()),
         }
     }
 
@@ -201,7 +201,7 @@ impl LeaderClient {
                         .await;
                     continue;
                 }
-                Ok(Reply::Failed(text)) => DeliveryError::Refused(text),
+                Ok(Reply::Failed(text)) => DeliveryError::Refused(LeaderError::Rejected(text)),
                 Ok(reply) => return Ok((leader, reply)),
                 Err(cause) => DeliveryError::NoReply(cause),
             };
@@ -225,12 +225,11 @@ impl LeaderClient {
         Err(DeliveryError::without_reply(cause, was_sent))
     }
 
-    /// Returns the error text for a request that reached its deadline without a reply from a
-    /// leader.
-    pub(super) fn no_leader_error(&self) -> String {
+    /// Returns the error for a request that reached its deadline without a reply from a leader.
+    pub(super) fn no_leader_error(&self) -> LeaderError {
         match self.local.metrics().running_state {
-            Err(cause) => format!("{NO_LEADER}: this peer takes no part: {cause}"),
-            Ok(()) => NO_LEADER.into(),
+            Err(cause) => LeaderError::EngineStopped(Arc::new(cause)),
+            Ok(()) => LeaderError::NoLeader,
         }
     }
 
@@ -248,22 +247,22 @@ impl LeaderClient {
 
     /// Sends the request once. Fails early if `leader` loses its leadership, because a reply is
     /// unlikely after that.
-    async fn send_once(&self, leader: PeerId, request: Request) -> Result<Reply, String> {
+    async fn send_once(&self, leader: PeerId, request: Request) -> Result<Reply, LeaderError> {
         let local = &self.local;
         let response = async {
             if leader == local.peer {
                 return Ok(local.handle_request(leader, request).await);
             }
             debug!(target: "raft", "redirecting to leader: {leader}");
-            self.transport
-                .send(leader, request)
-                .await
-                .unwrap_or_else(|_| Err("the leader was lost".into()))
+            match self.transport.send(leader, request).await {
+                Ok(response) => response.map_err(LeaderError::Link),
+                Err(_) => Err(LeaderError::Lost),
+            }
         };
         tokio::select! {
             biased;
             response = response => response,
-            () = local.wait_until_deposed(leader) => Err(format!("{leader} is not the leader any more")),
+            () = local.wait_until_deposed(leader) => Err(LeaderError::Deposed(leader)),
         }
     }
 }

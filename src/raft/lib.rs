@@ -29,6 +29,7 @@
 
 mod address_book;
 mod disk;
+mod error;
 mod framing;
 mod health;
 mod identity;
@@ -369,12 +370,8 @@ impl Raft {
     }
 
     async fn change_members(&self, peer: PeerId, is_removal: bool) -> Result<(), Error> {
-        let changed = self
-            .proposals
-            .client
-            .deliver(Request::Members { peer, is_removal })
-            .await;
-        changed.map(drop).map_err(Error::Message)
+        let request = Request::Members { peer, is_removal };
+        self.proposals.client.deliver(request).await.map(drop)
     }
 }
 
@@ -478,7 +475,7 @@ async fn bootstrap_log(
         schema::put_min_log_id(t, &entry.log_id)?;
         schema::put_last(t, Some(&entry.log_id))
     });
-    initial.await
+    Ok(initial.await?)
 }
 
 /// Log compaction. Every `snapshot_interval`, if `snapshot_threshold` entries were applied since
@@ -606,7 +603,7 @@ impl Consensus for Raft {
             .client
             .catch_up()
             .await
-            .map_err(|cause| Error::not_applied(&cause))
+            .map_err(|cause| Error::not_applied(&cause.to_string()))
     }
 
     async fn wait_for_pending_writes(&self) {
@@ -622,7 +619,7 @@ impl Consensus for Raft {
             .client
             .catch_up()
             .await
-            .map_err(Error::Message)
+            .map_err(|cause| Error::Message(cause.to_string()))
     }
 
     async fn stop(&self) -> Result<(), Error> {

@@ -24,6 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
 
+use super::error::LinkError;
 use super::framing;
 use super::incarnation::IncarnationGate;
 use super::network::{RpcResult, Transport};
@@ -100,13 +101,12 @@ impl Links {
         to: PeerId,
         header: SnapshotHeader,
         file: TempFile,
-    ) -> Result<Reply, String> {
-        let text = |cause: io::Error| cause.to_string();
+    ) -> RpcResult {
         let opened = self
             .network
             .open(to, &[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL])
             .await;
-        let (mut stream, protocol) = opened.map_err(|cause| cause.to_string())?;
+        let (mut stream, protocol) = opened.map_err(|cause| LinkError::Open(Arc::new(cause)))?;
         exchange_handshakes(
             &mut stream,
             &to,
@@ -115,7 +115,9 @@ impl Links {
             self.stall_timeout,
         )
         .await?;
-        let mut pins = tokio::fs::File::open(file.path()).await.map_err(text)?;
+        let mut pins = tokio::fs::File::open(file.path())
+            .await
+            .map_err(LinkError::snapshot_file)?;
         let mut chunk = encode_snapshot_header(&header);
         loop {
             let write = async {
@@ -124,8 +126,8 @@ impl Links {
             };
             timeout(self.stall_timeout, write)
                 .await
-                .map_err(|_| NO_RESPONSE)?
-                .map_err(text)?;
+                .map_err(|_| LinkError::NoResponse)?
+                .map_err(LinkError::stream)?;
             if chunk.is_empty() {
                 break;
             }
@@ -133,7 +135,7 @@ impl Links {
             let mut part = tokio::io::AsyncReadExt::take(&mut pins, CHUNK_BYTES as u64);
             tokio::io::AsyncReadExt::read_to_end(&mut part, &mut chunk)
                 .await
-                .map_err(text)?;
+                .map_err(LinkError::snapshot_file)?;
         }
         // Installing a large snapshot takes long, so the follower sends empty keepalive frames
         // until it replies.
@@ -144,18 +146,17 @@ impl Links {
             )
             .await;
             let reply = read
-                .map_err(|_| NO_RESPONSE)?
-                .map_err(text)?
-                .ok_or("the connection was lost")?;
+                .map_err(|_| LinkError::NoResponse)?
+                .map_err(LinkError::stream)?
+                .ok_or(LinkError::Lost)?;
             if !reply.is_empty() {
-                return Ok(decode_reply(&reply).map_err(|cause| cause.to_string())?.1);
+                let (_, reply) =
+                    decode_reply(&reply).map_err(|cause| LinkError::BadReply(Arc::new(cause)))?;
+                return Ok(reply);
             }
         }
     }
 }
-
-/// Error text for a member that does not respond in time.
-const NO_RESPONSE: &str = "the member does not answer";
 
 /// Exchanges handshakes on a stream that this node opened.
 async fn exchange_handshakes(
@@ -164,20 +165,20 @@ async fn exchange_handshakes(
     gate: &IncarnationGate,
     is_identified: bool,
     limit: Duration,
-) -> Result<(), String> {
+) -> Result<(), LinkError> {
     let own = gate.handshake(is_identified)?;
     let exchange = async {
         framing::write(stream, &own).await?;
         stream.flush().await?;
         framing::read(stream, MAX_FRAME_BYTES).await
     };
-    let theirs = timeout(limit, exchange).await.map_err(|_| NO_RESPONSE)?;
-    gate.admit(
-        peer,
-        &theirs
-            .map_err(|cause| cause.to_string())?
-            .ok_or(NO_RESPONSE)?,
-    )
+    let theirs = timeout(limit, exchange)
+        .await
+        .map_err(|_| LinkError::NoResponse)?
+        .map_err(LinkError::stream)?
+        .ok_or(LinkError::NoResponse)?;
+
+    Ok(gate.admit(peer, &theirs)?)
 }
 
 #[async_trait]
@@ -192,9 +193,10 @@ impl Transport for Links {
                 mpsc::error::TrySendError::Full(queued)
                 | mpsc::error::TrySendError::Closed(queued) => queued,
             };
-            let _ = queued.respond_to.send(Err(format!(
-                "{MAX_QUEUED_REQUESTS} requests wait for {to} already"
-            )));
+            let _ = queued.respond_to.send(Err(LinkError::QueueFull {
+                peer: to,
+                n_queued: MAX_QUEUED_REQUESTS,
+            }));
         }
         response
     }
@@ -219,7 +221,10 @@ impl Link {
             let reason = match self.open().await {
                 Ok(stream) => match self.multiplex(stream, first).await {
                     Ok(()) => return,
-                    Err(cause) => format!("the connection to {} was lost: {cause}", self.peer),
+                    Err(cause) => LinkError::Broken {
+                        peer: self.peer,
+                        source: Arc::new(cause),
+                    },
                 },
                 Err(reason) => {
                     let _ = first.respond_to.send(Err(reason.clone()));
@@ -231,23 +236,28 @@ impl Link {
         }
     }
 
-    async fn back_off(&mut self, reason: &str) {
+    async fn back_off(&mut self, reason: &LinkError) {
         let until = Instant::now() + RECONNECT_BACKOFF;
         while let Ok(Some(queued)) = tokio::time::timeout_at(until, self.requests.recv()).await {
-            let _ = queued.respond_to.send(Err(reason.to_owned()));
+            let _ = queued.respond_to.send(Err(reason.clone()));
         }
     }
 
-    async fn open(&self) -> Result<Stream, String> {
+    async fn open(&self) -> Result<Stream, LinkError> {
         let opened = self
             .network
             .open(self.peer, &[IDENTIFIED_PROTOCOL, PROTOCOL])
             .await;
         let (mut stream, protocol) = opened.map_err(|cause| {
+            let source = Arc::new(cause);
             if self.network.speaks(&self.peer, GO_PROTOCOL) {
-                return format!("{} {}", self.peer, super::GO_PEER_ADVICE);
+                LinkError::GoPeer {
+                    peer: self.peer,
+                    source,
+                }
+            } else {
+                LinkError::Open(source)
             }
-            cause.to_string()
         })?;
         exchange_handshakes(
             &mut stream,
@@ -274,9 +284,10 @@ impl Link {
                 number += 1;
                 let frame = encode_request(number, &queued.request);
                 if frame.len() > MAX_FRAME_BYTES {
+                    let n_bytes = frame.len();
                     let _ = queued
                         .respond_to
-                        .send(Err(format!("a request of {} bytes", frame.len())));
+                        .send(Err(LinkError::RequestTooLarge { n_bytes }));
                 } else {
                     lock().insert(number, queued.respond_to);
                     framing::write(&mut writer, &frame).await?;

@@ -257,14 +257,11 @@ impl RaftNode {
         if member.0 == self.peer {
             return Ok(());
         }
-        let pending = call(
-            &*self.transport,
-            member.0,
-            Request::Probe { last: None },
-            self.network_timeout,
-        )
-        .await;
-        pending.map(drop).map_err(Reply::Failed)
+        let probe = Request::Probe { last: None };
+        match call(&*self.transport, member.0, probe, self.network_timeout).await {
+            Ok(_) => Ok(()),
+            Err(cause) => Err(Reply::Failed(cause.to_string())),
+        }
     }
 
     async fn change(&self, change: ChangeMembers<Member, EmptyNode>) -> Result<(), Reply> {

@@ -25,6 +25,7 @@ use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
 use super::disk::Disk;
+use super::error::LinkError;
 use super::schema;
 use super::snapshot::TempFile;
 use super::types::{Metrics, Types};
@@ -32,7 +33,7 @@ use super::unstable_log::UnstableLog;
 use crate::protocol::{LogId, Member, Reply, Request, SnapshotHeader, Vote};
 
 /// The reply to a Raft request, or the transport error that prevented a reply.
-pub(super) type RpcResult = Result<Reply, String>;
+pub(super) type RpcResult = Result<Reply, LinkError>;
 
 /// Carries requests to other members: libp2p streams in production, a simulated network in tests.
 #[async_trait]
@@ -54,13 +55,10 @@ pub(super) async fn call(
     limit: Duration,
 ) -> RpcResult {
     match tokio::time::timeout(limit, transport.send(to, request)).await {
-        Ok(response) => response.unwrap_or_else(|_| Err(LOST.into())),
-        Err(_) => Err("context deadline exceeded".into()),
+        Ok(response) => response.unwrap_or(Err(LinkError::Lost)),
+        Err(_) => Err(LinkError::Timeout),
     }
 }
-
-/// Error text for a request whose stream closed before the reply arrived.
-const LOST: &str = "the connection was lost";
 
 /// How long a heartbeat waits for the leader's disk to store the committed entries. After this
 /// timeout the heartbeat carries an older commit index, and a later heartbeat reports the new one.
@@ -232,7 +230,7 @@ impl MemberClient {
         while let Some((last, response)) = pending.sent.first_mut() {
             let reply = response
                 .await
-                .unwrap_or_else(|_| Err(LOST.into()))
+                .unwrap_or(Err(LinkError::Lost))
                 .map_err(unreachable);
             let last = *last;
             pending.sent.remove(0);
@@ -283,7 +281,7 @@ impl RaftNetwork<Types> for MemberClient {
             };
             let response = self.transport.send(self.target.0, request).await;
             return match response
-                .unwrap_or_else(|_| Err(LOST.into()))
+                .unwrap_or(Err(LinkError::Lost))
                 .map_err(unreachable)?
             {
                 Reply::Appended => Ok(AppendEntriesResponse::Success),
@@ -306,7 +304,7 @@ impl RaftNetwork<Types> for MemberClient {
         // The messages in flight are stored in `self`, so they survive if openraft cancels this
         // call.
         let Some(pending) = &mut self.pending else {
-            return Err(unreachable(LOST));
+            return Err(unreachable(LinkError::Lost));
         };
         let responded = Self::finish(pending).await;
         self.pending = None;
@@ -331,7 +329,7 @@ impl RaftNetwork<Types> for MemberClient {
         };
         let response = self.transport.send(self.target.0, request).await;
         match response
-            .unwrap_or_else(|_| Err(LOST.into()))
+            .unwrap_or(Err(LinkError::Lost))
             .map_err(unreachable)?
         {
             Reply::Voted {
@@ -367,15 +365,20 @@ impl RaftNetwork<Types> for MemberClient {
             first: body.first,
         };
         let sent = async {
-            let file = body.into_file().await.map_err(|cause| cause.to_string())?;
-            self.transport
-                .send_snapshot(self.target.0, header, file)
+            let file = body
+                .into_file()
                 .await
+                .map_err(|cause| failed(cause.to_string()))?;
+            let reply = self
+                .transport
+                .send_snapshot(self.target.0, header, file)
+                .await;
+            reply.map_err(|cause| failed(cause.to_string()))
         };
         let reply = tokio::select! {
             biased;
             closed = cancel => return Err(closed.into()),
-            reply = sent => reply.map_err(failed)?,
+            reply = sent => reply?,
         };
         match reply {
             Reply::Done => Ok(SnapshotResponse::new(vote)),

@@ -303,11 +303,11 @@ impl RaftNode {
         });
         match response.await {
             Ok(AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) => {
-                let written = self
-                    .unstable
-                    .wait_durable(last.map_or(0, |last| last.index))
-                    .await;
-                written.map_or_else(Reply::Failed, |()| Reply::Appended)
+                let last_index = last.map_or(0, |last| last.index);
+                match self.unstable.wait_durable(last_index).await {
+                    Ok(()) => Reply::Appended,
+                    Err(cause) => Reply::Failed(cause.to_string()),
+                }
             }
             Ok(AppendEntriesResponse::Conflict) => Reply::Conflict,
             Ok(AppendEntriesResponse::HigherVote(vote)) => Reply::HigherVote(vote),

@@ -21,6 +21,7 @@ use state::consensus::{Error, operation};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+use super::error::LeaderError;
 use super::leader_client::{DeliveryError, LeaderClient};
 use super::rng;
 use crate::protocol::{BatchWriter, EncodedChange, Reply, Request};
@@ -142,7 +143,7 @@ impl Proposals {
                 let cause = if is_late {
                     self.client.no_leader_error()
                 } else {
-                    "consensus is shutdown".into()
+                    LeaderError::Shutdown
                 };
                 Err(DeliveryError::without_reply(
                     cause,
@@ -159,7 +160,7 @@ impl Proposals {
         self.client
             .wait_applied(index)
             .await
-            .map_err(|cause| Error::not_visible(&cause))?;
+            .map_err(|cause| Error::not_visible(&cause.to_string()))?;
         operation::note_quorum(true);
         Ok(true)
     }
@@ -339,9 +340,8 @@ async fn propose(
                 }
             }
             (_, other) => {
-                return Err(DeliveryError::Refused(format!(
-                    "unexpected reply {other:?}"
-                )));
+                let cause = LeaderError::UnexpectedReply(Box::new(other));
+                return Err(DeliveryError::Refused(cause));
             }
         }
     }

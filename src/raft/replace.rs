@@ -27,6 +27,17 @@ enum Checked {
     Fails(Vec<bool>),
 }
 
+/// Why the leader could not check the conditions of a batch.
+#[derive(Debug, thiserror::Error)]
+enum CheckError {
+    #[error(transparent)]
+    MalformedBatch(#[from] wire::Error),
+    #[error(transparent)]
+    Pinset(#[from] state::Error),
+    #[error(transparent)]
+    Database(#[from] store::Error),
+}
+
 impl LeaderClient {
     /// Asks the leader to compare and swap pins, and returns for each pin whether it was replaced.
     /// After a retry, a pin that the first attempt replaced may be reported as not replaced. The
@@ -70,7 +81,9 @@ impl LeaderClient {
             } else {
                 Error::in_doubt
             };
-            self.catch_up().await.map_err(|cause| error(&cause))?;
+            self.catch_up()
+                .await
+                .map_err(|cause| error(&cause.to_string()))?;
         }
         Ok(replaced)
     }
@@ -97,12 +110,16 @@ impl RaftNode {
             // A deposed leader may have compared against a stale pinset.
             Ok(Checked::Fails(_)) if self.leader() != Some(self.peer) => Reply::NotLeader(None),
             Ok(Checked::Fails(holds)) => Reply::Replaced(holds),
-            Err(cause) => Reply::Failed(cause),
+            Err(cause) => Reply::Failed(cause.to_string()),
         }
     }
 
-    fn check(&self, batch: &Batch, conditions: &[Option<Condition>]) -> Result<Checked, String> {
-        let (id, _, changes) = batch.read().map_err(|cause| cause.to_string())?;
+    fn check(
+        &self,
+        batch: &Batch,
+        conditions: &[Option<Condition>],
+    ) -> Result<Checked, CheckError> {
+        let (id, _, changes) = batch.read()?;
         let mut written = HashSet::new();
         let mut holds = Vec::with_capacity(changes.len());
         for (change, condition) in changes.iter().zip(conditions) {
@@ -114,10 +131,7 @@ impl RaftNode {
                     continue;
                 }
             };
-            let stored = self
-                .pinset
-                .stored(&cid)
-                .map_err(|cause| cause.to_string())?;
+            let stored = self.pinset.stored(&cid)?;
             let found = Condition::of(stored.as_ref().map(|stored| &stored.bytes[..]));
             let is_first = written.insert(cid);
             holds.push(
@@ -130,8 +144,7 @@ impl RaftNode {
             return Ok(Checked::Holds);
         }
         // A batch that is proposed again after a lost reply fails on its own writes.
-        let metadata =
-            kv::read(self.disk.kv(), snapshot::read_metadata).map_err(|cause| cause.to_string())?;
+        let metadata = kv::read(self.disk.kv(), snapshot::read_metadata)?;
         let is_applied = metadata.recent.iter().any(|(_, applied)| *applied == id);
         Ok(if is_applied {
             Checked::Applied

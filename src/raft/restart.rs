@@ -84,23 +84,21 @@ impl EngineDeps {
     /// Keeps a former leader from resuming its term after a restart. Followers may hold entries of
     /// that term that never reached the leader's disk, and new entries would reuse their log ids.
     async fn step_down(&self) -> Result<(), Error> {
-        let vote = kv::read(self.disk.kv(), schema::vote)?;
-        match vote.filter(|vote| vote.committed && vote.leader_id.node_id == Member(self.peer)) {
-            Some(vote) => {
-                self.writes
-                    .commit(move |t| {
-                        schema::put_vote(
-                            t,
-                            &Vote {
-                                committed: false,
-                                ..vote
-                            },
-                        )
-                    })
-                    .await
-            }
-            None => Ok(()),
+        let Some(vote) = kv::read(self.disk.kv(), schema::vote)? else {
+            return Ok(());
+        };
+
+        let was_leader = vote.committed && vote.leader_id.node_id == Member(self.peer);
+        if was_leader {
+            let uncommitted = Vote {
+                committed: false,
+                ..vote
+            };
+            self.writes
+                .commit(move |t| schema::put_vote(t, &uncommitted))
+                .await?;
         }
+        Ok(())
     }
 
     /// Restarts the Raft engine whenever it fails, and publishes each new instance through
@@ -120,7 +118,7 @@ impl EngineDeps {
                     // engine explicitly.
                     let engine = engines.borrow().clone();
                     let _ = engine.shutdown().await;
-                    cause
+                    cause.to_string()
                 }
                 cause = wait_until_stopped(&engines) => cause,
             };

@@ -100,7 +100,7 @@ impl TempFile {
 
 struct DeferredExport {
     start: mpsc::Sender<()>,
-    written: oneshot::Receiver<Result<TempFile, String>>,
+    written: oneshot::Receiver<Result<TempFile, Error>>,
 }
 
 impl SnapshotBody {
@@ -136,11 +136,7 @@ impl SnapshotBody {
                     || Error::Message("the reader of the snapshot has gone".into());
                 // Sending fails if the export job ran inline and has already finished.
                 let _ = export.start.send(());
-                export
-                    .written
-                    .await
-                    .map_err(|_| export_stopped())?
-                    .map_err(Error::Message)
+                export.written.await.map_err(|_| export_stopped())?
             }
         }
     }
@@ -190,7 +186,7 @@ pub(super) async fn capture(disk: &Arc<dyn Disk>) -> Result<(Metadata, SnapshotB
             (Err(cause), Some(send_metadata)) => drop(send_metadata.send(Err(cause))),
             (Ok(None), _) => {}
             (Ok(Some(file)), _) => drop(respond_to.send(Ok(file))),
-            (Err(cause), None) => drop(respond_to.send(Err(cause.to_string()))),
+            (Err(cause), None) => drop(respond_to.send(Err(cause))),
         }
     }));
     let metadata = metadata
@@ -389,6 +385,21 @@ impl Merge {
 /// The key and the encoded pin of one pinset row.
 type Row = (Vec<u8>, Vec<u8>);
 
+/// Why the next row of a snapshot file cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum RowError {
+    #[error(transparent)]
+    File(#[from] std::io::Error),
+    #[error(transparent)]
+    Malformed(#[from] wire::Error),
+    #[error("its rows are not in order")]
+    OutOfOrder,
+    #[error("it ends inside a row")]
+    Truncated,
+    #[error("it has a row of more than {MAX_ROW_BYTES} bytes")]
+    TooLarge,
+}
+
 /// A sequential reader of the rows in a snapshot file.
 struct RowReader {
     file: BufReader<File>,
@@ -427,20 +438,20 @@ impl RowReader {
         Ok(self.next.as_ref())
     }
 
-    fn read(&mut self) -> Result<Option<Row>, String> {
+    fn read(&mut self) -> Result<Option<Row>, RowError> {
         let mut scanner = Scanner::new();
         loop {
             let rest = &self.buffer[self.start..];
             let length = if rest.is_empty() {
                 None
             } else {
-                scanner.scan(rest).map_err(|e| e.to_string())?
+                scanner.scan(rest)?
             };
             if let Some(length) = length {
-                let (key, value) = decode_row(&rest[..length]).map_err(|e| e.to_string())?;
+                let (key, value) = decode_row(&rest[..length])?;
                 self.start += length;
                 if key <= self.last {
-                    return Err("its rows are not in order".into());
+                    return Err(RowError::OutOfOrder);
                 }
                 self.last.clone_from(&key);
                 return Ok(Some((key, value)));
@@ -449,18 +460,16 @@ impl RowReader {
                 return if rest.is_empty() {
                     Ok(None)
                 } else {
-                    Err("it ends inside a row".into())
+                    Err(RowError::Truncated)
                 };
             }
             if rest.len() > MAX_ROW_BYTES {
-                return Err(format!("it has a row of more than {MAX_ROW_BYTES} bytes"));
+                return Err(RowError::TooLarge);
             }
             self.buffer.drain(..self.start);
             self.start = 0;
             let mut chunk = self.file.by_ref().take(CHUNK_BYTES as u64);
-            let n_read = chunk
-                .read_to_end(&mut self.buffer)
-                .map_err(|e| e.to_string())?;
+            let n_read = chunk.read_to_end(&mut self.buffer)?;
             self.is_at_end = n_read == 0;
         }
     }

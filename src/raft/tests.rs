@@ -28,7 +28,7 @@ impl Transport for NoMembers {
     }
 
     async fn send_snapshot(&self, _: PeerId, _: SnapshotHeader, _: TempFile) -> RpcResult {
-        Err("there are no other members".into())
+        Err(error::LinkError::Lost)
     }
 }
 
@@ -191,7 +191,7 @@ async fn new_incarnation_is_admitted_only_with_a_later_membership() {
     // has not been added again yet.
     for cluster_and_index in [None, Some((1, 0)), Some((1, 4))] {
         let (_c, lost) = gate(rejoined, &tasks, cluster_and_index, &both).await;
-        let refusal = admits(&lost).unwrap_err();
+        let refusal = admits(&lost).unwrap_err().to_string();
         assert!(
             refusal.contains("its raft folder is another one"),
             "{refusal}"
@@ -214,7 +214,8 @@ async fn peer_of_another_cluster_is_refused_in_both_protocol_versions() {
     for is_identified in [true, false] {
         let refusal = here
             .admit(&both[1], &foreign.handshake(is_identified).unwrap())
-            .unwrap_err();
+            .unwrap_err()
+            .to_string();
         assert!(refusal.contains(&hex::encode([2; 16])), "{refusal}");
     }
     for is_identified in [true, false] {

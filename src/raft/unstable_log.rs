@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::error::DiskError;
 use crate::protocol::{Entry, LogId, Payload};
 
 /// Maximum number of entries that stay cached after they are durable, because they are replicated
@@ -46,7 +47,7 @@ struct State {
     writing: VecDeque<(u64, Instant)>,
     /// The error of the first failed log write. Later writes are rejected, because they would leave
     /// a gap in the log.
-    failure: Option<String>,
+    failure: Option<DiskError>,
 }
 
 fn len(entry: &Entry) -> usize {
@@ -121,7 +122,7 @@ impl UnstableLog {
     }
 
     /// Records the result of the oldest pending write.
-    pub(super) fn finish_write(&self, outcome: Result<(), String>) {
+    pub(super) fn finish_write(&self, outcome: Result<(), DiskError>) {
         let mut state = self.state.lock();
         match outcome {
             Ok(()) => {
@@ -183,7 +184,7 @@ impl UnstableLog {
 
     /// Waits until all log entries up to `index` are durable. Returns the disk's error if their
     /// write fails.
-    pub(super) async fn wait_durable(&self, index: u64) -> Result<(), String> {
+    pub(super) async fn wait_durable(&self, index: u64) -> Result<(), DiskError> {
         let mut writes = self.writes.subscribe();
         loop {
             {
@@ -201,7 +202,7 @@ impl UnstableLog {
     }
 
     /// Waits until a log write fails, and returns the error.
-    pub(super) async fn wait_for_failure(&self) -> String {
+    pub(super) async fn wait_for_failure(&self) -> DiskError {
         let mut writes = self.writes.subscribe();
         loop {
             if let Some(cause) = self.state.lock().failure.clone() {

@@ -26,6 +26,7 @@ use super::super::snapshot::TempFile;
 use super::super::{Raft, RunArgs, rng};
 use super::Bug;
 use super::replay::record;
+use crate::error::LinkError;
 use crate::protocol::{ClusterIdentity, LogId, Member, Reply, Request, SnapshotHeader};
 
 const NETWORK_TIMEOUT_MILLIS: u16 = 3000;
@@ -184,20 +185,19 @@ impl Transport for Link {
     }
 
     async fn send_snapshot(&self, to: PeerId, header: SnapshotHeader, file: TempFile) -> RpcResult {
-        let lost = || "lost".to_owned();
         tokio::time::sleep(random_duration(Duration::from_millis(300))).await;
         if !self.net.pass().await || !self.is_alive.load(Ordering::Relaxed) {
-            return Err(lost());
+            return Err(LinkError::Lost);
         }
-        let local = self.net.target(self.peer, to).ok_or_else(lost)?;
+        let local = self.net.target(self.peer, to).ok_or(LinkError::Lost)?;
         let copy = TempFile::new(&self.net.directories[&to]);
-        std::fs::copy(file.path(), copy.path()).map_err(|cause| cause.to_string())?;
+        std::fs::copy(file.path(), copy.path()).map_err(LinkError::snapshot_file)?;
         record(format_args!("{} sends to {to}: {header:?}", self.peer));
         let reply = local.on_snapshot(header, copy).await;
         if self.net.pass().await {
             Ok(reply)
         } else {
-            Err(lost())
+            Err(LinkError::Lost)
         }
     }
 }

@@ -40,7 +40,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use self::advice::Advisor;
-use self::decision::{Decision, Facts, Intent, Obstacle, State, decide};
+use self::decision::{Decision, Facts, Intent, Obsolete, Obstacle, State, decide};
 pub use self::member_file::recorded_members;
 use self::member_file::{MemberRecord, Recorder};
 use self::responder::{Responder, Source};
@@ -96,6 +96,20 @@ pub struct Startup {
     record: Option<MemberRecord>,
     /// The final decision, which is `Resume`, `Join`, `AwaitBootstrap` or `Found`.
     decision: Decision,
+}
+
+/// Why a running member must stop.
+#[derive(Debug, thiserror::Error)]
+enum StopReason {
+    /// The chosen cluster could not be stored.
+    #[error(transparent)]
+    Database(Error),
+    /// The start-up decision has become a refusal, which `advice` explains to the operator.
+    #[error("{advice}")]
+    Refused { advice: String },
+    /// The member's state must be set aside, which only happens at a start.
+    #[error("{}. Start it again, and it joins that cluster", advice::describe(*reason))]
+    Obsolete { reason: Obsolete },
 }
 
 impl Startup {
@@ -424,7 +438,7 @@ impl Startup {
         };
         match outcome {
             Ok(()) => std::future::pending().await,
-            Err(reason) => reason,
+            Err(reason) => reason.to_string(),
         }
     }
 
@@ -432,7 +446,7 @@ impl Startup {
         &self,
         local: &RaftNode,
         join: impl Fn(Vec<Multiaddr>),
-    ) -> Result<(), String> {
+    ) -> Result<(), StopReason> {
         while local.gate.cluster().is_none() {
             sleep(RETRY_PAUSE).await;
             let survey = self.surveyor.survey(&State::Empty, STARTING).await;
@@ -443,12 +457,12 @@ impl Startup {
                         .gate
                         .bind(cluster)
                         .await
-                        .map_err(|cause| cause.to_string())?;
+                        .map_err(StopReason::Database)?;
                     // Ask to be added again, because this peer refused the leader's connections
                     // while it had not chosen a cluster.
                     join(self.surveyor.entry_points(via));
                 }
-                Decision::Refuse(obstacle) => return Err(self.explain(&obstacle)),
+                Decision::Refuse(obstacle) => return Err(self.refusal(&obstacle)),
                 _ => {}
             }
         }
@@ -458,7 +472,7 @@ impl Startup {
     /// Repeats the start-up decision until the cluster has had a leader and has a second member. A
     /// peer may have founded a cluster only because the members of its real cluster were
     /// unreachable, and must stop when they return.
-    async fn recheck_founding(&self, local: &RaftNode) -> Result<(), String> {
+    async fn recheck_founding(&self, local: &RaftNode) -> Result<(), StopReason> {
         loop {
             sleep(RECHECK_PAUSE).await;
             let state = running_state(local);
@@ -475,13 +489,8 @@ impl Startup {
                 state: &running_state(local),
                 ..survey.facts()
             }) {
-                Decision::SetAside(reason) => {
-                    return Err(format!(
-                        "{}. Start it again, and it joins that cluster",
-                        advice::describe(reason)
-                    ));
-                }
-                Decision::Refuse(obstacle) => return Err(self.explain(&obstacle)),
+                Decision::SetAside(reason) => return Err(StopReason::Obsolete { reason }),
+                Decision::Refuse(obstacle) => return Err(self.refusal(&obstacle)),
                 _ => {}
             }
         }
@@ -548,6 +557,12 @@ impl Startup {
         timeout(CONFIRMATION_TIMEOUT, confirmed)
             .await
             .unwrap_or(false)
+    }
+
+    fn refusal(&self, obstacle: &Obstacle) -> StopReason {
+        StopReason::Refused {
+            advice: self.explain(obstacle),
+        }
     }
 
     fn explain(&self, obstacle: &Obstacle) -> String {

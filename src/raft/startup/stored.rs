@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cluster_compat::types::PeerId;
 use store::{KvRead, Table, backups, kv};
@@ -117,10 +117,11 @@ pub(super) fn examine(
     scratch: &Path,
 ) -> Result<(State, Option<Summary>), store::Error> {
     if backups::is_go_state(&directory.path) {
-        return Ok((
-            examine_go_log(directory, scratch).map_or_else(State::UnreadableGoLog, State::GoLog),
-            None,
-        ));
+        let state = match examine_go_log(directory, scratch) {
+            Ok(log) => State::GoLog(log),
+            Err(cause) => State::UnreadableGoLog(cause.to_string()),
+        };
+        return Ok((state, None));
     }
     if !store::exists(&directory.path) {
         return Ok((State::Empty, None));
@@ -166,48 +167,47 @@ pub(super) fn examine(
     }
 }
 
+/// Why the Raft log of a Go peer cannot be taken over.
+#[derive(Debug, thiserror::Error)]
+enum GoLogError {
+    #[error(
+        "a Go peer has started in {} beside this peer's own state. To keep the own state, delete \
+         raft.db and snapshots there, and to keep the Go peer's, move data.mdb away",
+        directory.display()
+    )]
+    BesideOwnState { directory: PathBuf },
+    #[error(
+        "{0}. Nothing was changed. If a majority of the members have intact logs, start them with \
+         ipfs-cluster-rs, and this peer joins them at its next start. Otherwise restore its \
+         files, or run `state import` with a backup"
+    )]
+    Unreadable(#[from] gostore::Error),
+}
+
 /// Reads all of a Go peer's state, so that a peer offers only a log from which it can found a
 /// cluster.
-fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, String> {
+fn examine_go_log(directory: &RaftDirectory, scratch: &Path) -> Result<GoLog, GoLogError> {
     // An interrupted takeover leaves a database too, but one that has never had a leader.
     let has_run = store::exists(&directory.path)
         && RaftDirectory::open(&directory.path, directory.map_size_bytes)
             .and_then(|db| kv::read(&db, schema::cluster_id))
             .is_ok_and(|id| id.is_some());
     if has_run {
-        return Err(format!(
-            "a Go peer has started in {} beside this peer's own state. To keep the own state, \
-             delete raft.db and snapshots there, and to keep the Go peer's, move data.mdb away",
-            directory.path.display()
-        ));
+        return Err(GoLogError::BesideOwnState {
+            directory: directory.path.clone(),
+        });
     }
-    let read = || {
-        let (
-            gostore::raft::Position {
-                term,
-                index,
-                members,
-            },
-            mut pins,
-        ) = gostore::raft::read(&directory.path, scratch)?;
-        let n_pins = pins.try_fold(0, |n_pins, pin| pin.map(|_| n_pins + 1))?;
-        Ok(GoLog {
-            offer: Offer {
-                term,
-                index,
-                members,
-                ..Offer::default()
-            },
-            n_pins,
-        })
+
+    let (position, mut pins) = gostore::raft::read(&directory.path, scratch)?;
+    let n_pins = pins.try_fold(0, |n_pins, pin| pin.map(|_| n_pins + 1))?;
+
+    let offer = Offer {
+        term: position.term,
+        index: position.index,
+        members: position.members,
+        ..Offer::default()
     };
-    read().map_err(|cause: gostore::Error| {
-        format!(
-            "{cause}. Nothing was changed. If a majority of the members have intact logs, start \
-             them with ipfs-cluster-rs, and this peer joins them at its next start. Otherwise \
-             restore its files, or run `state import` with a backup"
-        )
-    })
+    Ok(GoLog { offer, n_pins })
 }
 
 /// Verifies all log entries. Returns the last membership among them, and whether any write is not
