@@ -14,6 +14,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::Cid;
 use net::Message;
 use tokio::sync::{Notify, mpsc, watch};
@@ -28,11 +29,9 @@ use super::unfetched::UnfetchedHeads;
 /// Minimum interval between announcements. Go peers can keep up with twenty a second.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Delay before the first repetition of an announcement.
-const FIRST_REPEAT: Duration = Duration::from_secs(1);
-
-/// Factor by which the delay grows with each repetition of an announcement.
-const BACKOFF_FACTOR: u32 = 4;
+/// The pauses before the repetitions of an announcement. They need no maximum, because the
+/// repetitions end once a pause reaches the rebroadcast interval.
+const REPEAT: Policy = Policy::new(Duration::from_secs(1), Duration::MAX).with_factor(4.0);
 
 /// Maximum number of announced heads that are remembered between rebroadcasts, to avoid repeating
 /// them. Heads beyond this limit may be announced redundantly.
@@ -160,8 +159,8 @@ struct Schedule {
     rebroadcast_interval: Duration,
     /// When to announce the heads after a change.
     changed_at: Option<Instant>,
-    /// When to repeat the last announcement, and the backoff delay to use after that repetition.
-    repeat: Option<(Instant, Duration)>,
+    /// When to repeat the last announcement, and the number of that repetition, counting from 1.
+    repeat: Option<(Instant, u32)>,
     rebroadcast_at: Instant,
     /// When a change of the heads was last announced.
     last_at: Option<Instant>,
@@ -201,14 +200,15 @@ impl Schedule {
         let mut due = Vec::new();
         if self.changed_at.is_some_and(|at| at <= now) {
             self.changed_at = None;
-            self.repeat = Some((now + FIRST_REPEAT, FIRST_REPEAT * BACKOFF_FACTOR));
+            self.repeat = Some((now + REPEAT.first(), 1));
             self.last_at = Some(now);
             due = heads;
-        } else if let Some((at, pause)) = self.repeat
+        } else if let Some((at, n_repeats)) = self.repeat
             && at <= now
         {
-            self.repeat = (pause < self.rebroadcast_interval)
-                .then_some((now + pause, pause * BACKOFF_FACTOR));
+            let pause = REPEAT.delay(n_repeats);
+            self.repeat =
+                (pause < self.rebroadcast_interval).then_some((now + pause, n_repeats + 1));
             due = heads;
         } else if self.rebroadcast_at <= now {
             self.rebroadcast_at = now + jittered(self.rebroadcast_interval, random);

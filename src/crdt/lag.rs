@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use cluster_compat::backoff::Policy;
 use cluster_compat::types::{Cid, PeerId};
 use store::{Db, blocks, kv};
 use tokio::sync::watch;
@@ -23,8 +24,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// A running replica lags if it has been fetching for this long without a break.
 const MAX_FETCH_TIME: Duration = Duration::from_secs(10);
 
-/// Shortest and longest pause between two checks of whether some heads have been merged.
-const MERGE_POLL_BOUNDS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(250)];
+/// The pauses between checks of whether some heads have been merged.
+const MERGE_POLL: Policy = Policy::new(Duration::from_millis(5), Duration::from_millis(250));
 
 /// The time since which a condition has held, or `None` if it does not hold.
 pub(super) type Since = watch::Receiver<Option<Instant>>;
@@ -71,10 +72,9 @@ pub(super) async fn merge_heads(
     if !missing.is_empty() {
         inbox.put(&missing, source.as_slice());
     }
-    let [mut pause, max_pause] = MERGE_POLL_BOUNDS;
+    let mut backoff = MERGE_POLL.start();
     while !missing.is_empty() {
-        sleep(pause).await;
-        pause = max_pause.min(pause * 2);
+        sleep(backoff.next_delay()).await;
         missing.retain(|head| !is_merged(db, head));
     }
     // The wait fails only if the worker thread has stopped.
