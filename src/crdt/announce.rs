@@ -76,6 +76,7 @@ impl Announcer {
         let mut hold_until = Instant::now();
         let mut has_write = false;
         self.n_created.mark_unchanged();
+
         loop {
             tokio::select! {
                 biased;
@@ -97,12 +98,15 @@ impl Announcer {
                         has_write |= self.n_created.has_changed().unwrap_or(true);
                         self.n_created.mark_unchanged();
                     }
+
                     let heads = self.heads.borrow().clone();
                     let due = schedule.on_timer(Instant::now(), heads, rand::random());
-                    if !std::mem::take(&mut has_write)
+
+                    let is_held_back = !has_write
                         && Instant::now() < hold_until
-                        && (self.awaits_checkpoint)(n_subscribers)
-                    {
+                        && (self.awaits_checkpoint)(n_subscribers);
+                    has_write = false;
+                    if is_held_back {
                         schedule.changed_at = Some(Instant::now() + MIN_INTERVAL);
                     } else {
                         self.announce(&due);
@@ -110,7 +114,9 @@ impl Announcer {
                 }
                 Some(message) = self.gossip.recv() => self.on_gossip(&message, &mut schedule),
                 Ok(()) = self.subscribers.changed() => {
-                    let n_before = std::mem::replace(&mut n_subscribers, *self.subscribers.borrow_and_update());
+                    let n_before = n_subscribers;
+                    n_subscribers = *self.subscribers.borrow_and_update();
+
                     // A new or returning subscriber has missed earlier announcements.
                     if n_subscribers >= n_before.max(1) {
                         hold_until = Instant::now() + self.max_hold;
@@ -120,29 +126,36 @@ impl Announcer {
                 }
             }
         }
+
         if schedule.changed_at.is_some() || self.n_created.has_changed().unwrap_or(true) {
             self.announce(&self.heads.borrow());
         }
     }
 
     fn on_gossip(&self, message: &Message, schedule: &mut Schedule) {
-        match crdt_pb::decode_heads(&message.data) {
-            Ok(announced) => {
-                schedule.on_announced(&announced, &self.heads.borrow());
-                self.unfetched.on_fetched(&announced);
-                let n_dropped = self.inbox.put(&announced, &[message.source, message.from]);
-                if n_dropped > 0 {
-                    warn!(
-                        target: "crdt",
-                        "{} announced {n_dropped} heads more than can wait; they are left out \
-                         until they are announced again",
-                        message.source
-                    );
-                }
-            }
+        let announced = match crdt_pb::decode_heads(&message.data) {
+            Ok(announced) => announced,
             Err(cause) => {
-                debug!(target: "crdt", source = %message.source, "unreadable announcement: {cause}")
+                debug!(
+                    target: "crdt",
+                    source = %message.source,
+                    "unreadable announcement: {cause}"
+                );
+                return;
             }
+        };
+
+        schedule.on_announced(&announced, &self.heads.borrow());
+        self.unfetched.on_fetched(&announced);
+
+        let n_dropped = self.inbox.put(&announced, &[message.source, message.from]);
+        if n_dropped > 0 {
+            warn!(
+                target: "crdt",
+                "{} announced {n_dropped} heads more than can wait; they are left out until they \
+                 are announced again",
+                message.source
+            );
         }
     }
 
@@ -170,15 +183,13 @@ struct Schedule {
 
 impl Schedule {
     fn new(rebroadcast_interval: Duration, now: Instant, random: f64) -> Self {
-        let rebroadcast_at = now + jittered(rebroadcast_interval, random);
-        let seen = HashSet::new();
         Self {
             rebroadcast_interval,
             changed_at: None,
             repeat: None,
-            rebroadcast_at,
+            rebroadcast_at: now + jittered(rebroadcast_interval, random),
             last_at: None,
-            seen,
+            seen: HashSet::new(),
         }
     }
 
@@ -191,8 +202,8 @@ impl Schedule {
     }
 
     fn announce_soon(&mut self, now: Instant) {
-        self.changed_at
-            .get_or_insert(self.last_at.map_or(now, |at| now.max(at + MIN_INTERVAL)));
+        let earliest = self.last_at.map_or(now, |at| now.max(at + MIN_INTERVAL));
+        self.changed_at.get_or_insert(earliest);
     }
 
     /// Advances the schedule to `now` and returns the heads to announce, which may be none.
@@ -218,6 +229,7 @@ impl Schedule {
                 .collect();
             self.seen.clear();
         }
+
         self.mark_seen(&due);
         due
     }

@@ -147,6 +147,7 @@ pub(super) async fn watch_age(
                 None => std::future::pending().await,
             }
         };
+
         tokio::select! {
             changed = due.changed() => {
                 if changed.is_err() {
@@ -159,6 +160,7 @@ pub(super) async fn watch_age(
                 {
                     return;
                 }
+
                 if due.changed().await.is_err() {
                     return;
                 }

@@ -77,12 +77,10 @@ pub(super) struct AnnouncedHeads(
 impl AnnouncedHeads {
     pub(super) fn record(&self, peer: PeerId, heads: &[Cid]) {
         let mut announced = self.0.lock();
-        if !heads.is_empty() && (announced.len() < MAX_ANNOUNCERS || announced.contains_key(&peer))
-        {
-            announced.insert(
-                peer,
-                heads.iter().take(MAX_ANNOUNCED_HEADS).copied().collect(),
-            );
+        let has_space = announced.len() < MAX_ANNOUNCERS || announced.contains_key(&peer);
+        if !heads.is_empty() && has_space {
+            let kept = heads.iter().take(MAX_ANNOUNCED_HEADS).copied().collect();
+            announced.insert(peer, kept);
         }
     }
 }
@@ -106,6 +104,20 @@ struct RoundState {
     confirmed: Option<Plan>,
 }
 
+/// The other cluster members, by what is known about their implementation.
+struct MemberKinds {
+    /// All online members.
+    live: Vec<PeerId>,
+    /// The online members that advertise the snapshot protocol.
+    rust_peers: Vec<PeerId>,
+    /// The online members that do not advertise it, or not yet.
+    others: Vec<PeerId>,
+    /// Those of `others` that were connected without it in two consecutive rounds.
+    go_peers: Vec<PeerId>,
+    /// The offline members that were never identified as Rust peers.
+    offline: Vec<PeerId>,
+}
+
 impl CompactionPolicy {
     /// Builds the callback that tells the announcer whether a Go peer may be waiting for a
     /// checkpoint, the replacement for deleted history
@@ -113,12 +125,14 @@ impl CompactionPolicy {
     pub(super) fn awaits_checkpoint(&self) -> Box<dyn Fn(usize) -> bool + Send + Sync> {
         let network = self.network.clone();
         let db = self.db.clone();
+
         Box::new(move |n_subscribers| {
             let n_rust_peers = network
                 .connected_peers()
                 .iter()
                 .filter(|peer| network.speaks(peer, PROTOCOL))
                 .count();
+
             // A database read error can be ignored here, because the CRDT's worker thread reports
             // database failures.
             n_subscribers > n_rust_peers && kv::read(&db, core::needs_checkpoint).unwrap_or(false)
@@ -150,95 +164,126 @@ impl CompactionPolicy {
 
     async fn run_round(&self, round: &mut RoundState) -> Result<(), core::Error> {
         let confirmed = round.confirmed.take();
-        let live: Vec<PeerId> = (self.members)()
-            .into_iter()
-            .filter(|peer| *peer != self.me)
-            .collect();
+        let members = self.classify_members(round)?;
+        let (is_compacted, needs_checkpoint) = kv::read(&self.db, |view| {
+            Ok::<_, store::Error>((core::is_compacted(view)?, core::needs_checkpoint(view)?))
+        })?;
+
+        if let Some(peer) = members.others.first().or(members.offline.first()) {
+            round.rust_only_since = None;
+            let is_go_peer = members.go_peers.contains(peer) || members.offline.contains(peer);
+            if is_go_peer && round.logged != Some(*peer) {
+                round.logged = Some(*peer);
+                info!(
+                    target: "crdt",
+                    "{peer} is, or may be, a Go peer: the history of the pinset is kept while it \
+                     is a member"
+                );
+            }
+
+            if is_compacted {
+                self.send(HistoryCmd::DisableCompaction).await;
+            }
+            self.update_go_peers(members, needs_checkpoint).await;
+            return Ok(());
+        }
+
+        round.logged = None;
+        let rust_only_since = *round.rust_only_since.get_or_insert_with(Instant::now);
+        if !is_compacted {
+            if rust_only_since.elapsed() >= self.config.delay.to_std() && self.is_history_long()? {
+                info!(
+                    target: "crdt",
+                    "history compaction is enabled, because all members are Rust peers"
+                );
+                self.send(HistoryCmd::EnableCompaction).await;
+            }
+            return Ok(());
+        }
+
+        let compact = HistoryCmd::Compact {
+            n_kept: ROUNDS_KEPT,
+        };
+        self.send(compact).await;
+        self.release_free_space().await;
+
+        // Pruning removes old versions of pins with tombstones, but a Go peer unpins at every
+        // tombstone, even if a newer version remains. So pruning waits until compaction has deleted
+        // blocks. A Go peer that joins after that gets the whole pinset instead of the history, and
+        // never sees those tombstones.
+        if let Some(plan) = confirmed {
+            self.send(HistoryCmd::Prune(plan)).await;
+        } else if needs_checkpoint {
+            round.confirmed = self.plan_pruning(&mut round.cursor, members.live).await?;
+        }
+        Ok(())
+    }
+
+    /// Sorts the other members by their implementation, and records which ones are Rust peers.
+    fn classify_members(&self, round: &mut RoundState) -> Result<MemberKinds, store::Error> {
+        let mut live = (self.members)();
+        live.retain(|peer| *peer != self.me);
         let (rust_peers, others): (Vec<_>, Vec<_>) = live
             .iter()
             .copied()
             .partition(|peer| self.network.speaks(peer, PROTOCOL));
+
         // A peer advertises its protocols only shortly after connecting. So it counts as a Go peer
         // only if it lacks the snapshot protocol in two consecutive compaction rounds.
         let connected = self.network.connected_peers();
-        let without_protocol: Vec<_> = others
-            .iter()
-            .copied()
-            .filter(|peer| connected.contains(peer))
-            .collect();
-        let go_peers = without_protocol
-            .iter()
-            .copied()
-            .filter(|peer| round.without_protocol.contains(peer))
-            .collect::<Vec<_>>();
+        let mut without_protocol = others.clone();
+        without_protocol.retain(|peer| connected.contains(peer));
+        let mut go_peers = without_protocol.clone();
+        go_peers.retain(|peer| round.without_protocol.contains(peer));
         round.without_protocol = without_protocol;
+
         let offline = update_rust_members(&self.db, &self.me, &rust_peers, &live)?;
-        let (is_compacted, needs_checkpoint) = kv::read(&self.db, |view| {
-            Ok::<_, store::Error>((core::is_compacted(view)?, core::needs_checkpoint(view)?))
-        })?;
-        if let Some(go_peer) = others.first().or(offline.first()) {
-            round.rust_only_since = None;
-            let is_go_peer = go_peers.contains(go_peer) || offline.contains(go_peer);
-            if is_go_peer && round.logged.replace(*go_peer) != Some(*go_peer) {
-                info!(
-                    target: "crdt",
-                    "{go_peer} is, or may be, a Go peer: the history of the pinset is kept while \
-                     it is a member"
-                );
-            }
-            if is_compacted {
-                self.send(HistoryCmd::DisableCompaction).await;
-            }
-            // Only the trusted Rust peer with the lowest ID writes checkpoints. The writer must be
-            // trusted, or the other peers would ignore its DAG nodes.
-            if go_peers.is_empty()
-                || rust_peers
-                    .iter()
-                    .any(|peer| *peer < self.me && self.trust.is_trusted(peer))
-            {
-                return Ok(());
-            }
-            if needs_checkpoint {
-                info!(target: "crdt", "writing the whole pinset anew for {}, since its history has ended", go_peers[0]);
-                self.send(HistoryCmd::Checkpoint).await;
-            } else {
-                let mut announced = std::mem::take(&mut *self.announced.0.lock());
-                let heads = others
-                    .iter()
-                    .filter_map(|peer| announced.remove(peer))
-                    .flatten()
-                    .collect();
-                self.send(HistoryCmd::Reconcile { heads, go_peers }).await;
-            }
-            return Ok(());
+        Ok(MemberKinds {
+            live,
+            rust_peers,
+            others,
+            go_peers,
+            offline,
+        })
+    }
+
+    /// Has a checkpoint written for the Go members, or else corrections of their outdated pins.
+    async fn update_go_peers(&self, members: MemberKinds, needs_checkpoint: bool) {
+        let MemberKinds {
+            rust_peers,
+            others,
+            go_peers,
+            ..
+        } = members;
+        let Some(go_peer) = go_peers.first() else {
+            return;
+        };
+
+        // Only the trusted Rust peer with the lowest ID writes checkpoints. The writer must be
+        // trusted, or the other peers would ignore its DAG nodes.
+        let has_other_writer = rust_peers
+            .iter()
+            .any(|peer| *peer < self.me && self.trust.is_trusted(peer));
+        if has_other_writer {
+            return;
         }
-        round.logged = None;
-        let since = *round.rust_only_since.get_or_insert_with(Instant::now);
-        if !is_compacted {
-            if since.elapsed() < self.config.delay.to_std() || !self.is_history_long()? {
-                return Ok(());
-            }
-            info!(target: "crdt", "history compaction is enabled, because all members are Rust peers");
-            self.send(HistoryCmd::EnableCompaction).await;
-        } else {
-            self.send(HistoryCmd::Compact {
-                n_kept: ROUNDS_KEPT,
-            })
-            .await;
-            self.release_free_space().await;
-            // Pruning removes old versions of pins with tombstones, but a Go peer unpins at every
-            // tombstone, even if a newer version remains. So pruning waits until compaction has
-            // deleted blocks. A Go peer that joins after that gets the whole pinset instead of the
-            // history, and never sees those tombstones.
-            match confirmed {
-                Some(plan) => self.send(HistoryCmd::Prune(plan)).await,
-                None if needs_checkpoint => {
-                    round.confirmed = self.plan_pruning(&mut round.cursor, live).await?
-                }
-                None => {}
-            }
+
+        if needs_checkpoint {
+            info!(
+                target: "crdt",
+                "writing the whole pinset anew for {go_peer}, since its history has ended"
+            );
+            self.send(HistoryCmd::Checkpoint).await;
+            return;
         }
-        Ok(())
+
+        let mut announced = std::mem::take(&mut *self.announced.0.lock());
+        let heads = others
+            .iter()
+            .filter_map(|peer| announced.remove(peer))
+            .flatten()
+            .collect();
+        self.send(HistoryCmd::Reconcile { heads, go_peers }).await;
     }
 
     /// Finds the older versions of rewritten pins. Returns a plan for removing them if every
@@ -258,14 +303,17 @@ impl CompactionPolicy {
         let (plan, members, next) = found
             .await
             .map_err(|cause| store::Error::Database(cause.to_string()))??;
+
         *cursor = next;
         let Some(mut plan) = plan else {
             return Ok(None);
         };
+
         peers.extend(members.into_iter().map(|member| member.peer));
         peers.retain(|peer| *peer != self.me && self.trust.is_trusted(peer));
         peers.sort_unstable();
         peers.dedup();
+
         let local_heads = plan.heads.clone();
         for peer in peers {
             match confirm::request_confirmation(&self.network, peer, &local_heads).await {
@@ -276,6 +324,7 @@ impl CompactionPolicy {
                 }
             }
         }
+
         Ok(Some(plan))
     }
 
@@ -284,6 +333,7 @@ impl CompactionPolicy {
         let n_bytes: u64 = tables
             .map(|table| self.db.bytes_of(table))
             .sum::<Result<_, _>>()?;
+
         let allowed = self
             .config
             .history_ratio
@@ -310,6 +360,7 @@ impl CompactionPolicy {
                 Ok(0)
             }
         });
+
         if let Ok(Err(cause)) = released.await {
             error!(target: "crdt", "error giving back room on disk: {cause}");
         }
@@ -336,6 +387,7 @@ fn update_rust_members(
         let members = members::all(view)?.into_iter().map(|member| member.peer);
         Ok::<_, store::Error>((known, members.collect::<Vec<_>>()))
     })?;
+
     let forgotten: Vec<PeerId> = known
         .iter()
         .copied()
@@ -346,15 +398,19 @@ fn update_rust_members(
         .copied()
         .filter(|peer| !known.contains(peer))
         .collect();
+
     if !forgotten.is_empty() || !new.is_empty() {
         kv::write(db, |t| {
-            forgotten
-                .iter()
-                .try_for_each(|peer| t.delete(Table::Meta, &row(peer)).map(drop))?;
-            new.iter()
-                .try_for_each(|peer| t.put(Table::Meta, &row(peer), b""))
+            for peer in &forgotten {
+                t.delete(Table::Meta, &row(peer))?;
+            }
+            for peer in &new {
+                t.put(Table::Meta, &row(peer), b"")?;
+            }
+            Ok::<_, store::Error>(())
         })?;
     }
+
     let is_offline = |peer: &PeerId| peer != me && !live.contains(peer) && !known.contains(peer);
     Ok(members.into_iter().filter(is_offline).collect())
 }

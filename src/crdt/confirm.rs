@@ -45,6 +45,7 @@ pub(super) fn serve(
 ) -> Result<(), net::Error> {
     let streams = network.accept(&[CONFIRM_PROTOCOL], MAX_QUEUED_REQUESTS)?;
     let admission = (network.clone(), Admission::new(REQUESTS, REQUESTS));
+
     let respond = move |peer, stream| {
         let is_trusted = trust.is_trusted(&peer);
         let responding = respond(stream, db.clone(), commands.clone());
@@ -56,6 +57,7 @@ pub(super) fn serve(
             }
         }
     };
+
     tasks.spawn(
         "crdt confirmations",
         answer_each(streams, "confirmation", admission, respond, tasks.clone()),
@@ -66,27 +68,33 @@ pub(super) fn serve(
 async fn respond(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io::Result<()> {
     let request = read_request(&mut stream, MAX_MESSAGE_BYTES).await?;
     let remote_heads = decode_heads(&request).map_err(io::Error::other)?;
+
     let mut heads = complete_heads(&db, remote_heads).await?;
     if !heads.is_empty() {
         // The requester must learn of every delete that this peer accepted before it merged the
         // requester's heads. Such a delete may still be in the uncommitted batch, so commit the
         // batch before reading the heads for the response.
-        let (respond_to, flushed) = oneshot::channel();
-        let sent = commands
-            .send(Cmd::Flush {
-                key: None,
-                respond_to,
-            })
-            .await;
-        sent.map_err(|_| io::Error::other("the peer is stopping"))?;
-        flushed
-            .await
-            .map_err(io::Error::other)?
-            .map_err(io::Error::other)?;
+        flush_batch(&commands).await?;
         heads = complete_heads(&db, Vec::new()).await?;
     }
+
     timeout(IO_TIMEOUT, stream.write_all(&encode_heads(&heads))).await??;
     timeout(IO_TIMEOUT, stream.close()).await?
+}
+
+/// Has the worker thread commit its pending batch, and waits until it has.
+async fn flush_batch(commands: &mpsc::Sender<Cmd>) -> io::Result<()> {
+    let (respond_to, flushed) = oneshot::channel();
+    let flush = Cmd::Flush {
+        key: None,
+        respond_to,
+    };
+    if commands.send(flush).await.is_err() {
+        return Err(io::Error::other("the peer is stopping"));
+    }
+
+    let result = flushed.await.map_err(io::Error::other)?;
+    result.map_err(io::Error::other)
 }
 
 async fn complete_heads(db: &Db, merged: Vec<Cid>) -> io::Result<Vec<Cid>> {
@@ -114,11 +122,12 @@ pub(super) async fn request_confirmation(
         stream.close().await?;
         read_request(&mut stream, MAX_MESSAGE_BYTES).await
     };
-    let remote_heads =
-        decode_heads(&timeout(IO_TIMEOUT, exchange).await??).map_err(io::Error::other)?;
+
+    let response = timeout(IO_TIMEOUT, exchange).await??;
+
+    let remote_heads = decode_heads(&response).map_err(io::Error::other)?;
     if remote_heads.is_empty() {
-        Err(io::Error::other("it has not merged all updates yet"))
-    } else {
-        Ok(remote_heads)
+        return Err(io::Error::other("it has not merged all updates yet"));
     }
+    Ok(remote_heads)
 }

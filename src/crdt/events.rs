@@ -17,6 +17,7 @@ pub(super) fn reallocated(change: &Change) -> Option<PinsetEvent> {
     else {
         return None;
     };
+
     let cid = key::to_cid(key.as_bytes())?;
     let pin = |value| pin_pb::decode_as(cid, value).ok();
     PinsetEvent::of_peers(&pin(before)?, &pin(value)?)
@@ -30,6 +31,7 @@ pub(super) fn to_event(change: Change, is_logged: bool) -> Option<PinsetEvent> {
         warn!(target: "crdt", "bad key (ignoring). key: {key} error: not the base32 of a CID");
         return None;
     };
+
     match change {
         Change::Put { value, .. } => match pin_pb::decode_as(cid, &value) {
             Ok(pin) => {

@@ -205,6 +205,7 @@ impl Queue {
         let peer = self.turns.pop_front()?;
         let group = self.by_peer.get_mut(&peer)?;
         let want = group.waiting.pop_front()?;
+
         group.n_running += 1;
         if !group.waiting.is_empty() && group.n_running < MAX_FETCHES_PER_PEER {
             self.turns.push_back(peer);
@@ -217,6 +218,7 @@ impl Queue {
         let Some(group) = self.by_peer.get_mut(&peer) else {
             return;
         };
+
         group.n_running -= 1;
         if group.waiting.is_empty() {
             if group.n_running == 0 {
@@ -283,6 +285,7 @@ impl Fetcher {
         let data = state.prefetched.remove(cid)?;
         state.prefetched_bytes -= data.len();
         drop(state);
+
         self.prefetch_consumed.notify_one();
         Some(data)
     }
@@ -294,6 +297,7 @@ impl Fetcher {
         if !state.requested.insert(want.cid) {
             return;
         }
+
         if state.n_streams > 0 {
             state.parked.insert(want.cid, (want, Instant::now()));
         } else {
@@ -316,25 +320,9 @@ impl Fetcher {
             while fetches.len() < MAX_FETCHES
                 && let Some(want) = self.lock().queue.pop()
             {
-                let cid = want.cid;
-                let peer = want.announced_by();
-                let limit = self.limits.fetch;
-                let fetcher = &self;
-                let exchange = &exchange;
-                let local_dag = &local_dag;
-                let arrivals = &arrivals;
-                fetches.push(async move {
-                    let fetched =
-                        timeout(limit, fetcher.fetch(want, exchange, local_dag, arrivals)).await;
-                    fetcher.on_done(&cid, peer);
-                    let arrival = match fetched {
-                        Ok(Some(data)) => Arrival::Block { cid, data },
-                        Ok(None) => return,
-                        Err(_) => Arrival::Unavailable(cid),
-                    };
-                    let _ = arrivals.send(arrival).await;
-                });
+                fetches.push(self.fetch_and_deliver(want, &exchange, &local_dag, &arrivals));
             }
+
             let unparked_at = self.next_unparking();
             let is_idle = fetches.is_empty();
             tokio::select! {
@@ -342,10 +330,37 @@ impl Fetcher {
                 () = stop.cancelled() => return,
                 Some(()) = fetches.next() => {}
                 () = self.wanted.notified() => {}
-                () = sleep_until(unparked_at.unwrap_or_else(Instant::now)), if unparked_at.is_some() => self.unpark(),
-                () = sleep(self.limits.prefetched), if is_idle && !self.lock().prefetched.is_empty() => self.lock().clear_prefetched(),
+                () = sleep_until(unparked_at.unwrap_or_else(Instant::now)),
+                    if unparked_at.is_some() => self.unpark(),
+                () = sleep(self.limits.prefetched),
+                    if is_idle && !self.lock().prefetched.is_empty() =>
+                {
+                    self.lock().clear_prefetched();
+                }
             }
         }
+    }
+
+    /// Fetches a DAG node within the timeout, and sends the outcome to `arrivals`.
+    async fn fetch_and_deliver(
+        &self,
+        want: Want,
+        exchange: &Arc<dyn Exchange>,
+        local_dag: &Arc<dyn LocalDag>,
+        arrivals: &mpsc::Sender<Arrival>,
+    ) {
+        let cid = want.cid;
+        let announced_by = want.announced_by();
+        let fetch = self.fetch(want, exchange, local_dag, arrivals);
+        let fetched = timeout(self.limits.fetch, fetch).await;
+        self.on_done(&cid, announced_by);
+
+        let arrival = match fetched {
+            Ok(Some(data)) => Arrival::Block { cid, data },
+            Ok(None) => return,
+            Err(_) => Arrival::Unavailable(cid),
+        };
+        let _ = arrivals.send(arrival).await;
     }
 
     fn on_done(&self, cid: &Cid, announced_by: Option<PeerId>) {
@@ -373,6 +388,7 @@ impl Fetcher {
             .filter(|(_, (_, since))| *since + self.limits.grace <= now)
             .map(|(cid, _)| *cid)
             .collect();
+
         for cid in due {
             if let Some((want, _)) = state.parked.remove(&cid) {
                 state.queue.push(want);
@@ -392,11 +408,9 @@ impl Fetcher {
         if let Some(data) = self.take_prefetched(&want.cid) {
             return Some(data);
         }
-        for peer in exchange
-            .streamers(&want.likely)
-            .into_iter()
-            .take(MAX_STREAM_ATTEMPTS)
-        {
+
+        let streamers = exchange.streamers(&want.likely);
+        for peer in streamers.into_iter().take(MAX_STREAM_ATTEMPTS) {
             let streaming = Streaming::begin(self);
             match streaming
                 .run(&want, peer, exchange, local_dag, arrivals)
@@ -404,20 +418,21 @@ impl Fetcher {
             {
                 Ok(true) => return None,
                 Ok(false) => {
-                    debug!(target: "crdt", %peer, cid = %want.cid, "peer does not have the node")
+                    debug!(target: "crdt", %peer, cid = %want.cid, "peer does not have the node");
                 }
                 Err(cause) => {
-                    debug!(target: "crdt", %peer, cid = %want.cid, "no stream of nodes: {cause}")
+                    debug!(target: "crdt", %peer, cid = %want.cid, "no stream of nodes: {cause}");
                 }
             }
         }
+
         loop {
             match exchange.block(want.cid, &want.likely).await {
                 Ok(data) => return Some(data),
                 // The network is stopping or cannot accept the bitswap request now. Retry until the
                 // caller's timeout expires.
                 Err(cause) => {
-                    debug!(target: "crdt", cid = %want.cid, "cannot fetch a block: {cause}")
+                    debug!(target: "crdt", cid = %want.cid, "cannot fetch a block: {cause}");
                 }
             }
             sleep(RETRY_DELAY).await;
@@ -444,6 +459,7 @@ impl<'a> Streaming<'a> {
             // downloads and are probably not needed.
             state.clear_prefetched();
         }
+
         state.n_streams += 1;
         drop(state);
         Self { fetcher }
@@ -460,6 +476,7 @@ impl<'a> Streaming<'a> {
         arrivals: &mpsc::Sender<Arrival>,
     ) -> Result<bool, TransferError> {
         let idle_timeout = self.fetcher.limits.stream;
+
         // If the DAG node is already merged and only its block is missing, request no ancestors:
         // they are merged too and would be discarded.
         let skips_ancestors = local_dag.is_processed(&want.cid);
@@ -473,10 +490,12 @@ impl<'a> Streaming<'a> {
             have: local_dag.have(),
             max_bytes,
         };
+
         let timed_out = |_| TransferError::Timeout(idle_timeout);
         let mut nodes = timeout(idle_timeout, exchange.stream(peer, request))
             .await
             .map_err(timed_out)??;
+
         let mut has_arrived = false;
         let mut n_known = 0;
         let mut new_bytes = 0;
@@ -490,6 +509,7 @@ impl<'a> Streaming<'a> {
                 Ok(Err(cause)) => return Err(cause),
                 Err(elapsed) => return Err(timed_out(elapsed)),
             };
+
             let cid = node_cid(&data);
             let size = data.len() as u64;
             if !has_arrived {
@@ -509,9 +529,11 @@ impl<'a> Streaming<'a> {
             } else if !self.put(cid, data, arrivals).await {
                 break;
             }
+
             n_known = 0;
             new_bytes += size;
         }
+
         self.fetcher.lock().on_streamed(max_bytes, new_bytes);
         Ok(has_arrived)
     }
@@ -520,15 +542,15 @@ impl<'a> Streaming<'a> {
     /// it into the prefetch buffer. Returns `false` if the buffer stays full or `arrivals` is
     /// closed.
     async fn put(&self, cid: Cid, data: Vec<u8>, arrivals: &mpsc::Sender<Arrival>) -> bool {
-        let data = match self.fetcher.offer(cid, data) {
+        let mut data = match self.fetcher.offer(cid, data) {
             Offer::Buffered => return true,
             Offer::Wanted(data) => {
                 return arrivals.send(Arrival::Block { cid, data }).await.is_ok();
             }
             Offer::BufferFull(data) => data,
         };
+
         let deadline = Instant::now() + self.fetcher.limits.stream;
-        let mut data = data;
         loop {
             tokio::select! {
                 () = self.fetcher.prefetch_consumed.notified() => {}
@@ -562,6 +584,7 @@ impl Fetcher {
         if state.prefetched_bytes + data.len() > MAX_PREFETCHED_BYTES {
             return Offer::BufferFull(data);
         }
+
         state.prefetched_bytes += data.len();
         if let Some(old) = state.prefetched.insert(cid, data) {
             state.prefetched_bytes -= old.len();
@@ -578,14 +601,16 @@ impl Drop for Streaming<'_> {
     fn drop(&mut self) {
         let mut state = self.fetcher.lock();
         state.n_streams -= 1;
-        if state.n_streams == 0 {
-            let parked: Vec<Cid> = state.parked.keys().copied().collect();
-            for cid in parked {
-                if let Some((want, _)) = state.parked.remove(&cid) {
-                    state.queue.push(want);
-                }
-            }
-            self.fetcher.wanted.notify_one();
+        if state.n_streams > 0 {
+            return;
         }
+
+        let parked: Vec<Cid> = state.parked.keys().copied().collect();
+        for cid in parked {
+            if let Some((want, _)) = state.parked.remove(&cid) {
+                state.queue.push(want);
+            }
+        }
+        self.fetcher.wanted.notify_one();
     }
 }

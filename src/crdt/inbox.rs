@@ -53,6 +53,7 @@ impl Inbox {
                 }
                 waiting.order.push_back(*head);
             }
+
             let known = waiting.holders.entry(*head).or_default();
             for peer in holders {
                 if known.len() < MAX_HOLDERS && !known.contains(peer) {
@@ -60,6 +61,7 @@ impl Inbox {
                 }
             }
         }
+
         drop(waiting);
         self.wake.notify_one();
         n_dropped
@@ -70,6 +72,7 @@ impl Inbox {
         let mut waiting = self.lock();
         let mut holders = std::mem::take(&mut waiting.holders);
         let order = std::mem::take(&mut waiting.order);
+
         order
             .into_iter()
             .map(|head| Announced {

@@ -72,11 +72,13 @@ pub(super) async fn merge_heads(
     if !missing.is_empty() {
         inbox.put(&missing, source.as_slice());
     }
+
     let mut backoff = MERGE_POLL.start();
     while !missing.is_empty() {
         sleep(backoff.next_delay()).await;
         missing.retain(|head| !is_merged(db, head));
     }
+
     // The wait fails only if the worker thread has stopped.
     let _ = fetching.wait_for(Option::is_none).await;
 }

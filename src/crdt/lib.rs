@@ -84,6 +84,7 @@ use self::node_stream::BlockServer;
 use self::replication::{RecentHeads, Replication};
 use self::snapshot::client::SnapshotClient;
 use self::snapshot::digests::Digests;
+use self::snapshot::install::InstallRequest;
 pub use self::transaction::Committed;
 use self::trust::Trust;
 use self::unfetched::UnfetchedHeads;
@@ -165,6 +166,16 @@ pub fn topic(cluster_name: &str) -> String {
     multibase::Base::Base58Btc.encode(multihash)
 }
 
+/// The handles through which the replication tasks work with the worker thread.
+struct WorkerHandles {
+    fetcher: Arc<Fetcher>,
+    recent: Arc<RecentHeads>,
+    arrivals: mpsc::Sender<Arrival>,
+    parts: mpsc::Sender<InstallRequest>,
+    repair: Arc<Notify>,
+    n_created: watch::Receiver<usize>,
+}
+
 impl Crdt {
     /// Loads the replica from the database, and starts the worker thread and the replication tasks.
     pub fn start(args: CrdtArgs) -> Result<Arc<Self>, Error> {
@@ -178,6 +189,7 @@ impl Crdt {
             tasks,
             trusted,
         } = args;
+
         store::sync_state::init(&db)?;
         let trust = Arc::new(Trust::new(
             peer,
@@ -189,6 +201,7 @@ impl Crdt {
             let trust = Arc::clone(&trust);
             network.reserve_for(Arc::new(move |peer| trust.is_trusted(peer)), allowlist);
         }
+
         let batching = batching(&config);
         let capacity = match batching {
             Some(_) => usize::try_from(config.batching.max_queue_size)
@@ -205,6 +218,7 @@ impl Crdt {
         let digests = Arc::new(Digests::default());
         let fetcher = Arc::new(Fetcher::default());
         let recent = Arc::new(RecentHeads::new(db.clone()));
+
         let worker = Worker::new(WorkerArgs {
             kv: Arc::new(db.clone()),
             commands: receiver,
@@ -220,125 +234,167 @@ impl Crdt {
             on_stored: on_stored(network.clone()),
             indexer: index::Indexer::start(&tasks, &db, |row| Ok(core::Row::parse(row)?.value)),
         })?;
-        let heads = worker.heads();
-        let n_created = worker.n_created();
-        let due = worker.due();
-        let walking = worker.walking();
-        let fetching = worker.fetching();
-        if !worker.state().can_merge_snapshot() {
-            info!(target: "crdt", "the pinset of another peer was not taken whole when this one \
-                stopped: it is begun anew");
-        }
-        info!(
-            target: "crdt",
-            "crdt Datastore created. Number of heads: {}. Current max-height: {}. Dirty: {}",
-            worker.state().heads().list().len(),
-            worker.state().heads().max_height(),
-            store::kv::read(&db, core::is_dirty)?,
-        );
-        if config.trust_all {
-            info!(target: "crdt", "'trust all' mode enabled. Any peer in the cluster can modify the pinset.");
-        }
+        log_loaded(worker.state(), &db, config.trust_all)?;
+
         let (stopped_tx, stopped) = watch::channel(false);
-        spawn_worker(&tasks, worker, stopped_tx);
-        spawn_stopper(&tasks, commands.clone());
-        if let Some(batching) = batching {
-            let size = batching.max_size;
-            let age = config.batching.max_batch_age;
-            info!(target: "crdt", "'crdt batching' enabled: {size} items / {age}");
-            tasks.spawn("crdt batch age", watch_age(due, commands.clone()));
-        }
-        let mut subscribers = watch::channel(0).1;
-        let network_handle = network.clone();
-        let digests_handle = Arc::clone(&digests);
-        if let Some(network) = &network {
-            // The reference is weak to avoid a cycle, because the `members` closure may own the
-            // network.
-            let trust = Arc::clone(&trust);
-            let members = Arc::downgrade(&members);
-            network.protect_members(Arc::new(move || {
-                trust
-                    .allowlist()
-                    .or_else(|| Some(members.upgrade()?()))
-                    .unwrap_or_default()
-            }));
-        }
-        if let Some(network) = network {
-            let stored = BlockServer {
-                db: db.clone(),
-                unfetched: Arc::clone(&unfetched),
-            };
-            let known = Arc::clone(&recent);
-            spawn_fetcher(&tasks, &network, stored, fetcher, recent, arrivals_tx)?;
-            snapshot::server::serve(&network, db.clone(), Arc::clone(&digests), &tasks)
-                .map_err(|cause| Error::Message(cause.to_string()))?;
-            let snapshot_client = SnapshotClient {
-                network: network.clone(),
-                trust: Arc::clone(&trust),
-                parts: parts_tx,
-                db: db.clone(),
-                digests,
-                walking: walking.clone(),
-            };
-            spawn_snapshot_client(&tasks, snapshot_client);
-            confirm::serve(
-                &network,
-                db.clone(),
-                Arc::clone(&trust),
-                commands.clone(),
-                &tasks,
-            )
-            .map_err(|cause| Error::Message(cause.to_string()))?;
-            let announced = Arc::new(AnnouncedHeads::default());
-            let policy = CompactionPolicy {
-                me: peer,
-                network: network.clone(),
-                db: db.clone(),
-                members: Arc::clone(&members),
-                commands: commands.clone(),
-                config: config.compaction.clone(),
-                trust: Arc::clone(&trust),
-                announced: Arc::clone(&announced),
-            };
-            let awaits_checkpoint = policy.awaits_checkpoint();
-            let max_hold = policy.checkpoint_delay();
-            policy.spawn(&tasks);
-            spawn_repair(&tasks, config.repair_interval.to_std(), Arc::clone(&repair));
-            let topic = topic(&config.cluster_name);
-            let gossip = join_topic(&network, &topic, Arc::clone(&trust), known, announced)?;
-            subscribers = network.subscribers(&topic).unwrap_or(subscribers);
-            let announcer = Announcer {
-                publish: Arc::new(move |data| network.publish(&topic, data)),
-                heads: heads.clone(),
-                n_created,
-                gossip,
-                inbox: Arc::clone(&inbox),
-                unfetched: Arc::clone(&unfetched),
-                repair,
-                subscribers: subscribers.clone(),
-                rebroadcast_interval: config.rebroadcast_interval.to_std(),
-                awaits_checkpoint,
-                max_hold,
-            };
-            tasks.spawn("crdt announcements", announcer.run(tasks.token()));
-        }
-        Ok(Arc::new(Self {
+        let mut crdt = Self {
             db,
             peer,
             commands,
             is_batching: batching.is_some(),
-            heads,
+            heads: worker.heads(),
             members,
             trust,
             unfetched,
-            network: network_handle,
-            digests: digests_handle,
-            subscribers,
-            walking,
-            fetching,
+            network: network.clone(),
+            digests,
+            subscribers: watch::channel(0).1,
+            walking: worker.walking(),
+            fetching: worker.fetching(),
             inbox,
             stopped,
-        }))
+        };
+        let handles = WorkerHandles {
+            fetcher,
+            recent,
+            arrivals: arrivals_tx,
+            parts: parts_tx,
+            repair,
+            n_created: worker.n_created(),
+        };
+        let due = worker.due();
+
+        spawn_worker(&tasks, worker, stopped_tx);
+        spawn_stopper(&tasks, crdt.commands.clone());
+        if let Some(batching) = batching {
+            let size = batching.max_size;
+            let age = config.batching.max_batch_age;
+            info!(target: "crdt", "'crdt batching' enabled: {size} items / {age}");
+            tasks.spawn("crdt batch age", watch_age(due, crdt.commands.clone()));
+        }
+
+        if let Some(network) = network {
+            crdt.protect_members(&network);
+            crdt.start_replication(network, &config, handles, &tasks)?;
+        }
+        Ok(Arc::new(crdt))
+    }
+
+    /// Has the network protect the trusted peers, or all members if every peer is trusted.
+    fn protect_members(&self, network: &Network) {
+        let trust = Arc::clone(&self.trust);
+        // The reference is weak to avoid a cycle, because the `members` closure may own the
+        // network.
+        let members = Arc::downgrade(&self.members);
+
+        network.protect_members(Arc::new(move || {
+            trust
+                .allowlist()
+                .or_else(|| Some(members.upgrade()?()))
+                .unwrap_or_default()
+        }));
+    }
+
+    /// Starts the tasks that exchange DAG nodes, snapshots and heads with other peers, and those
+    /// that maintain the history.
+    fn start_replication(
+        &mut self,
+        network: Network,
+        config: &config::Crdt,
+        handles: WorkerHandles,
+        tasks: &Tasks,
+    ) -> Result<(), Error> {
+        let WorkerHandles {
+            fetcher,
+            recent,
+            arrivals,
+            parts,
+            repair,
+            n_created,
+        } = handles;
+
+        let stored = BlockServer {
+            db: self.db.clone(),
+            unfetched: Arc::clone(&self.unfetched),
+        };
+        spawn_fetcher(
+            tasks,
+            &network,
+            stored,
+            fetcher,
+            Arc::clone(&recent),
+            arrivals,
+        )?;
+        self.start_snapshots(&network, parts, tasks)?;
+        confirm::serve(
+            &network,
+            self.db.clone(),
+            Arc::clone(&self.trust),
+            self.commands.clone(),
+            tasks,
+        )
+        .map_err(|cause| Error::Message(cause.to_string()))?;
+
+        let announced = Arc::new(AnnouncedHeads::default());
+        let policy = CompactionPolicy {
+            me: self.peer,
+            network: network.clone(),
+            db: self.db.clone(),
+            members: Arc::clone(&self.members),
+            commands: self.commands.clone(),
+            config: config.compaction.clone(),
+            trust: Arc::clone(&self.trust),
+            announced: Arc::clone(&announced),
+        };
+        let awaits_checkpoint = policy.awaits_checkpoint();
+        let max_hold = policy.checkpoint_delay();
+        policy.spawn(tasks);
+        spawn_repair(tasks, config.repair_interval.to_std(), Arc::clone(&repair));
+
+        let topic = topic(&config.cluster_name);
+        let gossip = join_topic(&network, &topic, Arc::clone(&self.trust), recent, announced)?;
+        if let Some(subscribers) = network.subscribers(&topic) {
+            self.subscribers = subscribers;
+        }
+
+        let announcer = Announcer {
+            publish: Arc::new(move |data| network.publish(&topic, data)),
+            heads: self.heads.clone(),
+            n_created,
+            gossip,
+            inbox: Arc::clone(&self.inbox),
+            unfetched: Arc::clone(&self.unfetched),
+            repair,
+            subscribers: self.subscribers.clone(),
+            rebroadcast_interval: config.rebroadcast_interval.to_std(),
+            awaits_checkpoint,
+            max_hold,
+        };
+        tasks.spawn("crdt announcements", announcer.run(tasks.token()));
+        Ok(())
+    }
+
+    /// Starts the snapshot server and client. A transfer that is interrupted by shutdown starts from
+    /// scratch in the next run.
+    fn start_snapshots(
+        &self,
+        network: &Network,
+        parts: mpsc::Sender<InstallRequest>,
+        tasks: &Tasks,
+    ) -> Result<(), Error> {
+        snapshot::server::serve(network, self.db.clone(), Arc::clone(&self.digests), tasks)
+            .map_err(|cause| Error::Message(cause.to_string()))?;
+
+        let client = SnapshotClient {
+            network: network.clone(),
+            trust: Arc::clone(&self.trust),
+            parts,
+            db: self.db.clone(),
+            digests: Arc::clone(&self.digests),
+            walking: self.walking.clone(),
+        };
+        tasks.spawn_until_stopped("crdt taker", client.run());
+        Ok(())
     }
 
     /// Returns the current heads, sorted by the bytes of their CIDs.
@@ -357,30 +413,33 @@ impl Crdt {
     }
 
     async fn write(&self, key: String, value: Option<Vec<u8>>) -> Result<(), Error> {
-        let shutting_down = || Error::Message(SHUTTING_DOWN.into());
-        value.as_deref().map_or(Ok(()), check_size)?;
+        if let Some(value) = &value {
+            check_size(value)?;
+        }
+
         let (respond_to, response) = oneshot::channel();
         let command = Cmd::Write {
             key,
             value,
             respond_to,
         };
+
         if self.is_batching {
-            self.commands
-                .try_send(command)
-                .map_err(|refused| match refused {
-                    mpsc::error::TrySendError::Full(_) => {
-                        error!(target: "crdt", "{QUEUE_FULL}");
-                        Error::Message(QUEUE_FULL.into())
-                    }
-                    mpsc::error::TrySendError::Closed(_) => shutting_down(),
-                })?;
+            match self.commands.try_send(command) {
+                Ok(()) => {}
+                Err(mpsc::error::TrySendError::Full(_)) => {
+                    error!(target: "crdt", "{QUEUE_FULL}");
+                    return Err(Error::Message(QUEUE_FULL.into()));
+                }
+                Err(mpsc::error::TrySendError::Closed(_)) => return Err(shutting_down()),
+            }
         } else {
             self.commands
                 .send(command)
                 .await
                 .map_err(|_| shutting_down())?;
         }
+
         response.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 
@@ -390,7 +449,6 @@ impl Crdt {
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Cmd,
     ) -> Result<T, Error> {
-        let shutting_down = || Error::Message(SHUTTING_DOWN.into());
         let (respond_to, response) = oneshot::channel();
         self.commands
             .send(make(respond_to))
@@ -416,7 +474,10 @@ impl Consensus for Crdt {
             .into_iter()
             .map(OwnedReplacement::from)
             .collect();
-        items.iter().try_for_each(|item| check_size(&item.value))?;
+        for item in &items {
+            check_size(&item.value)?;
+        }
+
         self.command(|respond_to| Cmd::Replace { items, respond_to })
             .await
     }
@@ -425,37 +486,34 @@ impl Consensus for Crdt {
         let survives_deletes = replacement.survives_deletes();
         let item = OwnedReplacement::from(replacement);
         check_size(&item.value)?;
-        Ok(self
+
+        let replaced = self
             .command(|respond_to| Cmd::Edit {
                 item,
                 survives_deletes,
                 respond_to,
             })
-            .await?
-            == [true])
+            .await?;
+        Ok(replaced == [true])
     }
 
     async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
-        if self.is_batching {
-            self.command(|respond_to| Cmd::Flush {
-                key: Some(key::of_cid(cid)),
-                respond_to,
-            })
-            .await
-        } else {
-            Ok(())
+        if !self.is_batching {
+            return Ok(());
         }
+
+        let key = Some(key::of_cid(cid));
+        self.command(|respond_to| Cmd::Flush { key, respond_to })
+            .await
     }
 
     fn version_of(&self, cid: &Cid) -> Option<u64> {
         let version = store::kv::read(&self.db, |view| {
             let row = view.get(store::Table::Values, key::of_cid(cid).as_bytes())?;
-            Ok::<_, store::Error>(
-                row.map(core::Row::parse)
-                    .transpose()?
-                    .map(|row| row.priority),
-            )
+            let row = row.map(core::Row::parse).transpose()?;
+            Ok::<_, store::Error>(row.map(|row| row.priority))
         });
+
         // If the database cannot be read, report version 0. The edit of the pin that follows will
         // report the failure.
         Some(version.ok().flatten().unwrap_or(0))
@@ -486,11 +544,11 @@ impl Consensus for Crdt {
     }
 
     async fn wait_for_initial_sync(&self) {
-        if self
+        let has_peers = self
             .network
             .as_ref()
-            .is_some_and(|network| !network.connected_peers().is_empty())
-        {
+            .is_some_and(|network| !network.connected_peers().is_empty());
+        if has_peers {
             lag::wait_for_initial_sync(self.walking.clone(), self.fetching.clone()).await;
         }
     }
@@ -504,6 +562,7 @@ impl Consensus for Crdt {
         if !store::kv::read(&self.db, |view| core::is_unsettled(&key, view))? {
             return Ok(());
         }
+
         self.command(|respond_to| Cmd::ResolveConflict { key, respond_to })
             .await
     }
@@ -536,9 +595,11 @@ impl Consensus for Crdt {
         else {
             return Ok(None);
         };
+
         let keys = snapshot::diff::keys(network, &self.db, &self.digests, peer)
             .await
             .map_err(|cause| Error::Message(cause.to_string()))?;
+
         Ok(keys.map(|keys| {
             keys.iter()
                 .filter_map(|key| key::to_cid(key.as_bytes()))
@@ -561,6 +622,7 @@ impl Consensus for Crdt {
             respond_to,
         })
         .await?;
+
         if self.is_caught_up().await {
             Ok(())
         } else {
@@ -575,6 +637,7 @@ impl Consensus for Crdt {
         // Sending only fails if the worker thread has stopped, and then that thread has already
         // committed its batch.
         let _ = self.commands.send(Cmd::Stop).await;
+
         let mut stopped = self.stopped.clone();
         if tokio::time::timeout(STOP_TIMEOUT, stopped.wait_for(|stopped| *stopped))
             .await
@@ -584,11 +647,42 @@ impl Consensus for Crdt {
                 "the last writes took longer than {STOP_TIMEOUT:?}"
             )));
         }
+
         // Wait for other peers to fetch the last writes, which would otherwise be unavailable until
         // this peer restarts.
         self.unfetched.wait(self.subscribers.clone()).await;
         Ok(())
     }
+}
+
+fn shutting_down() -> Error {
+    Error::Message(SHUTTING_DOWN.into())
+}
+
+/// Logs the state in which the replica was found at startup.
+fn log_loaded(state: &core::State, db: &Db, trusts_all: bool) -> Result<(), store::Error> {
+    if !state.can_merge_snapshot() {
+        info!(
+            target: "crdt",
+            "the pinset of another peer was not taken whole when this one stopped: it is begun anew"
+        );
+    }
+
+    info!(
+        target: "crdt",
+        "crdt Datastore created. Number of heads: {}. Current max-height: {}. Dirty: {}",
+        state.heads().list().len(),
+        state.heads().max_height(),
+        store::kv::read(db, core::is_dirty)?,
+    );
+
+    if trusts_all {
+        info!(
+            target: "crdt",
+            "'trust all' mode enabled. Any peer in the cluster can modify the pinset."
+        );
+    }
+    Ok(())
 }
 
 fn check_size(value: &[u8]) -> Result<(), Error> {
@@ -649,6 +743,7 @@ fn join_topic(
             known.is_processed(head)
         })
     };
+
     let gossip = network.subscribe(topic, Arc::new(accepts));
     gossip.map_err(|cause| Error::Message(cause.to_string()))
 }
@@ -665,18 +760,13 @@ fn spawn_fetcher(
     network.serve_blocks(Arc::new(stored.clone()));
     node_stream::serve(network, stored, tasks)
         .map_err(|cause| Error::Message(cause.to_string()))?;
+
     let exchange = Arc::new(network.clone());
     tasks.spawn(
         "crdt fetcher",
         fetcher.run(exchange, recent, arrivals, tasks.token()),
     );
     Ok(())
-}
-
-/// Starts the snapshot client. A transfer that is interrupted by shutdown starts from scratch in
-/// the next run.
-fn spawn_snapshot_client(tasks: &Tasks, snapshot_client: SnapshotClient) {
-    tasks.spawn_until_stopped("crdt taker", async move { snapshot_client.run().await });
 }
 
 /// Triggers a DAG repair at startup and then every `interval`. As in Go, an interval of 0 disables

@@ -59,6 +59,7 @@ pub(super) fn serve(
         network.clone(),
         Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS),
     );
+
     tasks.spawn(
         "crdt nodes",
         answer_each(streams, "nodes", admission, respond, tasks.clone()),
@@ -83,6 +84,7 @@ pub(super) async fn answer_each<F: Future<Output = io::Result<()>> + Send + 'sta
             }
         }
     };
+
     answer::answer_each(
         requests,
         format!("crdt {what} request"),
@@ -102,6 +104,7 @@ pub(super) async fn read_request(
     let mut message = Vec::new();
     let mut limited = stream.take(max_bytes as u64 + 1);
     timeout(IO_TIMEOUT, limited.read_to_end(&mut message)).await??;
+
     if message.len() > max_bytes {
         return Err(io::Error::other(format!(
             "request of more than {max_bytes} bytes"
@@ -117,6 +120,7 @@ async fn respond(
 ) -> io::Result<()> {
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
     let request = Request::decode(&message).map_err(io::Error::other)?;
+
     let mut ancestry = Ancestry::new(&request);
     loop {
         let db = stored.db.clone();
@@ -129,6 +133,7 @@ async fn respond(
             .await
             .map_err(io::Error::other)?
             .map_err(io::Error::other)?;
+
         if chunk.is_empty() {
             return timeout(IO_TIMEOUT, stream.close()).await?;
         }
@@ -167,6 +172,7 @@ impl Ancestry {
             let Some(block) = blocks::get(view, &blocks::key(&cid))? else {
                 continue;
             };
+
             let size = block.data.len() as u64;
             if size > self.bytes_left && !self.is_first {
                 self.queue.clear();
@@ -174,12 +180,12 @@ impl Ancestry {
             }
             self.bytes_left = self.bytes_left.saturating_sub(size);
             self.is_first = false;
-            let mut length = unsigned_varint::encode::usize_buffer();
-            chunk.extend_from_slice(unsigned_varint::encode::usize(
-                block.data.len(),
-                &mut length,
-            ));
+
+            let mut buffer = unsigned_varint::encode::usize_buffer();
+            let length = unsigned_varint::encode::usize(block.data.len(), &mut buffer);
+            chunk.extend_from_slice(length);
             chunk.extend_from_slice(block.data);
+
             let Ok(node) = crdt_pb::decode_node(block.data) else {
                 continue;
             };
@@ -201,8 +207,9 @@ impl Exchange for Network {
 
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId> {
         let connected = self.connected_peers();
-        let is_any = !likely.iter().any(|peer| connected.contains(peer));
-        let candidates: &[PeerId] = if is_any { &connected } else { likely };
+        let is_any_connected = likely.iter().any(|peer| connected.contains(peer));
+        let candidates: &[PeerId] = if is_any_connected { likely } else { &connected };
+
         // Only trusted peers are asked to stream DAG nodes. Peers are tried one after another, so
         // an unresponsive untrusted peer would delay the fetch. The bitswap fallback still asks
         // untrusted peers.
@@ -254,9 +261,11 @@ pub(super) async fn read_length_prefixed(
             "{length} bytes where {max_bytes} are the most"
         )));
     }
+
     // Memory grows with the bytes that arrive, not with the announced length.
     let mut data = Vec::with_capacity(length.min(4 * CHUNK_BYTES));
-    if stream.take(length as u64).read_to_end(&mut data).await? < length {
+    let n_read = stream.take(length as u64).read_to_end(&mut data).await?;
+    if n_read < length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(Some(data))
@@ -270,6 +279,7 @@ async fn read_length(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             _ => {}
         }
+
         if let Ok((length, _)) = unsigned_varint::decode::usize(&buffer[..=at]) {
             return Ok(Some(length));
         }

@@ -27,15 +27,20 @@ pub fn import<E: std::fmt::Display>(
     scratch: &Path,
 ) -> Result<u64, Error> {
     let (mut sorted, n_pins) = import::sort_pins(pins, overrides, scratch)?;
+
     let mut state = kv::write(kv, |transaction| {
         core::clean(transaction)?;
         index::clear(transaction)?;
         sync_state::set(transaction, true)?;
         State::load(transaction.as_read()).map_err(message)
     })?;
-    while !kv::write(kv, |transaction| {
-        write_next_pins(&mut state, &mut sorted, transaction)
-    })? {}
+
+    let mut is_done = false;
+    while !is_done {
+        is_done = kv::write(kv, |transaction| {
+            write_next_pins(&mut state, &mut sorted, transaction)
+        })?;
+    }
     Ok(n_pins)
 }
 
@@ -52,19 +57,17 @@ fn write_next_pins(
             return Ok(true);
         };
         n_bytes += key.len() + value.len();
+
         let key = std::str::from_utf8(key).map_err(message)?;
         if value.len() > super::core::MAX_BATCHED_VALUE_BYTES {
             handle(state, Event::Commit, transaction)?;
         }
-        handle(
-            state,
-            Event::Queue {
-                key,
-                value: Some(value),
-                is_journalled: false,
-            },
-            transaction,
-        )?;
+        let event = Event::Queue {
+            key,
+            value: Some(value),
+            is_journalled: false,
+        };
+        handle(state, event, transaction)?;
     }
     Ok(false)
 }
@@ -80,7 +83,8 @@ fn handle(state: &mut State, event: Event<'_>, transaction: &mut dyn KvWrite) ->
 /// every acknowledged write.
 pub fn replay(kv: &dyn Kv) -> Result<(), Error> {
     if kv::read(kv, |view| view.len(Table::Journal))? > 0 {
-        super::worker::replay(kv, &mut kv::read(kv, State::load).map_err(message)?)?;
+        let mut state = kv::read(kv, State::load).map_err(message)?;
+        super::worker::replay(kv, &mut state)?;
     }
     Ok(())
 }
@@ -136,8 +140,11 @@ pub fn info(kv: &(impl Reads + ?Sized)) -> Result<Info, Error> {
 pub fn dot(kv: &(impl Reads + ?Sized), mut out: impl Write) -> Result<(), Error> {
     let heads = info(kv)?.heads;
     let mut text = String::from("digraph CRDTDAG {\nsubgraph heads {\n");
-    heads.iter().for_each(|head| text += &format!("{head}\n"));
+    for head in &heads {
+        text += &format!("{head}\n");
+    }
     text += "}\n";
+
     let mut seen = HashSet::new();
     let mut next: Vec<_> = heads.into_iter().rev().collect();
     while let Some(cid) = next.pop() {
@@ -150,11 +157,13 @@ pub fn dot(kv: &(impl Reads + ?Sized), mut out: impl Write) -> Result<(), Error>
         let Ok(node) = crdt_pb::decode_node(&block) else {
             continue;
         };
+
         draw(&mut text, &cid, &node);
         next.extend(node.links.into_iter().rev());
         out.write_all(text.as_bytes()).map_err(message)?;
         text.clear();
     }
+
     text += "}\n";
     out.write_all(text.as_bytes())
         .and_then(|()| out.flush())
@@ -167,14 +176,16 @@ fn draw(text: &mut String, cid: &Cid, node: &crdt_pb::Node<'_>) {
     let height = node.delta.priority;
     let n_adds = node.delta.elements.len();
     let n_deletes = node.delta.tombstones.len();
+
     *text += &format!("{name} [label=\"{height} | {end}: +{n_adds} -{n_deletes}\"]\n{name} -> {{");
-    node.links
-        .iter()
-        .for_each(|link| *text += &format!("{link} "));
+    for link in &node.links {
+        *text += &format!("{link} ");
+    }
+
     *text += &format!("}}\nsubgraph sg_{name} {{\n");
-    node.links
-        .iter()
-        .for_each(|link| *text += &format!("{link}\n"));
+    for link in &node.links {
+        *text += &format!("{link}\n");
+    }
     *text += "}\n";
 }
 

@@ -53,14 +53,12 @@ pub(super) struct Replication {
 
 impl Replication {
     pub(super) fn new(fetcher: Arc<Fetcher>, recent: Arc<RecentHeads>) -> Self {
-        let holders = HashMap::new();
-        let holders_order = VecDeque::new();
         Self {
             fetcher,
             recent,
             backlog: VecDeque::new(),
-            holders,
-            holders_order,
+            holders: HashMap::new(),
+            holders_order: VecDeque::new(),
             go_peers: Vec::new(),
             logged: HashMap::new(),
             sync: None,
@@ -73,17 +71,17 @@ impl Replication {
     }
 
     pub(super) fn remember(&mut self, announced: Announced) {
-        if self
-            .holders
-            .insert(announced.head, announced.holders)
-            .is_none()
+        let Announced { head, holders } = announced;
+        let was_known = self.holders.insert(head, holders).is_some();
+        if was_known {
+            return;
+        }
+
+        self.holders_order.push_back(head);
+        if self.holders_order.len() > MAX_HOLDERS
+            && let Some(oldest) = self.holders_order.pop_front()
         {
-            self.holders_order.push_back(announced.head);
-            if self.holders_order.len() > MAX_HOLDERS
-                && let Some(oldest) = self.holders_order.pop_front()
-            {
-                self.holders.remove(&oldest);
-            }
+            self.holders.remove(&oldest);
         }
     }
 
@@ -93,6 +91,7 @@ impl Replication {
         let now = Instant::now();
         self.logged
             .retain(|_, at| now.duration_since(*at) < LOG_AGAIN_AFTER);
+
         if self.logged.len() >= MAX_LOGGED || self.logged.contains_key(&announced_by) {
             return false;
         }
@@ -108,6 +107,7 @@ impl Replication {
             .and_then(|holders| holders.first())
             .copied();
         let announced_by = peer.map_or_else(|| "another peer".to_owned(), |peer| peer.to_string());
+
         if !self.should_log(peer) {
             debug!(target: "crdt", %cid, announced_by, "served by nobody");
         } else if cid == tip {
@@ -159,6 +159,7 @@ impl RecentHeads {
         let mut recent = self.heads.lock();
         recent.retain(|head| !heads.contains(head));
         recent.extend(heads);
+
         let excess = recent.len().saturating_sub(MAX_RECENT);
         recent.drain(..excess);
     }

@@ -69,6 +69,7 @@ pub fn copy(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<
         has_root,
         ..
     } = facts;
+
     let mut dag = DagWriter {
         state: kv::read(kv, State::load)?,
         facts: nodes.finish()?,
@@ -77,6 +78,7 @@ pub fn copy(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<
     };
     write_in_steps(kv, |t| dag.step(t))?;
     progress(PHASE_ENDS[1]);
+
     let DagWriter {
         mut state,
         unmerged,
@@ -88,10 +90,10 @@ pub fn copy(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<
         };
         takeover::put_entry(t, &entry, set.has_stale_values)?;
         let n_ids = entry.adds.len() + entry.tombstones.len();
-        Ok(Some(
-            n_ids * entry.key.len() + entry.value.map_or(0, |(_, value)| value.len()),
-        ))
+        let value_bytes = entry.value.map_or(0, |(_, value)| value.len());
+        Ok(Some(n_ids * entry.key.len() + value_bytes))
     })?;
+
     for_each_row(kv, conditional.finish()?, |t, hash, _| {
         takeover::note_conditional_adds(t, hash)
     })?;
@@ -101,6 +103,7 @@ pub fn copy(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec<
             _ => Ok(()),
         }
     })?;
+
     walk(kv, &mut state, &heads)?;
     // A peer that has not reached the first node of any branch was stopped during its first
     // synchronisation.
@@ -146,14 +149,16 @@ impl Facts {
                 if takeover::is_checkpoint(&node) {
                     return Err(Error::Compacted);
                 }
+
                 let hash = blocks::key(&cid);
                 if takeover::has_conditional_adds(&node) {
                     self.conditional.push(&hash, b"")?;
                 }
+
                 self.has_root |= node.links.is_empty();
-                node.links
-                    .iter()
-                    .try_for_each(|parent| self.push(parent, CHILD, &hash, b""))?;
+                for parent in &node.links {
+                    self.push(parent, CHILD, &hash, b"")?;
+                }
                 self.push(&cid, BLOCK, b"", block)
             }
         }
@@ -190,8 +195,10 @@ impl DagWriter {
     fn step(&mut self, t: &mut dyn KvWrite) -> Result<Option<usize>, Error> {
         let Self { state, node, .. } = self;
         let Some(([length, key @ ..], value)) = self.facts.next()? else {
-            return write_node(t, state, std::mem::take(node), None).map(|()| None);
+            write_node(t, state, std::mem::take(node), None)?;
+            return Ok(None);
         };
+
         let (hash, fact) = key.split_at(usize::from(*length));
         if hash != node.hash {
             let next = NodeFacts {
@@ -200,6 +207,7 @@ impl DagWriter {
             };
             write_node(t, state, std::mem::replace(node, next), None)?;
         }
+
         match fact {
             [MERGED] => node.is_merged = true,
             [HEAD] => node.head_height = value.try_into().ok().map(u64::from_be_bytes),
@@ -218,11 +226,14 @@ fn write_node(
     block: Option<&[u8]>,
 ) -> Result<(), Error> {
     takeover::put_node(t, &node.hash, block, node.is_merged)?;
+
     // A Go peer that stops during a walk has merged the walk's tip, but has not made it a head.
-    let tip = block
-        .filter(|_| !node.has_child)
-        .and_then(|block| crdt_pb::decode_node(block).ok());
-    if let Some(height) = node.head_height.or(tip.map(|tip| tip.delta.priority))
+    let tip = match block {
+        Some(block) if !node.has_child => crdt_pb::decode_node(block).ok(),
+        _ => None,
+    };
+    let head_height = node.head_height.or(tip.map(|tip| tip.delta.priority));
+    if let Some(height) = head_height
         && node.is_merged
         && let Some(head) = crdt_pb::cid_of_multihash(&node.hash)
     {
@@ -252,7 +263,7 @@ pub fn compare(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<C
         let visit = |fact: Dag<'_>| {
             match fact {
                 Dag::Block(cid, _) => {
-                    comparison.is_related = comparison.is_related || is_merged(&cid)?
+                    comparison.is_related = comparison.is_related || is_merged(&cid)?;
                 }
                 Dag::Head(cid, _) => {
                     comparison.has_news |= !is_merged(&cid)?;
@@ -262,6 +273,7 @@ pub fn compare(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<C
             }
             Ok::<_, Error>(())
         };
+
         for pin in History::open(source)?.read(visit, progress)?.pins() {
             comparison.last_pinned_at = comparison.last_pinned_at.max(Some(pin?.timestamp.unix()));
         }
@@ -290,12 +302,14 @@ pub fn merge(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec
             .read(visit, |done| progress(done * PHASE_ENDS[0]))
             .map(drop)
     })?;
+
     let mut state = kv::read(kv, State::load)?;
     // The writes that a crash left in the journal are older than the Go peer's.
     if kv::read(kv, |view| view.len(Table::Journal))? > 0 {
         super::worker::replay(kv, &mut state)
             .map_err(|cause| store::Error::Database(cause.to_string()))?;
     }
+
     for_each_row(kv, new_blocks.finish()?, |t, hash, block| {
         takeover::put_node(t, hash, Some(block), false)
     })?;
@@ -309,18 +323,20 @@ pub fn merge(kv: &dyn Kv, source: &Source, progress: &dyn Fn(f64)) -> Result<Vec
 fn walk(kv: &dyn Kv, state: &mut State, heads: &[Cid]) -> Result<(), Error> {
     let mut announcements = heads.chunks(HEADS_PER_WALK);
     write_in_steps(kv, |t| {
-        let event = state.has_more().then_some(Event::Continue);
-        let Some(event) = event.or_else(|| announcements.next().map(Event::Announced)) else {
+        let event = if state.has_more() {
+            Event::Continue
+        } else if let Some(heads) = announcements.next() {
+            Event::Announced(heads)
+        } else {
             return Ok(None);
         };
+
         let effects = state.handle(event, t.as_read())?;
         apply_effects(&effects, t)?;
-        let size = |write: &core::Write| {
-            if let core::Write::Put(_, key, row) = write {
-                key.len() + row.len()
-            } else {
-                0
-            }
+
+        let size = |write: &core::Write| match write {
+            core::Write::Put(_, key, row) => key.len() + row.len(),
+            core::Write::Delete(..) => 0,
         };
         Ok(Some(effects.writes.iter().map(size).sum()))
     })
@@ -353,11 +369,12 @@ fn write_in_steps(
             let Some(n_written) = step(t)? else {
                 return Ok(true);
             };
-            n_steps = n_steps + 1;
-            n_bytes = n_bytes + n_written;
+            n_steps += 1;
+            n_bytes += n_written;
         }
         Ok::<_, Error>(false)
     };
+
     while !kv::write(kv, &mut write_some)? {}
     Ok(())
 }

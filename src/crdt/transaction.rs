@@ -43,6 +43,7 @@ impl Committed {
     ) -> Result<Effects, core::Error> {
         let mut effects = state.handle(event, transaction.as_read())?;
         apply_effects(&effects, transaction)?;
+
         self.touched.extend(effects.touched());
         self.changes.append(&mut effects.changes);
         self.stored
@@ -50,6 +51,7 @@ impl Committed {
         self.made.extend(effects.made);
         self.maintenance.add(&effects);
         self.unsettled.append(&mut effects.unsettled);
+
         Ok(effects)
     }
 
@@ -61,6 +63,7 @@ impl Committed {
                 .into_iter()
                 .chain(reallocated)
         });
+
         let unsettled = self
             .unsettled
             .into_iter()
@@ -97,7 +100,10 @@ impl MaintenanceStats {
             info!(target: "crdt", "removed {n_pruned} superseded versions of pins");
         }
         if n_reconciled > 0 {
-            info!(target: "crdt", "corrected {n_reconciled} pins that Go peers may hold from before the compaction");
+            info!(
+                target: "crdt",
+                "corrected {n_reconciled} pins that Go peers may hold from before the compaction"
+            );
         }
     }
 }
@@ -113,12 +119,8 @@ pub(super) fn apply_effects(
         match write {
             Write::Put(Table::Values, key, row) => {
                 let before = stored_value(transaction, key)?;
-                state::changed(
-                    transaction,
-                    key,
-                    before.as_deref(),
-                    Some(Row::parse(row)?.value),
-                )?;
+                let value = Row::parse(row)?.value;
+                state::changed(transaction, key, before.as_deref(), Some(value))?;
                 transaction.put(Table::Values, key, row)?;
             }
             Write::Delete(Table::Values, key) => {
@@ -130,10 +132,11 @@ pub(super) fn apply_effects(
             Write::Delete(table, key) => _ = transaction.delete(*table, key)?,
         }
     }
-    effects
-        .changes
-        .iter()
-        .try_for_each(|change| outbox::enqueue(transaction, change.key().as_bytes()))
+
+    for change in &effects.changes {
+        outbox::enqueue(transaction, change.key().as_bytes())?;
+    }
+    Ok(())
 }
 
 fn stored_value(view: &dyn KvWrite, key: &[u8]) -> Result<Option<Vec<u8>>, store::Error> {

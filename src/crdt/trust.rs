@@ -69,6 +69,7 @@ impl Trust {
         if self.is_trusted(peer) {
             return true;
         }
+
         let mut untrusted = self.untrusted.lock();
         match untrusted.get(peer) {
             Some(Untrusted::Logged) => return false,
@@ -87,8 +88,11 @@ impl Trust {
             }
             None => {}
         }
-        let input = heads.iter().take(MAX_HEADS).find(|head| !is_known(head));
-        if let Some(head) = input.filter(|_| untrusted.len() < MAX_UNTRUSTED) {
+
+        let unknown = heads.iter().take(MAX_HEADS).find(|head| !is_known(head));
+        if let Some(head) = unknown
+            && untrusted.len() < MAX_UNTRUSTED
+        {
             untrusted.insert(*peer, Untrusted::Announced(*head, now));
         }
         false
@@ -96,8 +100,10 @@ impl Trust {
 
     /// Returns the explicitly trusted peers, or `None` if all peers are trusted.
     pub(super) fn allowlist(&self) -> Option<Vec<PeerId>> {
-        let allowlist = || self.peers.read().iter().copied().collect();
-        (!self.trusts_all).then(allowlist)
+        if self.trusts_all {
+            return None;
+        }
+        Some(self.peers.read().iter().copied().collect())
     }
 
     pub(super) fn add(&self, peer: PeerId) {

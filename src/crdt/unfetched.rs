@@ -44,6 +44,7 @@ impl UnfetchedHeads {
         if self.heads.borrow().is_empty() {
             return;
         }
+
         self.heads.send_if_modified(|unfetched| {
             let n_before = unfetched.len();
             unfetched.retain(|head| !cids.contains(head));
@@ -61,6 +62,7 @@ impl UnfetchedHeads {
                 _ = subscribers.wait_for(|n_subscribers| *n_subscribers == 0) => {}
             }
         };
+
         if tokio::time::timeout(FETCH_WAIT_TIMEOUT, received)
             .await
             .is_err()

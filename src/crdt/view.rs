@@ -34,6 +34,7 @@ impl KvRead for SetView<'_> {
         if table != Table::Values {
             return Ok(None);
         }
+
         self.0
             .get(table, key)?
             .map(|row| Ok(Row::parse(row)?.value))
@@ -108,6 +109,7 @@ fn values(
     if table != Table::Values {
         return Ok(());
     }
+
     let mut damaged = None;
     scan(&mut |key, row| match Row::parse(row) {
         Ok(row) => visit(key, row.value),

@@ -105,18 +105,16 @@ impl<'a> AddRef<'a> {
     fn parse(node: &[u8], row: &'a [u8]) -> Option<Self> {
         let (priority, rest) = row.split_first_chunk::<8>()?;
         let (length, rest) = rest.split_first_chunk::<4>()?;
-        let (id, value) =
-            rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
+        let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
+        let (id, value) = rest.split_at_checked(length)?;
+
         let element = Element {
             key: "",
             id: std::str::from_utf8(id).ok()?,
             value,
         };
-        Some(Self::of_element(
-            node,
-            u64::from_be_bytes(*priority),
-            &element,
-        ))
+        let priority = u64::from_be_bytes(*priority);
+        Some(Self::of_element(node, priority, &element))
     }
 }
 
@@ -131,11 +129,13 @@ pub(super) fn read<'a>(
     let Some(node) = keys::node_of_pair(&pair[prefix_len..]) else {
         return Ok(None);
     };
+
     if let Some(block) = blocks::get(view, node)? {
         let decoded = crdt_pb::decode_node(block.data);
         let delta = decoded
             .map_err(|e| Error::Damaged(format!("node {}: {e}", encode_key(node))))?
             .delta;
+
         let elements = delta
             .elements
             .iter()
@@ -146,12 +146,14 @@ pub(super) fn read<'a>(
             .unwrap_or_default();
         return Ok(Some(AddRef::of_element(node, delta.priority, &element)));
     }
+
     if let Some(add) = view
         .get(Table::Adds, pair)?
         .and_then(|row| AddRef::parse(node, row))
     {
         return Ok(Some(add));
     }
+
     match Row::read(key, view)? {
         Some(row) if row.add == node => Ok(Some(AddRef::of_row(&row))),
         _ => Err(Error::MissingBlock(encode_key(node))),
@@ -197,6 +199,7 @@ pub(super) fn recorded_pairs(
         pairs.push(pair.to_vec());
         ControlFlow::Continue(())
     })?;
+
     if let Some(row) = Row::read(key, view)?
         && !row.add.is_empty()
     {
@@ -205,6 +208,7 @@ pub(super) fn recorded_pairs(
             pairs.push(pair);
         }
     }
+
     Ok(pairs)
 }
 
@@ -231,6 +235,7 @@ pub(super) fn is_dead(key: &str, id: &str, view: &dyn KvRead) -> Result<bool, Er
     if view.has(Table::Tombs, &pair)? {
         return Ok(true);
     }
+
     let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else {
         return Ok(false);
     };
@@ -246,6 +251,7 @@ pub(super) fn live_ids(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Erro
         .iter()
         .filter_map(|pair| keys::id_of_pair(&pair[prefix.len()..]))
         .collect();
+
     // go-ds-crdt orders tombstones by the text of their ids.
     ids.sort_unstable();
     Ok(ids)

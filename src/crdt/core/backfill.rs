@@ -6,13 +6,12 @@
 //! records that Go peers need a checkpoint ([`super::checkpoint`]).
 
 use std::collections::{HashSet, VecDeque};
-use std::ops::ControlFlow;
 
 use cluster_compat::types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 
-use super::{Effects, Error, Fetch, State, causal_context, checkpoint};
+use super::{Effects, Error, Fetch, State, causal_context, checkpoint, continue_if};
 
 /// Maximum number of concurrent fetches for the blocks of DAG nodes that a snapshot transfer
 /// skipped.
@@ -69,16 +68,18 @@ impl State {
             return Ok(());
         };
         backfill.waiting.remove(&cid);
+
         let node = blocks::key(&cid);
         if causal_context::is_merged(&node, view)? && !view.has(Table::Blocks, &node)? {
             if let Ok(decoded) = crdt_pb::decode_node(data) {
-                checkpoint::parents(&decoded)
-                    .into_iter()
-                    .for_each(|parent| backfill.queue.push_front(parent));
+                for parent in checkpoint::parents(&decoded) {
+                    backfill.queue.push_front(parent);
+                }
             }
             effects.put(Table::Blocks, node.clone(), blocks::row(data, true));
             effects.delete(Table::Merged, node);
         }
+
         self.backfill_step(view, effects)
     }
 
@@ -97,6 +98,7 @@ impl State {
                 checkpoint::mark_needed(effects);
             }
         }
+
         self.backfill_step(view, effects)
     }
 
@@ -109,6 +111,7 @@ impl State {
         let Some(backfill) = &mut self.backfill else {
             return Ok(());
         };
+
         for _ in 0..PAGE_NAMES {
             if backfill.waiting.len() >= MAX_FETCHES {
                 break;
@@ -119,16 +122,19 @@ impl State {
             let Some(cid) = backfill.queue.pop_front() else {
                 break;
             };
+
             let node = blocks::key(&cid);
-            if !is_covered(&node, view)?
+            let is_missing = !is_covered(&node, view)?
                 && !view.has(Table::Blocks, &node)?
-                && causal_context::is_merged(&node, view)?
-                && backfill.waiting.insert(cid)
-            {
+                && causal_context::is_merged(&node, view)?;
+            if is_missing && backfill.waiting.insert(cid) {
                 effects.fetch.push(Fetch { cid, tip: cid });
             }
         }
-        if backfill.is_at_end && backfill.queue.is_empty() && backfill.waiting.is_empty() {
+
+        let is_finished =
+            backfill.is_at_end && backfill.queue.is_empty() && backfill.waiting.is_empty();
+        if is_finished {
             if backfill.n_missing > 0 {
                 checkpoint::mark_needed(effects);
             }
@@ -146,29 +152,29 @@ fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     if checkpoint::is_needed(view)? {
         return Ok(true);
     }
+
     let Some(checkpoint) = checkpoint::Checkpoint::load(view)? else {
         return Ok(false);
     };
-    Ok(causal_context::merged_node(node, view)?
-        .is_some_and(|name| name.merged_in <= checkpoint.n_snapshots))
+    let merged = causal_context::merged_node(node, view)?;
+    Ok(merged.is_some_and(|merged| merged.merged_in <= checkpoint.n_snapshots))
 }
 
 impl Backfill {
+    /// Queues the next page of merged DAG nodes whose blocks may be missing.
     fn read_names(&mut self, view: &dyn KvRead) -> Result<(), Error> {
         let mut n_read = 0;
         let mut last = Vec::new();
         let after = (!self.after.is_empty()).then_some(self.after.as_slice());
         let queue = &mut self.queue;
+
         view.scan(Table::Merged, b"", after, &mut |node, _| {
             queue.extend(crdt_pb::cid_of_multihash(node));
             last = node.to_vec();
             n_read += 1;
-            if n_read < PAGE_NAMES {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            continue_if(n_read < PAGE_NAMES)
         })?;
+
         self.after = last;
         self.is_at_end = n_read < PAGE_NAMES;
         Ok(())

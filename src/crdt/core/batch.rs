@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use store::{KvRead, Table};
 use wire::crdt_pb::{Delta, Element};
 
-use super::{Effects, Error, adds, checkpoint, conditional_add};
+use super::{Effects, Error, adds, checkpoint, conditional_add, tombstone_of};
 
 /// A batch is committed immediately once its encoded writes and deletes exceed this size. Go:
 /// `MaxBatchDeltaSize`.
@@ -85,6 +85,7 @@ impl Batch {
             rows.push((number.to_vec(), row.to_vec()));
             ControlFlow::Continue(())
         })?;
+
         for (number, row) in rows {
             let damaged = || {
                 Error::Damaged(format!(
@@ -98,6 +99,7 @@ impl Batch {
                 .map(u64::from_be_bytes)
                 .map_err(|_| damaged())?;
             let (key, value) = parse_row(&row).ok_or_else(damaged)?;
+
             self.insert_item(key, value, is_compacted, view)?;
             if self.journalled.is_empty() {
                 self.journalled.start = number;
@@ -117,6 +119,7 @@ impl Batch {
         effects: &mut Effects,
     ) -> Result<(), Error> {
         self.insert_item(key, value, is_compacted, view)?;
+
         if is_journalled {
             effects.put(
                 Table::Journal,
@@ -139,21 +142,34 @@ impl Batch {
         view: &dyn KvRead,
     ) -> Result<(), Error> {
         self.n_items += 1;
-        if let Some(value) = value {
-            let element = Pending {
-                key: key.to_owned(),
-                value: value.to_vec(),
-            };
-            self.delta_bytes += element.encoded_len();
-            *self.n_by_key.entry(key.to_owned()).or_default() += 1;
-            self.elements.push(element);
-            let supersedes = is_compacted && conditional_add::may_supersede(key, value, view)?;
-            return if supersedes {
-                self.tombstone_live_adds(key, view)
-            } else {
-                Ok(())
-            };
+        match value {
+            Some(value) => self.insert_write(key, value, is_compacted, view),
+            None => self.insert_delete(key, view),
         }
+    }
+
+    fn insert_write(
+        &mut self,
+        key: &str,
+        value: &[u8],
+        is_compacted: bool,
+        view: &dyn KvRead,
+    ) -> Result<(), Error> {
+        let element = Pending {
+            key: key.to_owned(),
+            value: value.to_vec(),
+        };
+        self.delta_bytes += element.encoded_len();
+        *self.n_by_key.entry(key.to_owned()).or_default() += 1;
+        self.elements.push(element);
+
+        if is_compacted && conditional_add::may_supersede(key, value, view)? {
+            self.tombstone_live_adds(key, view)?;
+        }
+        Ok(())
+    }
+
+    fn insert_delete(&mut self, key: &str, view: &dyn KvRead) -> Result<(), Error> {
         if self.n_by_key.remove(key).is_some() {
             self.elements.retain(|element| {
                 let stays = element.key != key;
@@ -163,65 +179,56 @@ impl Batch {
                 stays
             });
         }
+
         self.tombstone_live_adds(key, view)?;
+        let is_tombstoned = self
+            .tombstones
+            .last()
+            .is_some_and(|(tombstoned, _)| tombstoned == key);
+        if !is_tombstoned {
+            return Ok(());
+        }
+
         // Deleting a key takes two more kinds of tombstones. If a repair or an edit replaced a
         // version of the key that has not arrived yet, that version must be tombstoned. So must the
         // key's entries in checkpoints, because Go peers that joined after a compaction know the
         // key only by those entries.
-        if self
-            .tombstones
-            .last()
-            .is_some_and(|(tombstoned, _)| tombstoned == key)
-        {
-            let bases = conditional_add::unmerged_bases(key, view)?;
-            for id in bases.into_iter().chain(checkpoint::aliases(key, view)?) {
-                self.delta_bytes += Element {
-                    key,
-                    id: &id,
-                    value: b"",
-                }
-                .encoded_len();
-                self.tombstones.push((key.to_owned(), id));
-            }
+        let bases = conditional_add::unmerged_bases(key, view)?;
+        let aliases = checkpoint::aliases(key, view)?;
+        for id in bases.into_iter().chain(aliases) {
+            self.push_tombstone(key, id);
         }
         Ok(())
     }
 
     fn tombstone_live_adds(&mut self, key: &str, view: &dyn KvRead) -> Result<(), Error> {
         for id in adds::live_ids(key, view)? {
-            self.delta_bytes += Element {
-                key,
-                id: &id,
-                value: b"",
-            }
-            .encoded_len();
-            self.tombstones.push((key.to_owned(), id));
+            self.push_tombstone(key, id);
         }
         Ok(())
+    }
+
+    fn push_tombstone(&mut self, key: &str, id: String) {
+        self.delta_bytes += tombstone_of(key, &id).encoded_len();
+        self.tombstones.push((key.to_owned(), id));
     }
 
     /// Returns the delta for this batch's DAG node. The delta is empty if deletes cancelled all
     /// writes; as in go-ds-crdt, the node is still created.
     pub(super) fn delta(&self) -> Delta<'_> {
+        let elements = self.elements.iter().map(|pending| Element {
+            key: &pending.key,
+            id: "",
+            value: &pending.value,
+        });
+        let tombstones = self
+            .tombstones
+            .iter()
+            .map(|(key, id)| tombstone_of(key, id));
+
         Delta {
-            elements: self
-                .elements
-                .iter()
-                .map(|e| Element {
-                    key: &e.key,
-                    id: "",
-                    value: &e.value,
-                })
-                .collect(),
-            tombstones: self
-                .tombstones
-                .iter()
-                .map(|(key, id)| Element {
-                    key,
-                    id,
-                    value: b"",
-                })
-                .collect(),
+            elements: elements.collect(),
+            tombstones: tombstones.collect(),
             priority: 0,
         }
     }
@@ -232,6 +239,7 @@ impl Batch {
         for number in self.journalled.clone() {
             effects.delete(Table::Journal, number.to_be_bytes().to_vec());
         }
+
         Self {
             journalled: self.journalled.end..self.journalled.end,
             ..Self::default()
@@ -260,8 +268,8 @@ fn parse_row(row: &[u8]) -> Option<(&str, Option<&[u8]>)> {
     match row {
         [WRITE, rest @ ..] => {
             let (length, rest) = rest.split_first_chunk::<4>()?;
-            let (key, value) =
-                rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
+            let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
+            let (key, value) = rest.split_at_checked(length)?;
             Some((std::str::from_utf8(key).ok()?, Some(value)))
         }
         [DELETE, key @ ..] => Some((std::str::from_utf8(key).ok()?, None)),

@@ -104,8 +104,9 @@ pub fn is_merged(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     if blocks::get(view, node)?.is_some_and(|block| block.is_processed) {
         return Ok(true);
     }
+
     match merged_node(node, view)? {
-        Some(name) => Ok(name.merged_in <= last_snapshot(view)?),
+        Some(merged) => Ok(merged.merged_in <= last_snapshot(view)?),
         None => Ok(false),
     }
 }
@@ -114,7 +115,7 @@ pub fn is_merged(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
 /// the node.
 pub(super) fn is_in_snapshot(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     match merged_node(node, view)? {
-        Some(name) => Ok(Some(name.listed_in) == incoming_snapshot(view)?),
+        Some(merged) => Ok(Some(merged.listed_in) == incoming_snapshot(view)?),
         None => Ok(false),
     }
 }
@@ -135,12 +136,13 @@ pub(super) fn scan(
     if flow.is_break() {
         return Ok(());
     }
+
     let last_snapshot = last_snapshot(view)?;
     let mut failure = None;
     view.scan(Table::Merged, b"", None, &mut |node, row| {
-        let is_here = is_merged_row(row, last_snapshot);
+        let is_merged = is_merged_row(row, last_snapshot);
         match view.has(Table::Blocks, node) {
-            Ok(false) if is_here => visit(node),
+            Ok(false) if is_merged => visit(node),
             Ok(_) => ControlFlow::Continue(()),
             Err(cause) => {
                 failure = Some(cause);

@@ -86,12 +86,10 @@ impl Checkpoint {
         effects: &mut Effects,
     ) -> Result<(), store::Error> {
         effects.delete(Table::Meta, NEEDED.to_vec());
+
         if Self::load(view)?.is_none_or(|latest| latest.height <= height) {
-            let row = [
-                &height.to_be_bytes()[..],
-                &causal_context::last_snapshot(view)?.to_be_bytes(),
-            ]
-            .concat();
+            let n_snapshots = causal_context::last_snapshot(view)?;
+            let row = [&height.to_be_bytes()[..], &n_snapshots.to_be_bytes()].concat();
             effects.put(Table::Meta, CHECKPOINT.to_vec(), row);
         }
         Ok(())
@@ -204,6 +202,7 @@ pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error
         checkpoints.extend(row.strip_prefix(NAME).map(<[u8]>::to_vec));
         ControlFlow::Continue(())
     })?;
+
     let mut found = Vec::new();
     for checkpoint in checkpoints {
         let prefix = [POSITION, &checkpoint].concat();
@@ -212,6 +211,7 @@ pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error
             found.push(encode_key(chunk));
             continue;
         }
+
         view.scan(Table::Meta, &prefix, Some(&from), &mut |_, chunk| {
             found.push(encode_key(chunk));
             ControlFlow::Break(())
@@ -233,6 +233,7 @@ pub(super) fn aliased_adds(
         let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else {
             continue;
         };
+
         if !is_known_chunk(node, view)? {
             continue;
         }
@@ -242,16 +243,15 @@ pub(super) fn aliased_adds(
         let Ok(node) = crdt_pb::decode_node(block.data) else {
             continue;
         };
+
         let elements = node
             .delta
             .elements
             .iter()
             .filter(|element| element.key == key);
-        aliased_adds.extend(
-            elements
-                .flat_map(|element| listed_ids(element.id))
-                .map(|id| keys::pair(prefix, &id)),
-        );
+        let ids = elements.flat_map(|element| listed_ids(element.id));
+        aliased_adds.extend(ids.map(|id| keys::pair(prefix, &id)));
     }
+
     Ok(aliased_adds)
 }

@@ -1,7 +1,6 @@
 //! Writes a checkpoint, a few chunks in each step. [`super::checkpoint`] describes the format.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 use cluster_compat::types::Cid;
 use store::{KvRead, blocks};
@@ -10,7 +9,9 @@ use wire::key::encode_key;
 
 use super::adds::{self, AddRef};
 use super::checkpoint::{Checkpoint, MARKER_KEY, aliases, index_chunk};
-use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, snapshot_export};
+use super::{
+    Effects, Error, MAX_DELTA_BYTES, Row, State, continue_if, snapshot_export, tombstone_of,
+};
 
 /// Target size of the elements and tombstones in a checkpoint chunk. A larger value gets a chunk of
 /// its own.
@@ -52,6 +53,7 @@ impl State {
         let Some(head) = self.heads.list().first().copied() else {
             return;
         };
+
         self.checkpoint_builder
             .get_or_insert_with(|| CheckpointBuilder {
                 name: checkpoint_name(&head),
@@ -64,12 +66,14 @@ impl State {
     /// Records changes to keys that the checkpoint in progress has already written, so that they
     /// are written again.
     pub(super) fn track_checkpoint_changes(&mut self, effects: &Effects) {
-        if let Some(checkpoint_builder) = &mut self.checkpoint_builder {
-            let keys = effects.changes.iter().map(super::Change::key);
-            checkpoint_builder.changed.extend(
-                keys.filter(|key| *key <= checkpoint_builder.after.as_str())
-                    .map(str::to_owned),
-            );
+        let Some(builder) = &mut self.checkpoint_builder else {
+            return;
+        };
+
+        for change in &effects.changes {
+            if change.key() <= builder.after.as_str() {
+                builder.changed.insert(change.key().to_owned());
+            }
         }
     }
 
@@ -80,43 +84,52 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let Some(mut checkpoint_builder) = self.checkpoint_builder.take() else {
+        let Some(mut builder) = self.checkpoint_builder.take() else {
             return Ok(());
         };
-        let mut writer = ChunkWriter::new(&checkpoint_builder.name, CHUNK_HEIGHTS[0]);
+
+        let mut writer = ChunkWriter::new(&builder.name, CHUNK_HEIGHTS[0]);
         let mut last = None;
-        snapshot_export::each_ref(view, "", &checkpoint_builder.after, &mut |entry| {
+        snapshot_export::each_ref(view, "", &builder.after, &mut |entry| {
             writer.add(&entry.key, Vec::new(), &entry.adds, effects);
             last = Some(entry.key);
-            if writer.is_full() {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
+            continue_if(!writer.is_full())
         })?;
-        checkpoint_builder.chunks.extend(writer.finish(effects));
-        if let Some(last) = last {
-            checkpoint_builder.after = last;
-            self.checkpoint_builder = Some(checkpoint_builder);
-            return Ok(());
-        }
+        builder.chunks.extend(writer.finish(effects));
+
+        let Some(last) = last else {
+            return self.finish_checkpoint(builder, view, effects);
+        };
+        builder.after = last;
+        self.checkpoint_builder = Some(builder);
+        Ok(())
+    }
+
+    /// Completes a checkpoint whose chunks cover all keys, and records it.
+    fn finish_checkpoint(
+        &mut self,
+        mut builder: CheckpointBuilder,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
         // Keys that changed after their chunk was written go into extra chunks with a higher
         // priority.
-        let mut writer = ChunkWriter::new(&checkpoint_builder.name, CHUNK_HEIGHTS[1]);
-        for key in &checkpoint_builder.changed {
+        let mut writer = ChunkWriter::new(&builder.name, CHUNK_HEIGHTS[1]);
+        for key in &builder.changed {
             match Row::read(key, view)? {
                 Some(_) => writer.add(key, Vec::new(), &adds::live(key, view)?, effects),
                 None => writer.add(key, aliases(key, view)?, &[], effects),
             }
         }
-        checkpoint_builder.chunks.extend(writer.finish(effects));
+        builder.chunks.extend(writer.finish(effects));
+
         let covered_heads: Vec<_> = self
             .heads
             .list()
             .iter()
             .map(|head| encode_key(&blocks::key(head)))
             .collect();
-        let height = self.make_top(checkpoint_builder.chunks, &covered_heads, effects);
+        let height = self.make_top(builder.chunks, &covered_heads, effects);
         Ok(Checkpoint::record(height, view, effects)?)
     }
 
@@ -130,25 +143,19 @@ impl State {
         effects: &mut Effects,
     ) -> u64 {
         links.sort_unstable_by_key(Cid::to_bytes);
-        let tombstones = marks
-            .iter()
-            .map(|id| Element {
-                key: MARKER_KEY,
-                id,
-                value: b"",
-            })
-            .collect();
         let priority = self.heads.max_height().wrapping_add(1);
-        let top = super::store_node(
-            &links,
-            &Delta {
-                elements: Vec::new(),
-                tombstones,
-                priority,
-            },
-            effects,
-        );
+        let delta = Delta {
+            elements: Vec::new(),
+            tombstones: marks
+                .iter()
+                .map(|id| tombstone_of(MARKER_KEY, id))
+                .collect(),
+            priority,
+        };
+
+        let top = super::store_node(&links, &delta, effects);
         self.replace_heads(top, priority, effects);
+
         debug_assert!(
             effects.changes.is_empty(),
             "checkpoints and corrections must not change the local pinset"
@@ -201,60 +208,57 @@ impl<'a> ChunkWriter<'a> {
         let value = adds::best(live)
             .map(|add| add.value)
             .filter(|value| value.len() <= MAX_VALUE_BYTES);
-        let (beside, more) = live.split_at(live.len().min(MAX_IDS_WITH_VALUE));
-        let listed_ids: String = beside.iter().map(AddRef::id).collect();
+        let (listed, unlisted) = live.split_at(live.len().min(MAX_IDS_WITH_VALUE));
+        let listed_ids: String = listed.iter().map(AddRef::id).collect();
         let element_bytes = value.map_or(0, |value| {
-            Element {
-                key,
-                id: &listed_ids,
-                value,
-            }
-            .encoded_len()
+            let id = &listed_ids;
+            Element { key, id, value }.encoded_len()
         });
-        let tombstone_bytes = |id: &String| {
-            Element {
-                key,
-                id,
-                value: b"",
-            }
-            .encoded_len()
-        };
+
         // A Go peer unpins at every tombstone and pins at every new value, so a key's tombstones
         // and value share a chunk if they fit.
-        if self.n_bytes + element_bytes + dead.iter().map(tombstone_bytes).sum::<usize>()
-            > CHUNK_BYTES
-        {
+        let tombstone_bytes: usize = dead
+            .iter()
+            .map(|id| tombstone_of(key, id).encoded_len())
+            .sum();
+        if self.n_bytes + element_bytes + tombstone_bytes > CHUNK_BYTES {
             self.flush(effects);
         }
+
         for id in dead {
             if self.n_bytes >= CHUNK_BYTES {
                 self.flush(effects);
             }
-            self.n_bytes += tombstone_bytes(&id);
+            self.n_bytes += tombstone_of(key, &id).encoded_len();
             self.tombstones.push((key.to_owned(), id));
         }
+
         let Some(value) = value else { return };
         if self.n_bytes + element_bytes > MAX_DELTA_BYTES {
             self.flush(effects);
         }
         self.n_bytes += element_bytes;
         self.elements.push((key.to_owned(), listed_ids, value));
-        for adds in more.chunks(IDS_PER_CHUNK) {
-            let listed_ids: String = adds.iter().map(AddRef::id).collect();
-            let elements = vec![Element {
-                key,
-                id: &listed_ids,
-                value: b"",
-            }];
-            self.chunks.push(write_chunk(
-                self.name,
-                Delta {
-                    elements,
-                    ..Delta::default()
-                },
-                effects,
-            ));
+
+        for adds in unlisted.chunks(IDS_PER_CHUNK) {
+            self.write_id_chunk(key, adds, effects);
         }
+    }
+
+    /// Writes an extra chunk that lists further adds of a key, without a value.
+    fn write_id_chunk(&mut self, key: &str, adds: &[AddRef<'_>], effects: &mut Effects) {
+        let listed_ids: String = adds.iter().map(AddRef::id).collect();
+        let element = Element {
+            key,
+            id: &listed_ids,
+            value: b"",
+        };
+        let delta = Delta {
+            elements: vec![element],
+            ..Delta::default()
+        };
+
+        self.chunks.push(write_chunk(self.name, delta, effects));
     }
 
     /// Writes the last chunk and returns the CIDs of all chunks.
@@ -267,6 +271,7 @@ impl<'a> ChunkWriter<'a> {
         if std::mem::take(&mut self.n_bytes) == 0 {
             return;
         }
+
         let elements = std::mem::take(&mut self.elements);
         let tombstones = std::mem::take(&mut self.tombstones);
         let delta = Delta {
@@ -276,28 +281,19 @@ impl<'a> ChunkWriter<'a> {
                 .collect(),
             tombstones: tombstones
                 .iter()
-                .map(|(key, id)| Element {
-                    key,
-                    id,
-                    value: b"",
-                })
+                .map(|(key, id)| tombstone_of(key, id))
                 .collect(),
             priority: self.priority,
         };
+
         self.chunks.push(write_chunk(self.name, delta, effects));
     }
 }
 
 fn write_chunk<'a>(name: &'a str, mut delta: Delta<'a>, effects: &mut Effects) -> Cid {
-    delta.tombstones.insert(
-        0,
-        Element {
-            key: MARKER_KEY,
-            id: name,
-            value: b"",
-        },
-    );
+    delta.tombstones.insert(0, tombstone_of(MARKER_KEY, name));
     let chunk = super::store_node(&[], &delta, effects);
+
     if let Some(last) = delta.elements.last() {
         index_chunk(
             name,

@@ -50,21 +50,18 @@ fn claims_of(pin: &Pin) -> Claims {
 /// none.
 fn versions_of(add: &AddRef<'_>, claims: &Claims) -> Option<BTreeMap<String, u64>> {
     let stated = pin_pb::claim_versions(add.value).unwrap_or_default();
-    if stated.is_empty() {
-        add.stands_for.is_none().then(|| {
-            claims
-                .keys()
-                .map(|key| (key.clone(), add.priority))
-                .collect()
-        })
-    } else {
-        Some(
-            stated
-                .into_iter()
-                .map(|stated| (stated.key, stated.version))
-                .collect(),
-        )
+    if !stated.is_empty() {
+        let versions = stated
+            .into_iter()
+            .map(|stated| (stated.key, stated.version));
+        return Some(versions.collect());
     }
+    if add.stands_for.is_some() {
+        return None;
+    }
+
+    let implied = claims.keys().map(|key| (key.clone(), add.priority));
+    Some(implied.collect())
 }
 
 /// Infers the versions of a conditional add that states none, from its base. Returns `None` if a
@@ -84,10 +81,12 @@ fn inferred_versions(
     if adds.iter().any(is_later) {
         return None;
     }
+
     let base = adds.iter().find(|other| other.id() == base);
     let mut versions = base
         .and_then(|base| versions_of(base, &claims_of(&decode(base.value)?)))
         .unwrap_or_default();
+
     for key in claims.keys() {
         let version = versions.entry(key.clone()).or_default();
         // An edit may have changed any claim, but a repair changes none.
@@ -107,53 +106,65 @@ impl Merged {
         };
         let mut ascending: Vec<&AddRef<'_>> = adds.iter().collect();
         ascending.sort_by_key(|add| add.rank());
+
         for add in ascending {
             let Some(pin) = decode(add.value) else {
                 continue;
             };
+
             let mut claims = claims_of(&pin);
             let versions =
                 versions_of(add, &claims).or_else(|| inferred_versions(add, &claims, adds));
-            merged.max_depth = Some(pin.max_depth)
-                .filter(|depth| *depth != 0)
-                .or(merged.max_depth);
+            if pin.max_depth != 0 {
+                merged.max_depth = Some(pin.max_depth);
+            }
+
             for (key, version) in versions.unwrap_or_default() {
-                let claim = claims.remove(&key);
-                let entry = merged.by_key.entry(key).or_insert_with(|| Entry {
-                    version,
-                    claim: claim.clone(),
-                    is_stored: false,
-                });
-                entry.is_stored |= claim.is_some();
-                if (version, claim.is_none()) >= (entry.version, entry.claim.is_none()) {
-                    entry.version = version;
-                    entry.claim = claim;
-                }
+                merged.merge_claim(version, claims.remove(&key), key);
             }
         }
+
         merged
+    }
+
+    /// Merges one version of a party's claim, which is `None` for a release. The higher version
+    /// wins, and a release wins over a claim of the same version.
+    fn merge_claim(&mut self, version: u64, claim: Option<Claim>, key: String) {
+        let entry = self.by_key.entry(key).or_insert_with(|| Entry {
+            version,
+            claim: claim.clone(),
+            is_stored: false,
+        });
+        entry.is_stored |= claim.is_some();
+
+        if (version, claim.is_none()) >= (entry.version, entry.claim.is_none()) {
+            entry.version = version;
+            entry.claim = claim;
+        }
     }
 
     /// Appends the versions of its claims to `value`, which replaces `read` in a DAG node of the
     /// given height.
     pub(super) fn stamp(&self, read: &[u8], value: &[u8], height: u64) -> Vec<u8> {
-        let claims = |value| decode(value).as_ref().map(claims_of).unwrap_or_default();
         let before = decode(read);
         let now = decode(value);
+
         // A party that pins again with the same options changes only the timestamp. That must beat
         // a concurrent release.
-        let renewed = before
-            .zip(now)
-            .filter(|(before, now)| before.timestamp != now.timestamp);
-        let renewed = renewed
-            .and_then(|(_, now)| now.claims().into_iter().next())
-            .map(|lead| lead.party);
-        let before = claims(read);
-        let now = claims(value);
+        let renewed = match (&before, &now) {
+            (Some(before), Some(now)) if before.timestamp != now.timestamp => {
+                now.claims().into_iter().next().map(|lead| lead.party)
+            }
+            _ => None,
+        };
+        let before = before.as_ref().map(claims_of).unwrap_or_default();
+        let now = now.as_ref().map(claims_of).unwrap_or_default();
+
         let mut versions = Vec::new();
         for (key, claim) in &now {
             let is_unchanged = before.get(key).is_some_and(|old| old.is_same(claim))
                 && renewed.as_ref() != Some(&claim.party);
+
             // If the writer has not seen the latest version of a claim, its copy must not compete
             // with that version.
             let current = self.by_key.get(key).filter(|entry| {
@@ -162,6 +173,7 @@ impl Merged {
                     .as_ref()
                     .is_some_and(|other| other.is_same(claim))
             });
+
             let version = if is_unchanged {
                 current.map_or(0, |entry| entry.version)
             } else {
@@ -172,22 +184,25 @@ impl Merged {
                 version,
             });
         }
-        for (key, entry) in self
-            .by_key
-            .iter()
-            .filter(|(key, entry)| entry.is_stored && !now.contains_key(*key))
-        {
-            if entry
+
+        // A claim that the value lacks is released, unless the writer has not seen it.
+        for (key, entry) in &self.by_key {
+            if !entry.is_stored || now.contains_key(key) {
+                continue;
+            }
+
+            let is_released = entry
                 .claim
                 .as_ref()
-                .is_none_or(|claim| before.get(key).is_some_and(|seen| seen.is_same(claim)))
-            {
+                .is_none_or(|claim| before.get(key).is_some_and(|seen| seen.is_same(claim)));
+            if is_released {
                 versions.push(ClaimVersion {
                     key: key.clone(),
                     version: entry.version,
                 });
             }
         }
+
         let mut value = value.to_vec();
         pin_pb::put_claim_versions(&mut value, &versions);
         value
@@ -203,51 +218,57 @@ impl Merged {
             .values()
             .filter_map(|entry| entry.claim.clone())
             .collect();
-        if claims.len() == shown.len()
+
+        let is_unchanged = claims.len() == shown.len()
             && shown
                 .iter()
-                .all(|claim| claims.iter().any(|other| other.is_same(claim)))
-        {
+                .all(|claim| claims.iter().any(|other| other.is_same(claim)));
+        if is_unchanged {
             return None;
         }
         if claims.is_empty() {
             return Some(Vec::new());
         }
+
         claims.sort_by_key(|claim| {
             shown
                 .iter()
                 .position(|other| other.party == claim.party)
                 .unwrap_or(usize::MAX)
         });
+        self.replace_claims(&mut pin, claims);
+
+        let mut corrected = pin_pb::encode(&pin);
+        if decode(value).is_some_and(|shown| pin_pb::encode(&shown) == corrected) {
+            return None;
+        }
+
+        let versions = self.by_key.iter().map(|(key, entry)| ClaimVersion {
+            key: key.clone(),
+            version: entry.version,
+        });
+        pin_pb::put_claim_versions(&mut corrected, &versions.collect::<Vec<_>>());
+        Some(corrected)
+    }
+
+    /// Gives a pin the merged claims, and adapts its allocations and depth to them.
+    fn replace_claims(&self, pin: &mut Pin, claims: Vec<Claim>) {
         let was_everywhere = pin.is_pin_everywhere();
         let factors = pin.options.factors();
         pin.set_claims(claims);
+
         if pin.is_pin_everywhere() {
             pin.allocations = None;
         } else if was_everywhere {
             // The pin has no allocations, and only a peer with metrics can choose them.
             pin.options.set_factors(factors);
         }
-        if let Some(depth) = self
-            .max_depth
-            .filter(|_| pin.max_depth == 0 && pin.reference.is_none())
-        {
+
+        let is_direct = pin.max_depth == 0 && pin.reference.is_none();
+        if is_direct && let Some(depth) = self.max_depth {
             pin.max_depth = depth;
             pin.options.mode = PinMode::Recursive;
         }
-        let mut corrected = pin_pb::encode(&pin);
-        if decode(value).is_some_and(|shown| pin_pb::encode(&shown) == corrected) {
-            return None;
-        }
-        let version = |(key, entry): (&String, &Entry)| ClaimVersion {
-            key: key.clone(),
-            version: entry.version,
-        };
-        pin_pb::put_claim_versions(
-            &mut corrected,
-            &self.by_key.iter().map(version).collect::<Vec<_>>(),
-        );
-        Some(corrected)
     }
 }
 

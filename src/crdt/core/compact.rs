@@ -5,14 +5,13 @@
 //! and a merged block is only needed by peers that have not merged it yet. Blocks are kept for a
 //! few rounds for those peers. A peer that comes later gets a snapshot ([`super::snapshot_merge`]).
 
-use std::ops::ControlFlow;
-
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 
 use super::adds::AddRef;
 use super::{
-    COMPACTED_KEY, Effects, Error, Row, State, causal_context, checkpoint, keys, reconcile,
+    COMPACTED_KEY, Effects, Error, Row, State, causal_context, checkpoint, continue_if, keys,
+    reconcile,
 };
 
 /// Maximum number of blocks examined in one compaction step.
@@ -43,6 +42,7 @@ impl State {
         if self.is_compacted == is_compacted {
             return;
         }
+
         self.is_compacted = is_compacted;
         if is_compacted {
             self.backfill = None;
@@ -61,10 +61,14 @@ impl State {
         if !self.is_compacted {
             return;
         }
+
         self.past_max_heights.push_back(self.heads.max_height());
         let n_over = self.past_max_heights.len().saturating_sub(n_kept);
         let height = self.past_max_heights.drain(..n_over).next_back();
-        if let Some(height) = height.filter(|_| self.compacting.is_none()) {
+
+        if self.compacting.is_none()
+            && let Some(height) = height
+        {
             self.compacting = Some(CompactionPass {
                 height,
                 after: Vec::new(),
@@ -84,6 +88,7 @@ impl State {
         let Some(mut compacting) = self.compacting.take() else {
             return Ok(());
         };
+
         let mut n_rows = 0;
         let mut n_bytes = 0;
         let mut failure = None;
@@ -95,15 +100,12 @@ impl State {
                 Ok(n_removed) => n_bytes += n_removed,
                 Err(cause) => failure = Some(cause),
             }
-            if failure.is_none() && n_rows < STEP_ROWS && n_bytes < STEP_BYTES {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            continue_if(failure.is_none() && n_rows < STEP_ROWS && n_bytes < STEP_BYTES)
         })?;
         if let Some(cause) = failure {
             return Err(cause);
         }
+
         if n_rows >= STEP_ROWS || n_bytes >= STEP_BYTES {
             self.compacting = Some(compacting);
         }
@@ -120,59 +122,32 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<usize, Error> {
-        let Some(cid) = crdt_pb::cid_of_multihash(node).filter(|_| blocks::is_processed(row))
-        else {
+        if !blocks::is_processed(row) {
+            return Ok(0);
+        }
+        let Some(cid) = crdt_pb::cid_of_multihash(node) else {
             return Ok(0);
         };
         let Ok(decoded) = crdt_pb::decode_node(&row[1..]) else {
             return Ok(0);
         };
-        let is_checkpoint_node = checkpoint::is_checkpoint_node(&decoded);
-        let delta = decoded.delta;
-        if delta.priority > height || self.heads.contains(&cid) || self.walk.has_tip(&cid) {
+        let is_needed =
+            decoded.delta.priority > height || self.heads.contains(&cid) || self.walk.has_tip(&cid);
+        if is_needed {
             return Ok(0);
         }
-        if is_checkpoint_node {
+
+        if checkpoint::is_checkpoint_node(&decoded) {
             checkpoint::forget(node, view, effects)?;
+        } else {
+            preserve_live_adds(node, &decoded.delta, view, effects)?;
         }
-        for element in delta.elements.iter().filter(|_| !is_checkpoint_node) {
-            let key = keys::clean(element.key);
-            let pair = keys::pair_of_node(keys::pair_prefix(&key), node);
-            let current = Row::read(&key, view)?.filter(|row| row.add == node);
-            let is_kept_elsewhere = element.id.is_empty()
-                && current.is_some_and(|row| row.rank() == (delta.priority, element.value));
-            let is_dead = view.has(Table::Tombs, &pair)?;
-            if is_dead && current.is_none() {
-                effects.delete(Table::Tombs, pair.clone());
-                effects.delete(Table::Adds, pair.clone());
-            }
-            if is_kept_elsewhere || is_dead || current.is_none() && !view.has(Table::Adds, &pair)? {
-                continue;
-            }
-            // If one DAG node writes a key several times, keep the greatest value. The same rule
-            // applies when a key's value is recomputed after a delete.
-            let same = delta
-                .elements
-                .iter()
-                .filter(|other| keys::clean(other.key) == key);
-            let Some(greatest) = same.max_by_key(|other| other.value) else {
-                continue;
-            };
-            effects.put(
-                Table::Adds,
-                pair,
-                AddRef::of_element(node, delta.priority, greatest).row(),
-            );
-        }
-        effects.put(
-            Table::Merged,
-            node.to_vec(),
-            causal_context::MergedNode {
-                merged_in: 0,
-                listed_in: 0,
-            }
-            .row(),
-        );
+
+        let merged = causal_context::MergedNode {
+            merged_in: 0,
+            listed_in: 0,
+        };
+        effects.put(Table::Merged, node.to_vec(), merged.row());
         debug_assert!(
             self.is_compacted && !self.heads.contains(&cid),
             "compaction must keep the heads"
@@ -182,4 +157,47 @@ impl State {
         effects.n_compacted += 1;
         Ok(row.len())
     }
+}
+
+/// Prepares the deletion of a DAG node's block. Copies the values of its live adds into their own
+/// rows if only the block has them, and deletes the rows of its tombstoned adds.
+fn preserve_live_adds(
+    node: &[u8],
+    delta: &crdt_pb::Delta<'_>,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<(), Error> {
+    for element in &delta.elements {
+        let key = keys::clean(element.key);
+        let pair = keys::pair_of_node(keys::pair_prefix(&key), node);
+        let current = Row::read(&key, view)?.filter(|row| row.add == node);
+
+        if view.has(Table::Tombs, &pair)? {
+            if current.is_none() {
+                effects.delete(Table::Tombs, pair.clone());
+                effects.delete(Table::Adds, pair);
+            }
+            continue;
+        }
+
+        let needs_own_row = match current {
+            Some(row) => !element.id.is_empty() || row.rank() != (delta.priority, element.value),
+            None => view.has(Table::Adds, &pair)?,
+        };
+        if !needs_own_row {
+            continue;
+        }
+
+        // If one DAG node writes a key several times, keep the greatest value. The same rule
+        // applies when a key's value is recomputed after a delete.
+        let same = delta
+            .elements
+            .iter()
+            .filter(|other| keys::clean(other.key) == key);
+        if let Some(greatest) = same.max_by_key(|other| other.value) {
+            let add = AddRef::of_element(node, delta.priority, greatest);
+            effects.put(Table::Adds, pair, add.row());
+        }
+    }
+    Ok(())
 }

@@ -57,8 +57,10 @@ pub fn split_into_nodes<'a, 'b>(
             n_bytes += item.key.len() + item.value.len();
             n_bytes <= super::MAX_BATCHED_VALUE_BYTES
         });
+        let n_fitting = fitting.count().max(1);
+
         let run;
-        (run, rest) = rest.split_at_checked(fitting.count().max(1))?;
+        (run, rest) = rest.split_at_checked(n_fitting)?;
         Some(run)
     })
 }
@@ -86,28 +88,25 @@ impl State {
             } else {
                 Vec::new()
             };
-            writes.push(best(&adds).map(|add| {
-                let value = if claims::are_involved(&adds) || may_have_marks(item.value) {
-                    Merged::of(&adds)
-                        .stamp(
-                            item.read,
-                            item.value,
-                            self.heads.max_height().wrapping_add(1),
-                        )
-                        .into()
-                } else {
-                    Cow::from(item.value)
-                };
-                (
-                    item.key,
-                    n_edits
-                        .map(|n_edits| name_after(add, n_edits))
-                        .unwrap_or_default(),
-                    value,
-                )
-            }));
+            let Some(replaced) = best(&adds) else {
+                writes.push(None);
+                continue;
+            };
+
+            let value = if claims::are_involved(&adds) || may_have_marks(item.value) {
+                let height = self.heads.max_height().wrapping_add(1);
+                Cow::from(Merged::of(&adds).stamp(item.read, item.value, height))
+            } else {
+                Cow::from(item.value)
+            };
+            let id = match n_edits {
+                Some(n_edits) => name_after(replaced, n_edits),
+                None => String::new(),
+            };
+            writes.push(Some((item.key, id, value)));
         }
         effects.replaced = writes.iter().map(Option::is_some).collect();
+
         let elements: Vec<_> = writes
             .iter()
             .flatten()
@@ -116,14 +115,12 @@ impl State {
         if elements.is_empty() {
             return Ok(());
         }
-        self.make_node(
-            Delta {
-                elements,
-                ..Delta::default()
-            },
-            view,
-            effects,
-        )
+
+        let delta = Delta {
+            elements,
+            ..Delta::default()
+        };
+        self.make_node(delta, view, effects)
     }
 
     /// Resolves a conflict on `key`. If a repair or an edit has undone a concurrent delete, deletes
@@ -136,6 +133,7 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Error> {
         effects.delete(Table::Meta, row_of(UNSETTLED, key));
+
         let adds = live(key, view)?;
         let (add, is_hidden) = match evaluate(key, view)? {
             Verdict::Dead => return self.on_delete(key, view, effects),
@@ -145,29 +143,29 @@ impl State {
                 None => return Ok(()),
             },
         };
-        let corrected = claims::are_involved(&adds)
-            .then(|| Merged::of(&adds).correct(add.value))
-            .flatten();
-        match corrected.as_deref().or(is_hidden.then_some(add.value)) {
-            Some([]) if corrected.is_some() => self.on_delete(key, view, effects),
-            Some(value) if value.len() <= MAX_VALUE_BYTES => {
-                let id = name_after(&add, 0);
-                let elements = vec![Element {
-                    key,
-                    id: &id,
-                    value,
-                }];
-                self.make_node(
-                    Delta {
-                        elements,
-                        ..Delta::default()
-                    },
-                    view,
-                    effects,
-                )
-            }
-            _ => Ok(()),
+
+        let corrected = if claims::are_involved(&adds) {
+            Merged::of(&adds).correct(add.value)
+        } else {
+            None
+        };
+        let value = match corrected.as_deref() {
+            // All claims have been released.
+            Some([]) => return self.on_delete(key, view, effects),
+            Some(corrected) => corrected,
+            None if is_hidden => add.value,
+            None => return Ok(()),
+        };
+        if value.len() > MAX_VALUE_BYTES {
+            return Ok(());
         }
+
+        let id = &name_after(&add, 0);
+        let delta = Delta {
+            elements: vec![Element { key, id, value }],
+            ..Delta::default()
+        };
+        self.make_node(delta, view, effects)
     }
 }
 
@@ -183,27 +181,33 @@ pub(super) fn on_element(
 ) -> Result<(), Error> {
     let row = row_of(WINNER, key);
     let was_conditional = view.has(Table::Meta, &row)?;
-    if element.id.is_empty() {
-        match wins {
-            true if was_conditional => effects.delete(Table::Meta, row),
-            false if was_conditional => flag_conflict(key, effects),
-            _ => {}
+
+    let is_plain = element.id.is_empty();
+    if is_plain {
+        if was_conditional && wins {
+            effects.delete(Table::Meta, row);
+        } else if was_conditional {
+            flag_conflict(key, effects);
         }
         return Ok(());
     }
+
     let (base, generation) = split_name(element.id);
-    if wins {
-        effects.put(Table::Meta, row, Vec::new());
-        let adds = live(key, view)?;
-        let hides_edit = latest_edit(&adds, base, generation).is_some();
-        let plain_adds = adds.iter().filter(|add| add.stands_for.is_none());
-        if hides_edit
-            || adds::is_dead(key, base, view)?
-            || best(plain_adds).is_some_and(|add| add.id() != base)
-        {
+    if !wins {
+        let is_edit = generation > 0;
+        if is_edit {
             flag_conflict(key, effects);
         }
-    } else if generation > 0 {
+        return Ok(());
+    }
+
+    effects.put(Table::Meta, row, Vec::new());
+
+    let adds = live(key, view)?;
+    let hides_edit = latest_edit(&adds, base, generation).is_some();
+    let plain_adds = adds.iter().filter(|add| add.stands_for.is_none());
+    let hides_write = best(plain_adds).is_some_and(|add| add.id() != base);
+    if hides_edit || adds::is_dead(key, base, view)? || hides_write {
         flag_conflict(key, effects);
     }
     Ok(())
@@ -270,6 +274,7 @@ pub(super) fn on_joined(
     } else if view.has(Table::Meta, &row)? {
         effects.delete(Table::Meta, row);
     }
+
     if !is_valid {
         flag_conflict(key, effects);
     }
@@ -292,6 +297,7 @@ pub(super) fn unmerged_bases(key: &str, view: &dyn KvRead) -> Result<Vec<String>
     if !is_winner(key, view)? {
         return Ok(bases);
     }
+
     let live = live(key, view)?;
     for (base, _) in live.iter().filter_map(|add| add.stands_for).map(split_name) {
         let is_known =
@@ -385,16 +391,18 @@ pub(super) fn evaluate_adds<'a>(
         return Ok(Verdict::Valid);
     };
     let (base, generation) = split_name(name);
-    let edit = match evaluate_base(adds, base, is_dead)? {
-        Verdict::Valid => latest_edit(adds, base, generation),
+
+    match evaluate_base(adds, base, is_dead)? {
+        Verdict::Valid => match latest_edit(adds, base, generation) {
+            Some(edit) => Ok(Verdict::Hides(edit.clone())),
+            None => Ok(Verdict::Valid),
+        },
         Verdict::Hides(add) => {
-            return Ok(Verdict::Hides(
-                latest_edit(adds, &add.id(), 0).cloned().unwrap_or(add),
-            ));
+            let latest = latest_edit(adds, &add.id(), 0).cloned().unwrap_or(add);
+            Ok(Verdict::Hides(latest))
         }
-        Verdict::Dead => return Ok(Verdict::Dead),
-    };
-    Ok(edit.cloned().map_or(Verdict::Valid, Verdict::Hides))
+        Verdict::Dead => Ok(Verdict::Dead),
+    }
 }
 
 /// Checks whether the repair or edit that wrote a key's current value conflicts with an ordinary
@@ -404,31 +412,30 @@ fn evaluate_base<'a>(
     base: &str,
     is_dead: impl Fn(&str) -> Result<bool, Error>,
 ) -> Result<Verdict<'a>, Error> {
-    let others = || adds.iter().filter(|add| add.stands_for.is_none());
-    if !others().any(|add| add.id() == base) && !is_dead(base)? {
+    let plain_adds = || adds.iter().filter(|add| add.stands_for.is_none());
+    let base_add = plain_adds().find(|add| add.id() == base);
+    if base_add.is_none() && !is_dead(base)? {
         // The version that the repair or edit replaces has not arrived yet. Merging that version
         // will flag the key for another conflict check.
         return Ok(Verdict::Valid);
     }
-    // Ordinary writes with the same DAG height and value are equivalent, so a repair or an edit may
-    // replace either one without a conflict.
-    let is_latest = |add: &AddRef<'_>| {
-        let named = others().find(|other| other.id() == base);
-        named.is_some_and(|named| named.rank() >= add.rank())
-    };
-    match best(others()) {
-        Some(add) if is_latest(add) => Ok(Verdict::Valid),
-        Some(add) => Ok(Verdict::Hides(add.clone())),
-        None => {
-            let names = adds.iter().filter_map(|add| add.stands_for);
-            for name in names {
-                if !is_dead(split_name(name).0)? {
-                    return Ok(Verdict::Valid);
-                }
-            }
-            Ok(Verdict::Dead)
+
+    if let Some(latest) = best(plain_adds()) {
+        // Ordinary writes with the same DAG height and value are equivalent, so a repair or an edit
+        // may replace either one without a conflict.
+        if base_add.is_some_and(|add| add.rank() >= latest.rank()) {
+            return Ok(Verdict::Valid);
+        }
+        return Ok(Verdict::Hides(latest.clone()));
+    }
+
+    // Only repairs and edits are left. They count while one of their bases is not deleted.
+    for name in adds.iter().filter_map(|add| add.stands_for) {
+        if !is_dead(split_name(name).0)? {
+            return Ok(Verdict::Valid);
         }
     }
+    Ok(Verdict::Dead)
 }
 
 #[cfg(test)]

@@ -21,19 +21,18 @@ impl Heads {
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let mut heads = Self::default();
         let mut damaged = None;
-        view.scan(Table::Heads, b"", None, &mut |multihash, height| match (
-            crdt_pb::cid_of_multihash(multihash),
-            height.try_into().map(u64::from_be_bytes),
-        ) {
-            (Some(cid), Ok(height)) => {
-                heads.heights.insert(cid.to_bytes(), (cid, height));
-                ControlFlow::Continue(())
-            }
-            _ => {
+        view.scan(Table::Heads, b"", None, &mut |multihash, height| {
+            let cid = crdt_pb::cid_of_multihash(multihash);
+            let height = height.try_into().map(u64::from_be_bytes);
+            let (Some(cid), Ok(height)) = (cid, height) else {
                 damaged = Some(hex::encode(multihash));
-                ControlFlow::Break(())
-            }
+                return ControlFlow::Break(());
+            };
+
+            heads.heights.insert(cid.to_bytes(), (cid, height));
+            ControlFlow::Continue(())
         })?;
+
         match damaged {
             Some(head) => Err(Error::Damaged(format!("head {head} cannot be read"))),
             None => Ok(heads),

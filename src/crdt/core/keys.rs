@@ -20,6 +20,7 @@ pub fn clean(key: &str) -> Cow<'_, str> {
     if is_clean(key) {
         return Cow::Borrowed(key);
     }
+
     let mut parts = Vec::new();
     for part in key.split('/') {
         match part {
@@ -63,6 +64,7 @@ pub fn pair_prefix(key: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(2 + key.len() + 40);
     out.push(0);
     pack(key, &mut out);
+
     match u8::try_from(out.len() - 1) {
         Ok(length) if length < 0xff => out[0] = length,
         _ => {
@@ -117,6 +119,7 @@ pub(super) fn split_pair(pair: &[u8]) -> Option<(&[u8], &[u8])> {
     if *length < 0xff {
         return rest.split_at_checked(usize::from(*length));
     }
+
     let (length, rest) = rest.split_first_chunk::<4>()?;
     rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
 }

@@ -219,6 +219,7 @@ impl State {
             is_go_peer: false,
             is_compacted: view.has(Table::Meta, COMPACTED_KEY)?,
         };
+
         state.batch.resume(state.is_compacted, view)?;
         Ok(state)
     }
@@ -275,33 +276,7 @@ impl State {
     pub fn handle(&mut self, event: Event<'_>, view: &dyn KvRead) -> Result<Effects, Error> {
         let mut effects = Effects::default();
         match event {
-            Event::Put { key, value } => {
-                let supersedes =
-                    self.is_compacted && conditional_add::may_supersede(key, value, view)?;
-                let before = if supersedes {
-                    adds::live_ids(key, view)?
-                } else {
-                    Vec::new()
-                };
-                let tombstones = before
-                    .iter()
-                    .map(|id| Element {
-                        key,
-                        id,
-                        value: b"",
-                    })
-                    .collect();
-                let elements = vec![Element { key, id: "", value }];
-                self.make_node(
-                    Delta {
-                        elements,
-                        tombstones,
-                        priority: 0,
-                    },
-                    view,
-                    &mut effects,
-                )?;
-            }
+            Event::Put { key, value } => self.on_put(key, value, view, &mut effects)?,
             Event::Delete { key } => self.on_delete(key, view, &mut effects)?,
             // A delete of a key that does not exist is ignored, as in `Event::Delete`. Deletes that
             // must be stored to survive a restart (`is_journalled`) are always added to the batch.
@@ -332,12 +307,8 @@ impl State {
                 item,
                 survives_deletes,
             } => {
-                self.on_replace(
-                    &[item],
-                    (!survives_deletes).then_some(1),
-                    view,
-                    &mut effects,
-                )?;
+                let n_edits = if survives_deletes { None } else { Some(1) };
+                self.on_replace(&[item], n_edits, view, &mut effects)?;
             }
             Event::Settle { key } => self.resolve_conflict(key, view, &mut effects)?,
             Event::Commit => self.on_commit(view, &mut effects)?,
@@ -374,6 +345,7 @@ impl State {
             Event::Compact(n_kept) => self.on_compact(n_kept),
             Event::Take(step) => self.on_step(&step, view, &mut effects)?,
         }
+
         self.track_checkpoint_changes(&effects);
         effects.more = self.has_more();
         self.debug_assert_invariants(&effects);
@@ -415,6 +387,28 @@ impl State {
         }
     }
 
+    fn on_put(
+        &mut self,
+        key: &str,
+        value: &[u8],
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let supersedes = self.is_compacted && conditional_add::may_supersede(key, value, view)?;
+        let superseded = if supersedes {
+            adds::live_ids(key, view)?
+        } else {
+            Vec::new()
+        };
+
+        let delta = Delta {
+            elements: vec![Element { key, id: "", value }],
+            tombstones: superseded.iter().map(|id| tombstone_of(key, id)).collect(),
+            priority: 0,
+        };
+        self.make_node(delta, view, effects)
+    }
+
     fn on_delete(
         &mut self,
         key: &str,
@@ -425,24 +419,15 @@ impl State {
         if ids.is_empty() {
             return Ok(());
         }
+
         ids.extend(conditional_add::unmerged_bases(key, view)?);
         ids.extend(checkpoint::aliases(key, view)?);
-        let tombstones = ids
-            .iter()
-            .map(|id| Element {
-                key,
-                id,
-                value: b"",
-            })
-            .collect();
-        self.make_node(
-            Delta {
-                tombstones,
-                ..Delta::default()
-            },
-            view,
-            effects,
-        )
+
+        let delta = Delta {
+            tombstones: ids.iter().map(|id| tombstone_of(key, id)).collect(),
+            ..Delta::default()
+        };
+        self.make_node(delta, view, effects)
     }
 
     fn has_live_add(&self, key: &str, view: &dyn KvRead) -> Result<bool, Error> {
@@ -453,6 +438,7 @@ impl State {
         if self.batch.n_items() == 0 {
             return Ok(());
         }
+
         let batch = std::mem::take(&mut self.batch);
         self.make_node(batch.delta(), view, effects)?;
         self.batch = batch.emptied(effects);
@@ -472,6 +458,7 @@ impl State {
         // Wrap around on overflow, as go-ds-crdt does, because other peers can send arbitrary DAG
         // heights.
         delta.priority = self.heads.max_height().wrapping_add(1);
+
         let mut top = delta.clone();
         let mut n_bytes = top.encoded_len();
         while n_bytes > MAX_DELTA_BYTES && !top.tombstones.is_empty() {
@@ -481,6 +468,7 @@ impl State {
                 n_bytes -= tombstone.encoded_len();
                 tombstones.push(tombstone);
             }
+
             let below = Delta {
                 elements: Vec::new(),
                 tombstones,
@@ -489,6 +477,7 @@ impl State {
             parents = vec![store_node(&parents, &below, effects)];
             top.priority = top.priority.wrapping_add(1);
         }
+
         delta.priority = top.priority;
         let cid = store_node(&parents, &top, effects);
         set::merge(&delta, &blocks::key(&cid), self.is_compacted, view, effects)?;
@@ -503,6 +492,24 @@ impl State {
         }
         self.heads.add(cid, height, effects);
         effects.made = Some(cid);
+    }
+}
+
+/// Returns the tombstone that deletes the add `id` of `key`.
+fn tombstone_of<'a>(key: &'a str, id: &'a str) -> Element<'a> {
+    Element {
+        key,
+        id,
+        value: b"",
+    }
+}
+
+/// Tells a database scan to continue if `condition` holds, and otherwise to stop.
+fn continue_if(condition: bool) -> ControlFlow<()> {
+    if condition {
+        ControlFlow::Continue(())
+    } else {
+        ControlFlow::Break(())
     }
 }
 
@@ -541,6 +548,7 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for table in tables {
         transaction.clear(table)?;
     }
+
     let mut rows: Vec<Vec<u8>> = [DIRTY_KEY, COMPACTED_KEY, checkpoint::CHECKPOINT]
         .iter()
         .chain(&causal_context::ROWS)
@@ -552,7 +560,9 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
             ControlFlow::Continue(())
         })?;
     }
-    rows.iter()
-        .try_for_each(|row| transaction.delete(Table::Meta, row).map(drop))?;
+    for row in &rows {
+        transaction.delete(Table::Meta, row)?;
+    }
+
     conditional_add::forget(transaction)
 }

@@ -15,13 +15,13 @@ use std::ops::ControlFlow;
 
 use cluster_compat::types::Cid;
 use store::{KvRead, Table, blocks};
-use wire::crdt_pb::{Delta, Element};
+use wire::crdt_pb::Delta;
 use wire::key::encode_key;
 
 use super::adds::{self, AddRef};
 use super::claims::{self, Merged};
 use super::damage::DagDamage;
-use super::{Effects, Error, Heads, State, causal_context, conditional_add, keys};
+use super::{Effects, Error, Heads, State, causal_context, conditional_add, keys, tombstone_of};
 
 /// Maximum number of adds examined for one pruning plan. This bounds how long local writes must
 /// wait for the transaction that executes the plan.
@@ -48,12 +48,13 @@ struct Superseded {
 /// Returns the current heads if the DAG nodes in `merged` and all ancestors of the heads have been
 /// merged, and otherwise `None`.
 pub fn complete_heads(merged: &[Cid], view: &dyn KvRead) -> Result<Option<Vec<Cid>>, Error> {
-    if view.len(Table::Unfinished)? > 0
+    let is_incomplete = view.len(Table::Unfinished)? > 0
         || causal_context::incoming_snapshot(view)?.is_some()
-        || DagDamage::load(view)? != DagDamage::None
-    {
+        || DagDamage::load(view)? != DagDamage::None;
+    if is_incomplete {
         return Ok(None);
     }
+
     for node in merged {
         if !causal_context::is_merged(&blocks::key(node), view)? {
             return Ok(None);
@@ -68,6 +69,7 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
     let Some(heads) = complete_heads(&[], view)? else {
         return Ok(None);
     };
+
     let mut found = Vec::new();
     let mut n_adds = 0;
     let mut last = Vec::new();
@@ -75,6 +77,7 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
     view.scan(Table::Adds, b"", after, &mut |pair, _| {
         let key = keys::split_pair(pair).and_then(|(key, _)| keys::id_of_pair(key));
         found.extend(key.filter(|key| found.last() != Some(key)));
+
         n_adds += 1;
         if n_adds < MAX_ADDS {
             return ControlFlow::Continue(());
@@ -83,6 +86,7 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
         ControlFlow::Break(())
     })?;
     *cursor = last;
+
     let mut plan = Plan {
         heads,
         keys: Vec::new(),
@@ -92,12 +96,18 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
         let Some(mut superseded) = superseded(key, view)? else {
             continue;
         };
+
         superseded.removed.truncate(n_left);
         n_left -= superseded.removed.len();
-        plan.keys
-            .extend(Some(superseded).filter(|superseded| !superseded.removed.is_empty()));
+        if !superseded.removed.is_empty() {
+            plan.keys.push(superseded);
+        }
     }
-    Ok(Some(plan).filter(|plan| !plan.keys.is_empty()))
+
+    if plan.keys.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(plan))
 }
 
 /// Selects the versions of a key that can be pruned. The newest version (by DAG height) is kept. So
@@ -109,42 +119,40 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
     let Some(plain_height) = plain.map(|add| add.priority).max() else {
         return Ok(None);
     };
-    if conditional_add::evaluate_adds(&live, |id| adds::is_dead(&key, id, view))?
-        != conditional_add::Verdict::Valid
-    {
+
+    // A key with an unresolved conflict keeps all its versions.
+    let verdict = conditional_add::evaluate_adds(&live, |id| adds::is_dead(&key, id, view))?;
+    if verdict != conditional_add::Verdict::Valid {
         return Ok(None);
     }
     let hides_claims = |winner: &AddRef<'_>| Merged::of(&live).correct(winner.value).is_some();
     if claims::are_involved(&live) && adds::best(&live).is_some_and(hides_claims) {
         return Ok(None);
     }
+
     let height = adds::best(&live).map_or(0, |add| add.priority);
     let mut kept = Vec::new();
     let mut removed = Vec::new();
-    for AddRef {
-        node,
-        priority,
-        stands_for,
-        ..
-    } in live
-    {
+    for add in live {
         // Skip a key with a version that came from an aborted snapshot transfer. That version is
         // not an ancestor of the local heads, so confirming the heads would not show that other
         // members have it.
-        if !causal_context::is_merged(&node, view)? {
+        if !causal_context::is_merged(&add.node, view)? {
             return Ok(None);
         }
-        let needed = if stands_for.is_some() {
+
+        let min_height = if add.stands_for.is_some() {
             height
         } else {
             plain_height
         };
-        if priority < needed {
-            removed.push(node)
+        if add.priority < min_height {
+            removed.push(add.node);
         } else {
-            kept.push(node)
+            kept.push(add.node);
         }
     }
+
     Ok(Some(Superseded { key, kept, removed }))
 }
 
@@ -161,6 +169,7 @@ impl State {
         if !self.is_compacted || complete_heads(&plan.heads, view)?.is_none() {
             return Ok(());
         }
+
         let mut dead = Vec::new();
         'keys: for Superseded { key, kept, removed } in &plan.keys {
             for node in kept {
@@ -177,22 +186,12 @@ impl State {
         if dead.is_empty() {
             return Ok(());
         }
+
         effects.n_pruned = dead.len();
-        let tombstones = dead
-            .iter()
-            .map(|(key, id)| Element {
-                key,
-                id,
-                value: b"",
-            })
-            .collect();
-        self.make_node(
-            Delta {
-                tombstones,
-                ..Delta::default()
-            },
-            view,
-            effects,
-        )
+        let delta = Delta {
+            tombstones: dead.iter().map(|(key, id)| tombstone_of(key, id)).collect(),
+            ..Delta::default()
+        };
+        self.make_node(delta, view, effects)
     }
 }

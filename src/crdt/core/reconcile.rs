@@ -27,7 +27,7 @@ use wire::key::{decode_key, encode_key};
 
 use super::checkpoint::{self, Checkpoint};
 use super::checkpoint_builder::{CHUNK_HEIGHTS, ChunkWriter, checkpoint_name};
-use super::{Effects, Error, Fetch, Row, State, adds, causal_context, keys};
+use super::{Effects, Error, Fetch, Row, State, adds, causal_context, continue_if, keys};
 
 /// Prefix of the keys in [`Table::Meta`] that store the progress of the search for outdated pins
 /// that Go peers may hold. The height of the latest checkpoint and a row tag follow.
@@ -104,18 +104,16 @@ fn enqueue(
 /// Deletes some of the database rows that an earlier search for outdated pins of Go peers left
 /// behind, if its checkpoint is no longer valid. Returns whether any rows were deleted.
 pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Error> {
-    let mut n_rows = 0;
-    if Checkpoint::load(view)?.is_none() {
-        view.scan(Table::Meta, ROWS, None, &mut |key, _| {
-            effects.delete(Table::Meta, key.to_vec());
-            n_rows += 1;
-            if n_rows < STEP_ROWS {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        })?;
+    if Checkpoint::load(view)?.is_some() {
+        return Ok(false);
     }
+
+    let mut n_rows = 0;
+    view.scan(Table::Meta, ROWS, None, &mut |key, _| {
+        effects.delete(Table::Meta, key.to_vec());
+        n_rows += 1;
+        continue_if(n_rows < STEP_ROWS)
+    })?;
     Ok(n_rows > 0)
 }
 
@@ -130,9 +128,13 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let Some(checkpoint) = Checkpoint::load(view)?.filter(|_| !self.is_compacted) else {
+        let Some(checkpoint) = Checkpoint::load(view)? else {
             return Ok(());
         };
+        if self.is_compacted {
+            return Ok(());
+        }
+
         let heads = self.heads.list();
         for head in announced.iter().chain(&heads) {
             let node = blocks::key(head);
@@ -140,9 +142,11 @@ impl State {
                 enqueue(&node, checkpoint, view, effects)?;
             }
         }
+
         let reconciling = self.reconciling.get_or_insert_default();
         reconciling.has_work = true;
-        if !std::mem::take(&mut reconciling.has_advanced) && reconciling.writing.is_none() {
+        let has_advanced = std::mem::take(&mut reconciling.has_advanced);
+        if !has_advanced && reconciling.writing.is_none() {
             reconciling.writing = heads.first().map(checkpoint_name);
         }
         Ok(())
@@ -186,6 +190,7 @@ impl State {
         else {
             return Ok(());
         };
+
         match reconciling.writing.take() {
             Some(name) => {
                 let has_more = self.write_corrections(&name, checkpoint, view, effects)?;
@@ -193,6 +198,7 @@ impl State {
             }
             None => reconciling.walk_step(checkpoint, view, effects)?,
         }
+
         self.reconciling = Some(reconciling);
         Ok(())
     }
@@ -210,34 +216,37 @@ impl State {
         if stale.is_empty() {
             return Ok(false);
         }
+
         if self.batch.n_items() > 0 {
             // Commit the pending batch before writing the corrections. The batch's deletes were
             // prepared earlier, so they would not remove the pins that the corrections add again.
             self.on_commit(view, effects)?;
             return Ok(true);
         }
+
         let mut writer = ChunkWriter::new(name, CHUNK_HEIGHTS[1]);
         for (key, mut dead) in stale {
             if writer.is_full() {
                 break;
             }
+
             for id in &dead {
                 effects.delete(Table::Meta, stale_row(checkpoint, &key, id));
             }
+
             // The correction tombstones every version of the key that a Go peer may have, and then
             // adds the current value. That value therefore wins, and the Go peer pins the content
             // again.
             let live = adds::live(&key, view)?;
-            dead.extend(
-                live.iter()
-                    .map(adds::AddRef::id)
-                    .chain(checkpoint::aliases(&key, view)?),
-            );
+            dead.extend(live.iter().map(adds::AddRef::id));
+            dead.extend(checkpoint::aliases(&key, view)?);
             dead.sort_unstable();
             dead.dedup();
+
             writer.add(&key, dead, &live, effects);
             effects.n_reconciled += 1;
         }
+
         let links = [writer.finish(effects), self.heads.list()].concat();
         self.make_top(links, &[name.to_owned()], effects);
         Ok(true)
@@ -260,6 +269,7 @@ fn stale_adds(
         let Some((key, id)) = text.and_then(|text| text.rsplit_once('\0')) else {
             return ControlFlow::Continue(());
         };
+
         match found.last_mut() {
             Some((last, ids)) if last == key => ids.push(id.to_owned()),
             _ if n_rows >= STEP_ROWS => return ControlFlow::Break(()),
@@ -284,15 +294,15 @@ impl Reconciling {
         let mut queued = Vec::new();
         view.scan(Table::Meta, &prefix, None, &mut |row, _| {
             let cid = row.get(prefix.len()..).and_then(crdt_pb::cid_of_multihash);
-            queued.extend(
-                cid.filter(|cid| !self.waiting.contains(cid) && !self.unavailable.contains(cid)),
-            );
-            if queued.len() < STEP_ROWS {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
+            if let Some(cid) = cid
+                && !self.waiting.contains(&cid)
+                && !self.unavailable.contains(&cid)
+            {
+                queued.push(cid);
             }
+            continue_if(queued.len() < STEP_ROWS)
         })?;
+
         for cid in queued {
             let node = blocks::key(&cid);
             if !causal_context::is_merged(&node, view)? {
@@ -309,10 +319,12 @@ impl Reconciling {
                 });
             }
         }
+
         self.has_work = false;
         Ok(())
     }
 
+    /// Queues the parents of a DAG node, and marks what Go peers may still hold from it as stale.
     fn visit(
         &mut self,
         node: &[u8],
@@ -324,51 +336,59 @@ impl Reconciling {
         let id = encode_key(node);
         let decoded =
             crdt_pb::decode_node(block).map_err(|e| Error::Damaged(format!("node {id}: {e}")))?;
+
         for parent in checkpoint::parents(&decoded) {
             enqueue(&blocks::key(&parent), checkpoint, view, effects)?;
         }
         effects.delete(Table::Meta, row(checkpoint, QUEUED, node));
         effects.put(Table::Meta, row(checkpoint, VISITED, node), Vec::new());
+
         if !checkpoint::is_checkpoint_node(&decoded) {
             mark_missed_chunks(&decoded.delta, checkpoint, view, effects)?;
         }
         if decoded.delta.priority >= checkpoint.height || checkpoint::is_known_chunk(node, view)? {
             return Ok(());
         }
+
         self.has_advanced = true;
-        for element in &decoded.delta.elements {
-            let key = keys::clean(element.key);
-            let is_current = Row::read(&key, view)?.is_some_and(|row| row.value == element.value);
-            if !is_current || !adds::is_live(&key, node, view)? {
-                effects.put(Table::Meta, stale_row(checkpoint, &key, &id), Vec::new());
-            }
-        }
-        // A Go peer unpins at every tombstone, even if another version of the pin remains. So a pin
-        // that was tombstoned but still exists needs a correction, which makes the Go peer pin it
-        // again.
-        let mut seen: HashSet<&str> = decoded
-            .delta
-            .elements
-            .iter()
-            .map(|element| element.key)
-            .collect();
-        for tombstone in decoded
-            .delta
-            .tombstones
-            .iter()
-            .filter(|tombstone| seen.insert(tombstone.key))
-        {
-            let key = keys::clean(tombstone.key);
-            if view.has(Table::Values, key.as_bytes())? {
-                effects.put(
-                    Table::Meta,
-                    stale_row(checkpoint, &key, tombstone.id),
-                    Vec::new(),
-                );
-            }
-        }
-        Ok(())
+        mark_stale_adds(node, &id, &decoded.delta, checkpoint, view, effects)
     }
+}
+
+/// Marks the keys for correction that a DAG node from before the checkpoint has left outdated on Go
+/// peers. `id` is the text form of the multihash `node`.
+fn mark_stale_adds(
+    node: &[u8],
+    id: &str,
+    delta: &crdt_pb::Delta<'_>,
+    checkpoint: Checkpoint,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<(), Error> {
+    for element in &delta.elements {
+        let key = keys::clean(element.key);
+        let is_current = Row::read(&key, view)?.is_some_and(|row| row.value == element.value);
+        if !is_current || !adds::is_live(&key, node, view)? {
+            effects.put(Table::Meta, stale_row(checkpoint, &key, id), Vec::new());
+        }
+    }
+
+    // A Go peer unpins at every tombstone, even if another version of the pin remains. So a pin
+    // that was tombstoned but still exists needs a correction, which makes the Go peer pin it
+    // again.
+    let mut seen: HashSet<&str> = delta.elements.iter().map(|element| element.key).collect();
+    for tombstone in &delta.tombstones {
+        if !seen.insert(tombstone.key) {
+            continue;
+        }
+
+        let key = keys::clean(tombstone.key);
+        if view.has(Table::Values, key.as_bytes())? {
+            let row = stale_row(checkpoint, &key, tombstone.id);
+            effects.put(Table::Meta, row, Vec::new());
+        }
+    }
+    Ok(())
 }
 
 /// Finds the keys that `delta` deleted without tombstoning their entries in a checkpoint. Marks
@@ -380,19 +400,22 @@ fn mark_missed_chunks(
     effects: &mut Effects,
 ) -> Result<(), Error> {
     let mut keys_by_chunk: HashMap<String, HashSet<&str>> = HashMap::new();
-    for key in delta
+    let tombstoned: HashSet<&str> = delta
         .tombstones
         .iter()
         .map(|tombstone| tombstone.key)
-        .collect::<HashSet<_>>()
-    {
+        .collect();
+
+    for key in tombstoned {
         if view.has(Table::Values, key.as_bytes())? {
             continue;
         }
+
         for id in checkpoint::aliases(key, view)? {
             if view.has(Table::Tombs, &keys::pair(&keys::pair_prefix(key), &id))? {
                 continue;
             }
+
             let block = blocks::get(view, &decode_key(id.as_bytes()).unwrap_or_default())?;
             let Some(block) = block else { continue };
             let keys = keys_by_chunk.entry(id.clone()).or_insert_with(|| {

@@ -35,6 +35,7 @@ impl State {
         if !self.is_compacted {
             self.start_backfill();
         }
+
         if self.walk.damage == DagDamage::Marked && self.repair.is_none() {
             let queue = self
                 .heads
@@ -57,6 +58,7 @@ impl State {
         let Some(mut repair) = self.repair.take() else {
             return Ok(());
         };
+
         for _ in 0..NODES_PER_STEP {
             let Some((cid, head, height)) = repair.queue.pop_front() else {
                 let damage = if self.walk.n_unfinished() == 0 {
@@ -67,6 +69,7 @@ impl State {
                 self.walk.set_damage(damage, effects);
                 return Ok(());
             };
+
             match blocks::get(view, &blocks::key(&cid))? {
                 Some(block) if block.is_processed => {
                     let node = crdt_pb::decode_node(block.data);
@@ -84,6 +87,7 @@ impl State {
                 _ => self.walk_below(cid, head, height, effects),
             }
         }
+
         self.repair = Some(repair);
         Ok(())
     }

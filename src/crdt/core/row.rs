@@ -56,6 +56,7 @@ impl<'a> Row<'a> {
         row.push(u8::try_from(self.add.len()).unwrap_or(0));
         row.extend_from_slice(self.add);
         row.extend_from_slice(self.value);
+
         effects.put(Table::Values, key.as_bytes().to_vec(), row);
     }
 }

@@ -15,7 +15,10 @@ use wire::crdt_pb::{Delta, Element, Node};
 use wire::key::encode_key;
 use wire::pin_pb::may_have_marks;
 
-use super::{Change, Effects, Error, Row, adds, causal_context, checkpoint, conditional_add, keys};
+use super::{
+    Change, Effects, Error, Row, adds, causal_context, checkpoint, conditional_add, keys,
+    tombstone_of,
+};
 
 /// Merges the writes and deletes of the DAG node with multihash `node`. `view` shows the state
 /// before the merge. If history compaction is on, deleting an already merged write removes its row
@@ -65,7 +68,16 @@ pub(super) fn merge_tombstones(
     effects: &mut Effects,
 ) -> Result<Deleted, Error> {
     let mut deleted = Deleted::new();
-    // Tombstones are grouped by key, in the order of each key's first tombstone.
+    for tombstoned in group_by_key(tombstones) {
+        let TombstonedKey { key, prefix, pairs } = tombstoned;
+        let left = delete_adds(&key, &prefix, pairs, is_compacted, view, effects)?;
+        deleted.insert(key, left);
+    }
+    Ok(deleted)
+}
+
+/// Groups tombstones by key, in the order of each key's first tombstone.
+fn group_by_key(tombstones: &[Element<'_>]) -> Vec<TombstonedKey> {
     let mut tombstoned: Vec<TombstonedKey> = Vec::new();
     let mut places: HashMap<String, usize> = HashMap::new();
     for tombstone in tombstones {
@@ -83,89 +95,98 @@ pub(super) fn merge_tombstones(
                 tombstoned.len() - 1
             }
         };
+
         let pair = keys::pair(&tombstoned[place].prefix, tombstone.id);
         tombstoned[place].pairs.push(pair);
     }
-    for TombstonedKey {
-        key,
-        prefix,
-        mut pairs,
-    } in tombstoned
-    {
-        let before = Row::read(&key, view)?;
-        let mut left = best_value(&key, &prefix, &pairs, view)?;
-        if left.row.is_some() {
-            // A Go peer that got the key from a checkpoint deletes it by tombstoning the
-            // checkpoint's entry. Such a tombstone must also delete the original writes that the
-            // entry stands for.
-            let aliased_adds = checkpoint::aliased_adds(&key, &prefix, &pairs, view)?;
-            if !aliased_adds.is_empty() {
-                pairs.extend(aliased_adds);
-                left = best_value(&key, &prefix, &pairs, view)?;
-            }
+    tombstoned
+}
+
+/// Deletes the adds `pairs` of one key, and reports how that changes the key. Returns the value row
+/// that remains.
+fn delete_adds(
+    key: &str,
+    prefix: &[u8],
+    mut pairs: Vec<Vec<u8>>,
+    is_compacted: bool,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<Option<OwnedRow>, Error> {
+    let before = Row::read(key, view)?;
+    let mut winner = best_value(key, prefix, &pairs, view)?;
+    if winner.row.is_some() {
+        // A Go peer that got the key from a checkpoint deletes it by tombstoning the checkpoint's
+        // entry. Such a tombstone must also delete the original writes that the entry stands for.
+        let aliased_adds = checkpoint::aliased_adds(key, prefix, &pairs, view)?;
+        if !aliased_adds.is_empty() {
+            pairs.extend(aliased_adds);
+            winner = best_value(key, prefix, &pairs, view)?;
         }
-        let Winner {
-            row: best,
-            is_conditional,
-        } = left;
-        conditional_add::on_tombstoned(&key, is_conditional, view, effects)?;
-        if best.is_some() && before.is_some_and(|row| may_have_marks(row.value)) {
-            conditional_add::flag_conflict(&key, effects);
+    }
+
+    conditional_add::on_tombstoned(key, winner.is_conditional, view, effects)?;
+    if winner.row.is_some() && before.is_some_and(|row| may_have_marks(row.value)) {
+        conditional_add::flag_conflict(key, effects);
+    }
+
+    // One of the key's writes is recorded only in the key's value row, which is about to be
+    // replaced. To avoid losing that record, either carry it over to the new row or move it to
+    // `Table::Adds`.
+    let mut add = Vec::new();
+    if let Some(row) = before.filter(|row| !row.add.is_empty()) {
+        let pair = keys::pair_of_node(prefix.to_vec(), row.add);
+        let lives = !pairs.contains(&pair) && !view.has(Table::Tombs, &pair)?;
+        if lives && winner.row.is_some() {
+            add = row.add.to_vec();
+        } else if lives || !is_compacted {
+            effects.put(Table::Adds, pair, displaced_add_row(&row, lives, view)?);
         }
-        // One of the key's writes is recorded only in the key's value row, which is about to be
-        // replaced. To avoid losing that record, either carry it over to the new row or move it to
-        // `Table::Adds`.
-        let mut add = Vec::new();
-        if let Some(row) = before.filter(|row| !row.add.is_empty()) {
-            let pair = keys::pair_of_node(prefix.clone(), row.add);
-            let lives = !pairs.contains(&pair) && !view.has(Table::Tombs, &pair)?;
-            if lives && best.is_some() {
-                add = row.add.to_vec();
-            } else if lives || !is_compacted {
-                effects.put(Table::Adds, pair, displaced_add_row(&row, lives, view)?);
-            }
-        }
-        let left = best.map(|(priority, value)| OwnedRow {
-            priority,
-            add,
-            value,
-        });
-        match &left {
-            Some(row) => row.as_row().write(&key, effects),
-            None => effects.delete(Table::Values, key.clone().into_bytes()),
-        }
-        let mut is_new_delete = before.is_some();
-        for pair in pairs {
-            let node = keys::node_of_pair(&pair[prefix.len()..]);
-            let is_forgettable = match node {
-                Some(node) if is_compacted => causal_context::is_merged(node, view)?,
-                _ => false,
-            };
-            if is_forgettable {
-                effects.delete(Table::Adds, pair);
-                continue;
-            }
+    }
+
+    let left = winner.row.map(|(priority, value)| OwnedRow {
+        priority,
+        add,
+        value,
+    });
+    match &left {
+        Some(row) => row.as_row().write(key, effects),
+        None => effects.delete(Table::Values, key.as_bytes().to_vec()),
+    }
+
+    let mut is_new_delete = before.is_some();
+    for pair in pairs {
+        if is_compacted && is_of_merged_node(&pair[prefix.len()..], view)? {
+            effects.delete(Table::Adds, pair);
+        } else {
             is_new_delete = is_new_delete || !view.has(Table::Tombs, &pair)?;
             effects.put(Table::Tombs, pair, Vec::new());
         }
-        match &left {
-            // A delete is reported even if this replica never saw the pin being added. DAG nodes
-            // are merged newest first, and IPFS may still hold the pin.
-            None if !is_new_delete => {}
-            None => effects.changes.push(Change::Deleted { key: key.clone() }),
-            Some(left) if before.is_some_and(|before| before.value == left.value) => {}
-            Some(left) => {
-                let before = before.map(|before| before.value.to_vec());
-                effects.changes.push(Change::Put {
-                    key: key.clone(),
-                    value: left.value.clone(),
-                    before,
-                });
-            }
-        }
-        deleted.insert(key, left);
     }
-    Ok(deleted)
+
+    match &left {
+        // A delete is reported even if this replica never saw the pin being added. DAG nodes are
+        // merged newest first, and IPFS may still hold the pin.
+        None if is_new_delete => effects.changes.push(Change::Deleted {
+            key: key.to_owned(),
+        }),
+        Some(left) if before.is_none_or(|before| before.value != left.value) => {
+            effects.changes.push(Change::Put {
+                key: key.to_owned(),
+                value: left.value.clone(),
+                before: before.map(|before| before.value.to_vec()),
+            });
+        }
+        _ => {}
+    }
+    Ok(left)
+}
+
+/// Returns whether the binary-encoded id of an add names a DAG node that has been merged.
+fn is_of_merged_node(packed_id: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
+    match keys::node_of_pair(packed_id) {
+        Some(node) => causal_context::is_merged(node, view),
+        None => Ok(false),
+    }
 }
 
 /// The winning add of a key after a delete.
@@ -188,6 +209,7 @@ fn best_value(
     let mut best: &[u8] = b"";
     let tombstoned: HashSet<&Vec<u8>> = tombstoned.iter().collect();
     let mut is_conditional = false;
+
     for pair in adds::recorded_pairs(key, prefix, view)? {
         if tombstoned.contains(&pair) || view.has(Table::Tombs, &pair)? {
             continue;
@@ -195,12 +217,14 @@ fn best_value(
         let Some(add) = adds::read(key, &pair, prefix.len(), view)? else {
             continue;
         };
-        if add.priority > best_priority || add.priority == best_priority && add.value > best {
+
+        if add.rank() > (best_priority, best) {
             best_priority = add.priority;
             is_conditional = add.stands_for.is_some();
             best = add.value;
         }
     }
+
     // As in go-ds-crdt, an empty winning value means that the key has no value.
     let row = (!best.is_empty()).then(|| (best_priority, best.to_vec()));
     Ok(Winner {
@@ -230,59 +254,44 @@ fn merge_elements(
     for element in &delta.elements {
         let key = keys::clean(element.key);
         let pair = keys::pair_of_node(keys::pair_prefix(&key), node);
+
         // Each write in the DAG node is compared with the key's value after the node's deletes, but
         // before any of the node's writes.
         let stored = match deleted.get(key.as_ref()) {
             Some(left) => left.as_ref().map(OwnedRow::as_row),
             None => Row::read(&key, view)?,
         };
+
         let is_dead = view.has(Table::Tombs, &pair)?;
         if is_dead && is_compacted {
             effects.delete(Table::Tombs, pair.clone());
             effects.delete(Table::Adds, pair);
             continue;
         }
-        let wins = !is_dead
-            && match stored {
-                Some(row) => {
-                    priority > row.priority || priority == row.priority && element.value > row.value
-                }
-                None => priority > 0 || !element.value.is_empty(),
-            };
+
+        let wins = !is_dead && beats(priority, element.value, stored);
+
         if !is_dead {
             conditional_add::on_element(&key, element, wins, view, effects)?;
-            if stored.is_some_and(|row| may_have_marks(row.value) || may_have_marks(element.value))
-            {
+            let may_hide_claims = stored
+                .is_some_and(|row| may_have_marks(row.value) || may_have_marks(element.value));
+            if may_hide_claims {
                 conditional_add::flag_conflict(&key, effects);
             }
         }
-        let fits = node.len() <= usize::from(u8::MAX);
-        let add = match stored {
-            Some(row) if !row.add.is_empty() => {
-                let has_block = || view.has(Table::Blocks, row.add);
-                if wins && fits && row.add != node && !has_block()? {
-                    let pair = keys::pair_of_node(keys::pair_prefix(&key), row.add);
-                    if view.get(Table::Adds, &pair)?.is_none_or(<[u8]>::is_empty) {
-                        effects.put(Table::Adds, pair, displaced_add_row(&row, true, view)?);
-                    }
-                    node
-                } else {
-                    row.add
-                }
-            }
-            _ if wins && fits => node,
-            _ => b"",
-        };
+
+        let add = choose_inline_add(&key, node, stored, wins, view, effects)?;
         if add != node {
             effects.put(Table::Adds, pair, Vec::new());
         }
+
         if wins {
-            Row {
+            let row = Row {
                 priority,
                 add,
                 value: element.value,
-            }
-            .write(&key, effects);
+            };
+            row.write(&key, effects);
             let before = stored.map(|row| row.value.to_vec());
             effects.changes.push(Change::Put {
                 key: key.into_owned(),
@@ -292,6 +301,42 @@ fn merge_elements(
         }
     }
     Ok(())
+}
+
+/// Returns whether a write with this priority and value replaces the `stored` value of its key.
+fn beats(priority: u64, value: &[u8], stored: Option<Row<'_>>) -> bool {
+    match stored {
+        Some(row) => (priority, value) > row.rank(),
+        None => priority > 0 || !value.is_empty(),
+    }
+}
+
+/// Returns the DAG node whose add the key's value row records after a write by `node`. If that
+/// displaces the add that the `stored` row records, moves that add to [`Table::Adds`].
+fn choose_inline_add<'a>(
+    key: &str,
+    node: &'a [u8],
+    stored: Option<Row<'a>>,
+    wins: bool,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<&'a [u8], Error> {
+    let may_inline = wins && node.len() <= usize::from(u8::MAX);
+    let Some(row) = stored.filter(|row| !row.add.is_empty()) else {
+        return Ok(if may_inline { node } else { b"" });
+    };
+
+    // The recorded add can stay as long as its block holds its value.
+    let must_displace = may_inline && row.add != node && !view.has(Table::Blocks, row.add)?;
+    if !must_displace {
+        return Ok(row.add);
+    }
+
+    let pair = keys::pair_of_node(keys::pair_prefix(key), row.add);
+    if view.get(Table::Adds, &pair)?.is_none_or(<[u8]>::is_empty) {
+        effects.put(Table::Adds, pair, displaced_add_row(&row, true, view)?);
+    }
+    Ok(node)
 }
 
 /// Merges a DAG node that is part of a checkpoint. Its values are not applied; it is only added to
@@ -311,27 +356,21 @@ pub(super) fn merge_checkpoint_node(
     if !checkpoint::covered_heads(node).is_empty() {
         checkpoint::Checkpoint::record(delta.priority, view, effects)?;
     }
+
     let Some(last) = delta.elements.last() else {
         return Ok(());
     };
     checkpoint::index_chunk(mark.id, delta.priority, last.key, multihash, effects);
+
     let id = encode_key(multihash);
     let mut dead = Vec::new();
     for element in &delta.elements {
-        if view.has(
-            Table::Tombs,
-            &keys::pair(&keys::pair_prefix(element.key), &id),
-        )? {
+        let pair = keys::pair(&keys::pair_prefix(element.key), &id);
+        if view.has(Table::Tombs, &pair)? {
             dead.extend(checkpoint::listed_ids(element.id).map(|id| (element.key, id)));
         }
     }
-    let dead: Vec<_> = dead
-        .iter()
-        .map(|(key, id)| Element {
-            key,
-            id,
-            value: b"",
-        })
-        .collect();
+
+    let dead: Vec<_> = dead.iter().map(|(key, id)| tombstone_of(key, id)).collect();
     merge_tombstones(&dead, is_compacted, view, effects).map(drop)
 }

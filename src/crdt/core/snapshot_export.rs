@@ -11,7 +11,7 @@ use store::{KvRead, Table};
 
 use super::adds::{self, AddRef};
 use super::damage::DagDamage;
-use super::{Error, Heads, Row, causal_context, checkpoint, conditional_add, keys};
+use super::{Error, Heads, Row, causal_context, checkpoint, conditional_add, continue_if, keys};
 use crate::protocol::set_pb::{Add, Entry, SnapshotHeader};
 
 /// Maximum number of database rows that record missing DAG nodes. A replica with more is too far
@@ -26,15 +26,13 @@ pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
     {
         return Ok(None);
     }
+
     let mut unfinished = Vec::new();
     view.scan(Table::Unfinished, b"", None, &mut |key, row| {
         unfinished.push((key.to_vec(), row.to_vec()));
-        if unfinished.len() > MAX_UNFINISHED {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        continue_if(unfinished.len() <= MAX_UNFINISHED)
     })?;
+
     let heads = Heads::load(view)?.heights().collect();
     let mut roots = Vec::new();
     view.scan(Table::Meta, checkpoint::ROWS, None, &mut |key, row| {
@@ -42,14 +40,16 @@ pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
         ControlFlow::Continue(())
     })?;
     let n_keys = view.len(Table::Values)?;
-    Ok(
-        (unfinished.len() <= MAX_UNFINISHED).then_some(SnapshotHeader {
-            heads,
-            unfinished,
-            roots,
-            n_keys,
-        }),
-    )
+
+    if unfinished.len() > MAX_UNFINISHED {
+        return Ok(None);
+    }
+    Ok(Some(SnapshotHeader {
+        heads,
+        unfinished,
+        roots,
+        n_keys,
+    }))
 }
 
 /// Visits the multihashes of all merged DAG nodes.
@@ -112,6 +112,7 @@ impl EntryRef<'_> {
     pub fn into_parts(self, max_bytes: usize) -> impl Iterator<Item = Entry> {
         let Self { key, mut adds } = self;
         adds.sort_by_key(AddRef::rank);
+
         std::iter::from_fn(move || {
             let first = adds.pop()?;
             let mut n_bytes = first.size();
@@ -152,9 +153,13 @@ pub fn page<'a>(
             found.push(entry.to_entry());
             return ControlFlow::Continue(());
         }
-        large = found.is_empty().then_some(entry);
+
+        if found.is_empty() {
+            large = Some(entry);
+        }
         ControlFlow::Break(())
     })?;
+
     Ok(large.map_or(Page::Entries(found), Page::Large))
 }
 
@@ -210,11 +215,14 @@ fn entry<'a>(key: &[u8], view: &'a dyn KvRead) -> Result<EntryRef<'a>, Error> {
     let key = std::str::from_utf8(key)
         .map_err(|_| Error::Damaged(format!("key {} is no text", key.escape_ascii())))?
         .to_owned();
+
+    // Most keys have only the add that their value row records, which needs no further lookups.
     let mut only = Row::read(&key, view)?.filter(|row| !row.add.is_empty());
     view.scan(Table::Adds, &keys::pair_prefix(&key), None, &mut |_, _| {
         only = None;
         ControlFlow::Break(())
     })?;
+
     let adds = match only {
         Some(row) if !conditional_add::is_winner(&key, view)? => vec![AddRef::of_row(&row)],
         _ => adds::live(&key, view)?,

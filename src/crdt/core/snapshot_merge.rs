@@ -20,11 +20,13 @@ use std::ops::ControlFlow;
 
 use cluster_compat::types::Cid;
 use store::{KvRead, Table, blocks};
-use wire::crdt_pb::{Element, cid_of_multihash};
+use wire::crdt_pb::cid_of_multihash;
 
 use super::adds::{self, Add, AddRef};
+use super::walk::{Walk, is_processed};
 use super::{
-    Change, Effects, Error, Row, State, causal_context, checkpoint, conditional_add, keys, set,
+    Change, Effects, Error, Row, State, causal_context, checkpoint, conditional_add, continue_if,
+    keys, set, tombstone_of,
 };
 use crate::protocol::set_pb::{Entry, SnapshotHeader};
 
@@ -115,22 +117,20 @@ impl State {
     /// set, enough of its DAG nodes must also be new, because fetching a few DAG nodes individually
     /// is faster.
     pub fn is_snapshot_useful(&self, is_overdue: bool, view: &dyn KvRead) -> Result<bool, Error> {
-        let mut is_snapshot_useful = false;
-        for (claim, _) in self.walk.sorted_claims() {
-            is_snapshot_useful =
-                is_snapshot_useful || causal_context::is_in_snapshot(&blocks::key(&claim), view)?;
+        if !self.snapshot_covers_claim(view)? {
+            return Ok(false);
         }
-        if !is_snapshot_useful || is_overdue {
-            return Ok(is_snapshot_useful);
+        if is_overdue {
+            return Ok(true);
         }
+
         let mut n_listed = 0_u64;
         let mut n_new = 0_u64;
         let last_snapshot = causal_context::last_snapshot(view)?;
         let mut failure = None;
         view.scan(Table::Merged, b"", None, &mut |node, row| {
             n_listed += 1;
-            if causal_context::is_merged_row(row, last_snapshot) {
-            } else {
+            if !causal_context::is_merged_row(row, last_snapshot) {
                 match view.has(Table::Blocks, node) {
                     Ok(is_local) => n_new += u64::from(!is_local),
                     Err(cause) => failure = Some(cause),
@@ -138,10 +138,21 @@ impl State {
             }
             ControlFlow::Continue(())
         })?;
+
         match failure {
             Some(cause) => Err(cause.into()),
             None => Ok(n_new.saturating_mul(MIN_NEW_DIVISOR) >= n_listed),
         }
+    }
+
+    /// Returns whether the incoming snapshot lists a DAG node that this replica is waiting for.
+    fn snapshot_covers_claim(&self, view: &dyn KvRead) -> Result<bool, Error> {
+        for (claim, _) in self.walk.sorted_claims() {
+            if causal_context::is_in_snapshot(&blocks::key(&claim), view)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns whether the replica is ready for [`Step::Begin`].
@@ -157,9 +168,8 @@ impl State {
     ) -> Result<(), Error> {
         match step {
             Step::Begin if self.can_merge_snapshot() => {
-                let (key, row) = causal_context::incoming_snapshot_row(
-                    causal_context::last_snapshot(view)?.wrapping_add(1),
-                );
+                let number = causal_context::last_snapshot(view)?.wrapping_add(1);
+                let (key, row) = causal_context::incoming_snapshot_row(number);
                 effects.put(Table::Meta, key, row);
                 self.snapshot = SnapshotState::Merging;
                 self.split = SplitEntry::default();
@@ -180,11 +190,7 @@ impl State {
                     .collect();
                 let tombstones: Vec<_> = texts
                     .iter()
-                    .map(|(key, id)| Element {
-                        key,
-                        id,
-                        value: b"",
-                    })
+                    .map(|(key, id)| tombstone_of(key, id))
                     .collect();
                 set::merge_tombstones(&tombstones, self.is_compacted, view, effects).map(drop)
             }
@@ -209,37 +215,29 @@ impl State {
         let SnapshotState::Sweeping(after) = &mut self.snapshot else {
             return Ok(false);
         };
+
         let last_snapshot = causal_context::last_snapshot(view)?;
         let mut n_seen = 0;
         let mut last = Vec::new();
         let from = (!after.is_empty()).then_some(after.as_slice());
         view.scan(Table::Merged, b"", from, &mut |node, row| {
             match causal_context::MergedNode::parse(row) {
-                Some(name) if name.merged_in <= last_snapshot => {
+                Some(mut merged) if merged.merged_in <= last_snapshot => {
                     // The next snapshot reuses the sequence number of the aborted one, so clear the
                     // mark that says the aborted snapshot listed this DAG node.
-                    if name.listed_in > last_snapshot {
-                        effects.put(
-                            Table::Merged,
-                            node.to_vec(),
-                            causal_context::MergedNode {
-                                listed_in: 0,
-                                ..name
-                            }
-                            .row(),
-                        );
+                    if merged.listed_in > last_snapshot {
+                        merged.listed_in = 0;
+                        effects.put(Table::Merged, node.to_vec(), merged.row());
                     }
                 }
                 _ => effects.delete(Table::Merged, node.to_vec()),
             }
+
             n_seen += 1;
             last = node.to_vec();
-            if n_seen < SWEEP_STEP_ROWS {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            continue_if(n_seen < SWEEP_STEP_ROWS)
         })?;
+
         *after = last;
         if n_seen < SWEEP_STEP_ROWS {
             effects.delete(Table::Meta, causal_context::incoming_snapshot_row(0).0);
@@ -256,74 +254,105 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let is_local = |cid: &Cid| causal_context::is_merged(&blocks::key(cid), view);
-        let is_in_snapshot = |cid: &Cid| -> Result<bool, Error> {
-            Ok(causal_context::is_in_snapshot(&blocks::key(cid), view)?)
-        };
-        let remote = super::walk::Walk::of_rows(&header.unfinished)?;
-        let remote_heads: HashSet<Cid> = header.heads.iter().map(|(head, _)| *head).collect();
-        // A DAG node cannot be a head if the snapshot's sender has merged a descendant of it. That
-        // applies to every DAG node that the sender has merged, except the sender's current heads
-        // and the ones about to become its heads.
-        let is_below = |cid: &Cid| -> Result<bool, Error> {
-            Ok(!remote_heads.contains(cid) && !remote.has_open_tip(cid) && is_in_snapshot(cid)?)
-        };
-        for head in self.heads.list() {
-            if is_below(&head)? {
-                self.heads.remove(&head, effects);
+        let remote = Walk::of_rows(&header.unfinished)?;
+        self.adopt_heads(header, &remote, view, effects)?;
+        self.adopt_walks(&remote, view, effects)?;
+
+        for (key, row) in &header.roots {
+            if key.starts_with(checkpoint::ROWS) {
+                effects.put(Table::Meta, key.clone(), row.clone());
             }
         }
-        self.walk.close_tips(is_below)?;
-        for (head, height) in &header.heads {
-            if !self.heads.contains(head)
-                && !is_local(head)?
-                && self.walk.is_below_tip(head).is_none()
-            {
-                self.heads.add(*head, *height, effects);
-            }
-        }
-        // This replica takes over fetching the DAG nodes that the snapshot's sender was still
-        // missing. If one of the sender's traversals started at a DAG node that a local traversal
-        // has already reached, the two become one traversal.
-        let mut owners = HashMap::new();
-        for (tip, height, is_promoted) in remote.tips() {
-            let owner = match self.walk.is_below_tip(&tip) {
-                Some(owner) => owner,
-                None => {
-                    self.walk
-                        .open_tip(tip, height, is_promoted || is_local(&tip)?);
-                    tip
-                }
-            };
-            owners.insert(tip, (owner, height));
-        }
-        self.mark_processed(is_in_snapshot, effects)?;
-        for (claim, tip) in remote.sorted_claims() {
-            if let Some((owner, height)) = owners.get(&tip) {
-                self.visit_parent(claim, owner, *height, view, effects)?;
-            }
-        }
-        self.walk.persist_tips(effects);
-        for (key, row) in header
-            .roots
-            .iter()
-            .filter(|(key, _)| key.starts_with(checkpoint::ROWS))
-        {
-            effects.put(Table::Meta, key.clone(), row.clone());
-        }
+
         let number = causal_context::incoming_snapshot(view)?.unwrap_or_default();
         let (key, row) = causal_context::last_snapshot_row(number);
         effects.put(Table::Meta, key, row);
         effects.delete(Table::Meta, causal_context::incoming_snapshot_row(number).0);
         effects.is_taken = true;
+
         if !self.is_compacted {
             self.start_backfill();
         }
         self.snapshot = SnapshotState::Idle;
         Ok(())
     }
+
+    /// Drops the local heads that have a descendant in the snapshot, and adds the sender's heads
+    /// that are new. `remote` holds the sender's incomplete DAG traversals.
+    fn adopt_heads(
+        &mut self,
+        header: &SnapshotHeader,
+        remote: &Walk,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        // A DAG node cannot be a head if the snapshot's sender has merged a descendant of it. That
+        // applies to every DAG node that the sender has merged, except the sender's current heads
+        // and the ones about to become its heads.
+        let remote_heads: HashSet<Cid> = header.heads.iter().map(|(head, _)| *head).collect();
+        let has_descendant = |cid: &Cid| -> Result<bool, Error> {
+            Ok(!remote_heads.contains(cid)
+                && !remote.has_open_tip(cid)
+                && is_in_snapshot(cid, view)?)
+        };
+        for head in self.heads.list() {
+            if has_descendant(&head)? {
+                self.heads.remove(&head, effects);
+            }
+        }
+        self.walk.close_tips(has_descendant)?;
+
+        for (head, height) in &header.heads {
+            let is_new = !self.heads.contains(head)
+                && !is_processed(head, view)?
+                && self.walk.is_below_tip(head).is_none();
+            if is_new {
+                self.heads.add(*head, *height, effects);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes over fetching the DAG nodes that the snapshot's sender was still missing, and stops
+    /// waiting for those that the snapshot covers.
+    fn adopt_walks(
+        &mut self,
+        remote: &Walk,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        // If one of the sender's traversals started at a DAG node that a local traversal has
+        // already reached, the two become one traversal.
+        let mut owners = HashMap::new();
+        for (tip, height, is_promoted) in remote.tips() {
+            let owner = match self.walk.is_below_tip(&tip) {
+                Some(owner) => owner,
+                None => {
+                    let is_promoted = is_promoted || is_processed(&tip, view)?;
+                    self.walk.open_tip(tip, height, is_promoted);
+                    tip
+                }
+            };
+            owners.insert(tip, (owner, height));
+        }
+
+        self.mark_processed(|cid| is_in_snapshot(cid, view), effects)?;
+
+        for (claim, tip) in remote.sorted_claims() {
+            if let Some((owner, height)) = owners.get(&tip) {
+                self.visit_parent(claim, owner, *height, view, effects)?;
+            }
+        }
+        self.walk.persist_tips(effects);
+        Ok(())
+    }
 }
 
+fn is_in_snapshot(cid: &Cid, view: &dyn KvRead) -> Result<bool, Error> {
+    Ok(causal_context::is_in_snapshot(&blocks::key(cid), view)?)
+}
+
+/// Records that the incoming snapshot lists these DAG nodes.
 fn on_nodes(nodes: &[Vec<u8>], view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
     let last_snapshot = causal_context::last_snapshot(view)?;
     let listed_in = last_snapshot.wrapping_add(1);
@@ -334,21 +363,18 @@ fn on_nodes(nodes: &[Vec<u8>], view: &dyn KvRead, effects: &mut Effects) -> Resu
                 hex::encode(node)
             )));
         }
-        let merged_in =
-            causal_context::merged_node(node, view)?.map_or(listed_in, |name| name.merged_in);
-        effects.put(
-            Table::Merged,
-            node.clone(),
-            causal_context::MergedNode {
-                merged_in,
-                listed_in,
-            }
-            .row(),
-        );
+
+        let known = causal_context::merged_node(node, view)?;
+        let merged = causal_context::MergedNode {
+            merged_in: known.map_or(listed_in, |known| known.merged_in),
+            listed_in,
+        };
+        effects.put(Table::Merged, node.clone(), merged.row());
     }
     Ok(())
 }
 
+/// Merge-joins the snapshot's entries in an interval of keys with the local ones ([`Step::Rows`]).
 fn on_rows(
     range: &str,
     after: &str,
@@ -365,13 +391,16 @@ fn on_rows(
             return ControlFlow::Break(());
         }
         local.extend(String::from_utf8(key.to_vec()));
-        if local.len() < MAX_KEYS {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        continue_if(local.len() < MAX_KEYS)
     })?;
-    effects.joined = local.last().filter(|_| local.len() >= MAX_KEYS).cloned();
+
+    // If there are too many local keys for one step, it ends with the last one that was read.
+    effects.joined = if local.len() >= MAX_KEYS {
+        local.last().cloned()
+    } else {
+        None
+    };
+
     let mut local = local.into_iter().peekable();
     for entry in rows {
         if effects
@@ -381,10 +410,12 @@ fn on_rows(
         {
             break;
         }
+
         while let Some(key) = local.next_if(|key| *key < entry.key) {
             join(&key, &[], &HashSet::new(), view, effects)?;
         }
         let _ = local.next_if(|key| *key == entry.key);
+
         let earlier = if split.key == entry.key {
             std::mem::take(split).nodes
         } else {
@@ -392,7 +423,11 @@ fn on_rows(
         };
         join(&entry.key, &entry.adds, &earlier, view, effects)?;
     }
-    local.try_for_each(|key| join(&key, &[], &HashSet::new(), view, effects))
+
+    for key in local {
+        join(&key, &[], &HashSet::new(), view, effects)?;
+    }
+    Ok(())
 }
 
 impl SplitEntry {
@@ -412,6 +447,7 @@ impl SplitEntry {
                 nodes: HashSet::new(),
             };
         }
+
         let mut new = Vec::new();
         for add in &entry.adds {
             if !adds::is_live(key, &add.node, view)? {
@@ -422,6 +458,7 @@ impl SplitEntry {
             }
             self.nodes.insert(add.node.clone());
         }
+
         let before = Row::read(key, view)?;
         let winner =
             adds::best(&new).filter(|add| before.is_none_or(|row| add.rank() > row.rank()));
@@ -430,14 +467,13 @@ impl SplitEntry {
             None => conditional_add::is_winner(key, view)?,
         };
         conditional_add::on_tombstoned(key, is_conditional, view, effects)?;
+
         let prefix = keys::pair_prefix(key);
         let displaced = match before.filter(|row| winner.is_some() && !row.add.is_empty()) {
-            Some(row) => adds::read(
-                key,
-                &keys::pair_of_node(prefix.clone(), row.add),
-                prefix.len(),
-                view,
-            )?,
+            Some(row) => {
+                let pair = keys::pair_of_node(prefix.clone(), row.add);
+                adds::read(key, &pair, prefix.len(), view)?
+            }
             None => None,
         };
         write(key, before, winner, new.iter().chain(&displaced), effects);
@@ -468,6 +504,7 @@ fn join(
         .iter()
         .filter_map(|pair| keys::node_of_pair(&pair[prefix.len()..]))
         .collect();
+
     let mut live = Vec::new();
     let mut new = Vec::new();
     let mut is_changed = false;
@@ -478,6 +515,7 @@ fn join(
             new.push(AddRef::from(add));
         }
     }
+
     let remote_nodes: HashSet<&[u8]> = remote.iter().map(|add| add.node.as_slice()).collect();
     for pair in &local {
         let node = keys::node_of_pair(&pair[prefix.len()..]);
@@ -491,6 +529,7 @@ fn join(
             live.extend(adds::read(key, pair, prefix.len(), view)?);
         }
     }
+
     live.extend(new.iter().cloned());
     let is_plain = live.iter().all(|add| add.stands_for.is_none());
     // A key that was written by a repair or an edit is checked for conflicts even if its versions
@@ -499,34 +538,50 @@ fn join(
     if !is_changed && new.is_empty() && is_plain {
         return Ok(());
     }
+
     let winner = adds::best(&live);
     if !is_plain || before.is_some() {
-        let is_dead = |id: &str| -> Result<bool, Error> {
-            let Some(node) = wire::key::decode_key(id.as_bytes()) else {
-                return Ok(false);
-            };
-            Ok(!live.iter().any(|add| add.node == node)
-                && (adds::is_dead(key, id, view)? || causal_context::is_in_snapshot(&node, view)?))
-        };
+        let is_dead = |id: &str| is_dead_after_join(key, id, &live, view);
         let is_valid = is_plain
             || conditional_add::evaluate_adds(&live, is_dead)? == conditional_add::Verdict::Valid;
         let is_conditional = winner.is_some_and(|add| add.stands_for.is_some());
         conditional_add::on_joined(key, is_conditional, is_valid, view, effects)?;
     }
+
     if live.len() > 1 && super::claims::are_involved(&live) {
         conditional_add::flag_conflict(key, effects);
     }
+
     if winner.is_none() && before.is_some() {
         effects.delete(Table::Values, key.as_bytes().to_vec());
         effects.changes.push(Change::Deleted {
             key: key.to_owned(),
         });
     }
+
     let displaced = live
         .iter()
         .find(|add| before.is_some_and(|row| row.add == add.node));
     write(key, before, winner, new.iter().chain(displaced), effects);
     Ok(())
+}
+
+/// Returns whether this replica or the snapshot's sender has deleted the add `id` of a key. `live`
+/// holds the adds that remain after the join.
+fn is_dead_after_join(
+    key: &str,
+    id: &str,
+    live: &[AddRef<'_>],
+    view: &dyn KvRead,
+) -> Result<bool, Error> {
+    let Some(node) = wire::key::decode_key(id.as_bytes()) else {
+        return Ok(false);
+    };
+    if live.iter().any(|add| add.node == node) {
+        return Ok(false);
+    }
+
+    Ok(adds::is_dead(key, id, view)? || causal_context::is_in_snapshot(&node, view)?)
 }
 
 /// Writes the key's value row if there is a winning add. Also writes a separate row for each add
@@ -548,13 +603,15 @@ fn write<'a, 'b: 'a>(
             );
         }
     }
+
     let Some(add) = winner else { return };
-    Row {
+    let row = Row {
         priority: add.priority,
         add: &add.node,
         value: add.value,
-    }
-    .write(key, effects);
+    };
+    row.write(key, effects);
+
     if before.is_none_or(|before| before.value != add.value) {
         let before = before.map(|before| before.value.to_vec());
         effects.changes.push(Change::Put {

@@ -4,12 +4,12 @@
 use cluster_compat::types::Cid;
 use gostore::crdt::Entry;
 use store::{KvWrite, Table, blocks};
-use wire::crdt_pb::{self, Element, Node};
+use wire::crdt_pb::{self, Node};
 use wire::key::decode_key;
 
 use super::adds::{self, AddRef};
 use super::causal_context::{self, MergedNode};
-use super::{Effects, Error, Row, State, checkpoint, conditional_add, keys, set};
+use super::{Effects, Error, Row, State, checkpoint, conditional_add, keys, set, tombstone_of};
 
 /// Returns whether a DAG node belongs to a checkpoint. Go peers merge those differently, so their
 /// rows are of no use.
@@ -35,15 +35,13 @@ pub fn put_node(
 ) -> Result<(), Error> {
     match block {
         Some(block) => t.put(Table::Blocks, hash, &blocks::row(block, is_merged))?,
-        None if is_merged => t.put(
-            Table::Merged,
-            hash,
-            &MergedNode {
+        None if is_merged => {
+            let merged = MergedNode {
                 merged_in: 0,
                 listed_in: 0,
-            }
-            .row(),
-        )?,
+            };
+            t.put(Table::Merged, hash, &merged.row())?;
+        }
         None => {}
     }
     Ok(())
@@ -85,13 +83,16 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
     let mut effects = Effects::default();
     let prefix = keys::pair_prefix(key);
     let has_lost_blocks = t.len(Table::Merged)? > 0;
+
     let mut inline_add = None;
     let mut has_live_add = false;
     for id in &entry.adds {
         let is_live = entry.tombstones.binary_search(id).is_err();
         has_live_add |= is_live;
+
         let mut row = Vec::new();
-        if let Some((priority, value)) = entry.value.as_ref().filter(|_| is_live)
+        if is_live
+            && let Some((priority, value)) = &entry.value
             && let Some(node) = decode_key(id.as_bytes())
         {
             if has_lost_blocks && !t.has(Table::Blocks, &node)? {
@@ -109,9 +110,11 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
         }
         effects.put(Table::Adds, keys::pair(&prefix, id), row);
     }
+
     for id in &entry.tombstones {
         effects.put(Table::Tombs, keys::pair(&prefix, id), Vec::new());
     }
+
     if let Some((priority, value)) = &entry.value {
         Row {
             priority: *priority,
@@ -121,6 +124,7 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
         .write(key, &mut effects);
     }
     effects.apply(t)?;
+
     // Merging a tombstone again finds the best live add, as the schema migration of go-ds-crdt
     // does.
     if let Some(id) = entry.tombstones.first()
@@ -128,16 +132,8 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
         && (has_stale_values || entry.value.is_none())
     {
         let mut effects = Effects::default();
-        set::merge_tombstones(
-            &[Element {
-                key,
-                id,
-                value: b"",
-            }],
-            false,
-            t.as_read(),
-            &mut effects,
-        )?;
+        let tombstones = [tombstone_of(key, id)];
+        set::merge_tombstones(&tombstones, false, t.as_read(), &mut effects)?;
         effects.apply(t)?;
     }
     Ok(())
@@ -148,6 +144,7 @@ pub fn put_entry(t: &mut dyn KvWrite, entry: &Entry, has_stale_values: bool) -> 
 pub fn note_conditional_adds(t: &mut dyn KvWrite, hash: &[u8]) -> Result<(), Error> {
     let view = t.as_read();
     let mut effects = Effects::default();
+
     if let Some(block) = blocks::get(view, hash)?
         && causal_context::is_merged(hash, view)?
         && let Ok(Node { delta, .. }) = crdt_pb::decode_node(block.data)
@@ -165,5 +162,6 @@ pub fn note_conditional_adds(t: &mut dyn KvWrite, hash: &[u8]) -> Result<(), Err
             }
         }
     }
+
     Ok(effects.apply(t)?)
 }

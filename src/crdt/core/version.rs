@@ -27,6 +27,7 @@ pub fn version(key: &str, view: &dyn KvRead) -> Result<PinVersion, Error> {
             nodes: Heads::load(view)?.list(),
         });
     };
+
     let nodes = adds
         .iter()
         .take(MAX_ADDS)

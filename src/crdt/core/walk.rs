@@ -106,6 +106,7 @@ impl Walk {
             damage: DagDamage::load(view)?,
             ..Self::default()
         };
+
         let mut damaged = None;
         view.scan(
             Table::Unfinished,
@@ -124,6 +125,7 @@ impl Walk {
                 "unfinished walk {key} cannot be read"
             )));
         }
+
         for tip in walk.claims.values() {
             match walk.tips.get_mut(tip) {
                 Some(tip) => tip.n_claims += 1,
@@ -134,6 +136,7 @@ impl Walk {
                 }
             }
         }
+
         walk.ready = walk.claims.keys().copied().collect();
         walk.ready.make_contiguous().sort_unstable();
         Ok(walk)
@@ -146,6 +149,7 @@ impl Walk {
             self.claims.insert(cid, Cid::try_from(row).ok()?);
             return Some(());
         }
+
         let (height, rest) = row.split_first_chunk::<8>()?;
         let height = u64::from_be_bytes(*height);
         let is_promoted = rest == [1];
@@ -224,6 +228,7 @@ impl Walk {
         if tip.stored.is_some() {
             effects.delete(Table::Unfinished, row_key(TIP, old));
         }
+
         for (cid, tip) in self.claims.iter_mut().filter(|(_, tip)| *tip == old) {
             effects.put(Table::Unfinished, row_key(CLAIM, cid), new.to_bytes());
             *tip = *new;
@@ -243,6 +248,7 @@ impl Walk {
             self.n_unfetched_tips -= 1;
             return;
         }
+
         effects.delete(Table::Unfinished, row_key(CLAIM, cid));
         if let Some(state) = self.tips.get_mut(&tip) {
             state.n_claims -= 1;
@@ -262,6 +268,7 @@ impl Walk {
             }
             return;
         }
+
         if state.stored.is_some() {
             effects.delete(Table::Unfinished, row_key(TIP, tip));
         }
@@ -355,6 +362,11 @@ impl Walk {
         for (tip, ..) in self.tips() {
             self.persist_tip(&tip, effects);
         }
+        self.clear_damage_if_finished(effects);
+    }
+
+    /// Clears the dirty flag if it was set for missing DAG nodes and none are left.
+    fn clear_damage_if_finished(&mut self, effects: &mut Effects) {
         if self.damage == DagDamage::Unfinished && self.n_unfinished() == 0 {
             self.set_damage(DagDamage::None, effects);
         }
@@ -408,15 +420,17 @@ impl State {
         let Some(tip) = self.walk.claims.get(&cid).copied() else {
             return;
         };
+
         effects.given_up.push(Fetch { cid, tip });
-        match tip {
-            tip if tip == cid => self.walk.forget_unfetched(&cid),
-            _ => {
-                self.walk.stalled.insert(cid);
-                if self.walk.damage == DagDamage::None {
-                    self.walk.set_damage(DagDamage::Unfinished, effects);
-                }
-            }
+
+        if tip == cid {
+            self.walk.forget_unfetched(&cid);
+            return;
+        }
+
+        self.walk.stalled.insert(cid);
+        if self.walk.damage == DagDamage::None {
+            self.walk.set_damage(DagDamage::Unfinished, effects);
         }
     }
 
@@ -432,6 +446,7 @@ impl State {
                 return Ok(());
             }
         }
+
         while let Some(cid) = self.walk.ready.pop_front() {
             let Some(tip) = self.walk.claims.get(&cid) else {
                 continue;
@@ -471,6 +486,7 @@ impl State {
         }
     }
 
+    /// Merges the block of a pending DAG node, and continues its traversal with the node's parents.
     fn process(
         &mut self,
         cid: Cid,
@@ -482,24 +498,24 @@ impl State {
             return Ok(());
         };
         let node = crdt_pb::decode_node(data).map_err(|e| Error::Node(e.to_string()))?;
+
         let multihash = blocks::key(&cid);
         let is_checkpoint_node = checkpoint::is_checkpoint_node(&node);
         // Simulated Go peers merge checkpoint nodes as ordinary nodes.
         #[cfg(test)]
         let is_checkpoint_node = is_checkpoint_node && !self.is_go_peer;
         let parents = if is_checkpoint_node {
+            set::merge_checkpoint_node(&node, &multihash, self.is_compacted, view, effects)?;
             checkpoint::parents(&node)
         } else {
-            node.links.clone()
-        };
-        if is_checkpoint_node {
-            set::merge_checkpoint_node(&node, &multihash, self.is_compacted, view, effects)?;
-        } else {
             set::merge(&node.delta, &multihash, self.is_compacted, view, effects)?;
-        }
+            node.links
+        };
+
         effects.put(Table::Blocks, multihash, blocks::row(data, true));
         effects.merged = Some(cid);
         self.walk.release(&cid, effects);
+
         if tip == cid {
             let height = node.delta.priority;
             self.walk.tips.insert(
@@ -512,6 +528,7 @@ impl State {
                 },
             );
         }
+
         let height = self
             .walk
             .tips
@@ -523,10 +540,9 @@ impl State {
         for parent in parents {
             self.visit_parent(parent, &tip, height, view, effects)?;
         }
+
         self.walk.persist_tip(&tip, effects);
-        if self.walk.damage == DagDamage::Unfinished && self.walk.n_unfinished() == 0 {
-            self.walk.set_damage(DagDamage::None, effects);
-        }
+        self.walk.clear_damage_if_finished(effects);
         Ok(())
     }
 
@@ -541,6 +557,7 @@ impl State {
             if !is_covered(&claim)? {
                 continue;
             }
+
             self.walk.stalled.remove(&claim);
             self.walk.waiting.remove(&claim);
             self.walk.adopted.remove(&claim);
@@ -565,11 +582,13 @@ impl State {
             self.heads.remove(&parent, effects);
             self.promote_to_head(tip, height, effects);
         }
+
         if is_processed(&parent, view)? {
             self.walk.transfer_claims(&parent, tip, effects);
             self.promote_to_head(tip, height, effects);
             return Ok(());
         }
+
         match self.walk.claims.get(&parent) {
             Some(claimed_by) if *claimed_by == parent => {
                 // This parent DAG node was itself announced as a head and is not fetched yet. It
@@ -611,12 +630,8 @@ impl State {
         if self.walk.is_claimed(&missing) {
             return;
         }
-        self.walk.tips.entry(head).or_insert(Tip {
-            height,
-            is_promoted: true,
-            n_claims: 0,
-            stored: None,
-        });
+
+        self.walk.open_tip(head, height, true);
         self.walk.claim(missing, &head, effects);
         self.walk.persist_tip(&head, effects);
         self.walk.ready.push_back(missing);

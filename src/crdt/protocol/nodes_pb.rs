@@ -50,6 +50,7 @@ impl Request {
                 malformed(format!("invalid CID {} in a request", hex::encode(bytes)))
             })
         };
+
         let mut want = None;
         let mut have = Vec::new();
         let mut max_bytes = 0;
@@ -62,6 +63,7 @@ impl Request {
                 _ => {}
             }
         }
+
         let want = want.ok_or_else(|| malformed("a request for no node".into()))?;
         Ok(Self {
             want,

@@ -184,9 +184,9 @@ impl Request {
             Self::Rows { ranges, after } => {
                 put_number_if_any(&mut out, 1, 1);
                 put_bytes_if_any(&mut out, 2, after.as_bytes());
-                ranges
-                    .iter()
-                    .for_each(|range| put_bytes(&mut out, 3, range.as_bytes()));
+                for range in ranges {
+                    put_bytes(&mut out, 3, range.as_bytes());
+                }
             }
         }
         out
@@ -206,6 +206,7 @@ impl Request {
                 _ => {}
             }
         }
+
         match kind {
             0 => Ok(Self::Extent),
             1 => Ok(Self::Rows {
@@ -224,14 +225,26 @@ impl Frame {
         let mut out = Vec::new();
         match self {
             Self::Extent(header) => put_bytes(&mut out, 1, &header.encode()),
-            Self::Nodes(nodes) => nodes.iter().for_each(|node| put_bytes(&mut out, 2, node)),
-            Self::Deletes(pairs) => pairs.iter().for_each(|pair| put_bytes(&mut out, 3, pair)),
-            Self::Digests(digests) => digests.iter().for_each(|one| {
-                put_bytes(&mut out, 7, &[&one.digest, one.range.as_bytes()].concat());
-            }),
-            Self::Rows(rows) => rows
-                .iter()
-                .for_each(|row| put_bytes(&mut out, 4, &row.encode())),
+            Self::Nodes(nodes) => {
+                for node in nodes {
+                    put_bytes(&mut out, 2, node);
+                }
+            }
+            Self::Deletes(pairs) => {
+                for pair in pairs {
+                    put_bytes(&mut out, 3, pair);
+                }
+            }
+            Self::Digests(digests) => {
+                for Digest { range, digest } in digests {
+                    put_bytes(&mut out, 7, &[digest, range.as_bytes()].concat());
+                }
+            }
+            Self::Rows(rows) => {
+                for row in rows {
+                    put_bytes(&mut out, 4, &row.encode());
+                }
+            }
             Self::End => put_number_if_any(&mut out, 5, 1),
             Self::Refused(cause) => put_bytes(&mut out, 6, cause.as_bytes()),
         }
@@ -244,6 +257,7 @@ impl Frame {
         let mut deletes = Vec::new();
         let mut rows = Vec::new();
         let mut digests = Vec::new();
+
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {
@@ -267,17 +281,19 @@ impl Frame {
                 _ => {}
             }
         }
-        match (
-            nodes.is_empty(),
-            deletes.is_empty(),
-            digests.is_empty(),
-            rows.is_empty(),
-        ) {
-            (false, true, true, true) => Ok(Self::Nodes(nodes)),
-            (true, false, true, true) => Ok(Self::Deletes(deletes)),
-            (true, true, false, true) => Ok(Self::Digests(digests)),
-            (true, true, true, _) => Ok(Self::Rows(rows)),
-            _ => Err(malformed("a frame of several kinds".into())),
+
+        let counts = [nodes.len(), deletes.len(), digests.len(), rows.len()];
+        let n_kinds = counts.iter().filter(|count| **count > 0).count();
+        if n_kinds > 1 {
+            return Err(malformed("a frame of several kinds".into()));
+        }
+
+        // An empty frame counts as one of rows, where it marks the end of a range.
+        match counts {
+            [1.., ..] => Ok(Self::Nodes(nodes)),
+            [_, 1.., ..] => Ok(Self::Deletes(deletes)),
+            [_, _, 1.., _] => Ok(Self::Digests(digests)),
+            _ => Ok(Self::Rows(rows)),
         }
     }
 }
@@ -303,6 +319,7 @@ impl SnapshotHeader {
             put_number_if_any(&mut message, 2, *height);
             put_bytes(&mut out, 1, &message);
         }
+
         for (field, rows) in [(2, &self.unfinished), (4, &self.roots)] {
             for (key, row) in rows {
                 let mut message = Vec::new();
@@ -311,6 +328,7 @@ impl SnapshotHeader {
                 put_bytes(&mut out, field, &message);
             }
         }
+
         put_number_if_any(&mut out, 3, self.n_keys);
         out
     }
@@ -386,6 +404,7 @@ impl Entry {
             key: String::new(),
             adds: Vec::new(),
         };
+
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {
@@ -394,6 +413,7 @@ impl Entry {
                 _ => {}
             }
         }
+
         if entry.key.is_empty() || entry.adds.is_empty() {
             Err(malformed(format!(
                 "a row of key {:?} with {} adds",
@@ -423,6 +443,7 @@ impl Add {
             value: Vec::new(),
             stands_for: None,
         };
+
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {
@@ -433,6 +454,7 @@ impl Add {
                 _ => {}
             }
         }
+
         node(&add.node)?;
         Ok(add)
     }

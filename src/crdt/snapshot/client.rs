@@ -26,7 +26,7 @@ use crate::node_stream::{IO_TIMEOUT, read_length_prefixed};
 use crate::protocol::set_pb;
 use crate::protocol::set_pb::{
     Digest, Entry, Frame, MAX_FRAME_BYTES, MAX_ITEM_BYTES, MAX_UNTRUSTED_FRAME_BYTES, PROTOCOL,
-    Request,
+    Request, SnapshotHeader,
 };
 use crate::snapshot::digests::{Digests, differing_ranges};
 use crate::snapshot::install::{InstallRequest, InstallStep};
@@ -104,6 +104,7 @@ impl SnapshotClient {
             else {
                 return;
             };
+
             let mut pause = INITIAL_BACKOFF;
             loop {
                 let mut walking = self.walking.clone();
@@ -116,18 +117,28 @@ impl SnapshotClient {
                     },
                     () = sleep_until(since + pause) => {}
                 }
-                for peer in self.snapshot_sources() {
-                    match self.transfer(peer, since.elapsed() >= OVERDUE_AFTER).await {
-                        Ok(()) => break,
-                        Err(Failure::Unwanted) => {}
-                        Err(Failure::Transfer(cause)) => {
-                            debug!(target: "crdt", %peer, "cannot take its pinset: {cause}");
-                        }
-                    }
-                }
+
+                self.transfer_from_any(since).await;
+
+                // The pause counts from `since`, so it must also outlast the attempt that has just ended.
                 pause = (pause * 2)
                     .min(MAX_BACKOFF)
                     .max(since.elapsed() + INITIAL_BACKOFF);
+            }
+        }
+    }
+
+    /// Tries the peers that serve snapshots until one transfer succeeds. DAG nodes have been missing
+    /// from the time `since` on.
+    async fn transfer_from_any(&self, since: Instant) {
+        for peer in self.snapshot_sources() {
+            let is_overdue = since.elapsed() >= OVERDUE_AFTER;
+            match self.transfer(peer, is_overdue).await {
+                Ok(()) => return,
+                Err(Failure::Unwanted) => {}
+                Err(Failure::Transfer(cause)) => {
+                    debug!(target: "crdt", %peer, "cannot take its pinset: {cause}");
+                }
             }
         }
     }
@@ -148,6 +159,7 @@ impl SnapshotClient {
             .send(InstallRequest { step, respond_to })
             .await
             .map_err(|_| Failure::Unwanted)?;
+
         if response.await.unwrap_or(false) {
             Ok(())
         } else {
@@ -162,31 +174,45 @@ impl SnapshotClient {
             Frame::Refused(reason) => return Err(TransferError::Refused(reason).into()),
             other => return Err(BadResponse::unexpected(other, "an extent").into()),
         };
+
         self.submit(InstallStep::Begin).await?;
-        let outcome = async {
-            loop {
-                match response.next().await? {
-                    Frame::Nodes(nodes) => self.submit(InstallStep::Nodes(nodes)).await?,
-                    Frame::Deletes(pairs) => self.submit(InstallStep::Deletes(pairs)).await?,
-                    Frame::End => break,
-                    other => return Err(BadResponse::unexpected(other, "names").into()),
-                }
-            }
-            // A few missing DAG nodes may hold most of the pins, for example after an import. So a
-            // snapshot is also worthwhile if the server has many more keys than this peer.
-            let n_missing = header.n_keys.saturating_sub(self.n_keys()?);
-            let is_overdue =
-                is_overdue || n_missing >= MIN_KEYS.max(header.n_keys / MISSING_DIVISOR);
-            self.submit(InstallStep::CheckUseful { is_overdue }).await?;
-            info!(target: "crdt", "downloading a snapshot of the pinset from {peer}: {} pins", header.n_keys);
-            self.transfer_rows(peer, header.n_keys).await?;
-            self.submit(InstallStep::End { header, from: peer }).await
-        };
-        let outcome = outcome.await;
+        let outcome = self.install(peer, header, &mut response, is_overdue).await;
         if outcome.is_err() {
             let _ = self.submit(InstallStep::Abort).await;
         }
         outcome
+    }
+
+    /// Downloads and installs the parts of a snapshot that follow its header.
+    async fn install(
+        &self,
+        peer: PeerId,
+        header: SnapshotHeader,
+        response: &mut Response,
+        is_overdue: bool,
+    ) -> Result<(), Failure> {
+        loop {
+            match response.next().await? {
+                Frame::Nodes(nodes) => self.submit(InstallStep::Nodes(nodes)).await?,
+                Frame::Deletes(pairs) => self.submit(InstallStep::Deletes(pairs)).await?,
+                Frame::End => break,
+                other => return Err(BadResponse::unexpected(other, "names").into()),
+            }
+        }
+
+        // A few missing DAG nodes may hold most of the pins, for example after an import. So a
+        // snapshot is also worthwhile if the server has many more keys than this peer.
+        let n_missing = header.n_keys.saturating_sub(self.n_keys()?);
+        let is_overdue = is_overdue || n_missing >= MIN_KEYS.max(header.n_keys / MISSING_DIVISOR);
+        self.submit(InstallStep::CheckUseful { is_overdue }).await?;
+
+        info!(
+            target: "crdt",
+            "downloading a snapshot of the pinset from {peer}: {} pins",
+            header.n_keys
+        );
+        self.transfer_rows(peer, header.n_keys).await?;
+        self.submit(InstallStep::End { header, from: peer }).await
     }
 
     fn n_keys(&self) -> Result<u64, TransferError> {
@@ -205,6 +231,7 @@ impl SnapshotClient {
         if self.n_keys()? < MIN_KEYS.max(n_remote_keys / MISSING_DIVISOR) {
             return Ok(vec![String::new()]);
         }
+
         let remote = fetch_digests(&self.network, peer).await?;
         let db = self.db.clone();
         let digests = Arc::clone(&self.digests);
@@ -218,6 +245,7 @@ impl SnapshotClient {
             ranges: self.differing_ranges(peer, n_remote_keys).await?.into(),
             after: String::new(),
         };
+
         let mut n_failures = 0;
         loop {
             let before = rest.clone();
@@ -227,8 +255,10 @@ impl SnapshotClient {
                     if n_failures < MAX_FAILURES && self.trust.is_trusted(&peer) =>
                 {
                     n_failures = if rest == before { n_failures + 1 } else { 1 };
-                    warn!(target: "crdt", "the snapshot transfer from {peer} was interrupted and \
-                        will resume: {cause}");
+                    warn!(
+                        target: "crdt",
+                        "the snapshot transfer from {peer} was interrupted and will resume: {cause}"
+                    );
                     sleep(INITIAL_BACKOFF * n_failures).await;
                 }
                 Err(failure) => return Err(failure),
@@ -244,6 +274,7 @@ impl SnapshotClient {
                 after: rest.after.clone(),
             };
             let mut response = Response::of(&self.network, peer, &request).await?;
+
             let mut frame = response.next_flagged().await;
             loop {
                 let (rows, is_partial) = match frame? {
@@ -251,6 +282,7 @@ impl SnapshotClient {
                     (Frame::End, _) => break,
                     (other, _) => return Err(BadResponse::unexpected(other, "rows").into()),
                 };
+
                 // The next snapshot message is downloaded while the current one is written to the
                 // database.
                 let next = async { Ok(response.next_flagged().await) };
@@ -280,12 +312,14 @@ impl SnapshotClient {
             let after = rest.after.clone();
             return Err(BadResponse::WrongKeys { range, after }.into());
         }
+
         if is_partial {
             for entry in rows {
                 self.submit(InstallStep::Adds(entry)).await?;
             }
             return Ok(());
         }
+
         let to = rows.last().map(|last| last.key.clone());
         let after = rest.after.clone();
         self.submit(InstallStep::Rows {
@@ -295,6 +329,7 @@ impl SnapshotClient {
             rows,
         })
         .await?;
+
         match to {
             Some(last) => rest.after = last,
             None => {
@@ -378,11 +413,13 @@ impl Response {
                 .await
                 .map_err(|_| TransferError::Timeout(IO_TIMEOUT))??;
             let message = message.ok_or(BadResponse::Truncated)?;
+
             let bytes = match set_pb::as_fragment(&message) {
                 Some(bytes) if !bytes.is_empty() => bytes,
                 None if joined.is_empty() => break message,
                 _ => return Err(BadResponse::IncompleteFrame.into()),
             };
+
             if joined.len() + bytes.len() > self.max_joined_bytes {
                 let max_bytes = self.max_joined_bytes;
                 return Err(BadResponse::PinTooLarge { max_bytes }.into());
@@ -392,6 +429,7 @@ impl Response {
                 break joined;
             }
         };
+
         let frame = Frame::decode(&message).map_err(BadResponse::Malformed)?;
         Ok((frame, set_pb::has_flag(&message)))
     }

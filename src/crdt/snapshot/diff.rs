@@ -37,6 +37,7 @@ pub(crate) async fn keys(
     let own_db = db.clone();
     let own_digests = Arc::clone(digests);
     let local = tokio::task::spawn_blocking(move || own_digests.list(&own_db)).await??;
+
     let mut found = Vec::new();
     for ranges in differing_ranges(&local, &remote).chunks(MAX_RANGES) {
         let request = Request::Rows {
@@ -44,6 +45,7 @@ pub(crate) async fn keys(
             after: String::new(),
         };
         let mut response = Response::of(network, peer, &request).await?;
+
         for range in ranges {
             let mut after = String::new();
             loop {
@@ -51,17 +53,20 @@ pub(crate) async fn keys(
                 let Some(rows) = rows.map_err(|cause| cause.with_peer(peer))? else {
                     return Ok(None);
                 };
+
                 let last = rows.last().map(|(key, _)| key.clone());
                 let local = local_rows(db.clone(), range.clone(), after, last.clone()).await?;
                 found.extend(differing_keys(&local, &rows));
                 if found.len() > MAX_KEYS {
                     return Ok(None);
                 }
+
                 let Some(last) = last else { break };
                 after = last;
             }
         }
     }
+
     Ok(Some(found))
 }
 
@@ -76,17 +81,17 @@ async fn next_rows(response: &mut Response) -> Result<Option<Vec<Row>>, Transfer
         if is_partial && rows.is_empty() {
             return Err(BadResponse::EmptyPart.into());
         }
+
         let mut found = Vec::new();
         for entry in rows {
             nodes.extend(entry.adds.into_iter().map(|add| add.node));
             if !is_partial {
-                let digest = digest_of_entry(
-                    &entry.key,
-                    std::mem::take(&mut nodes).iter().map(Vec::as_slice),
-                );
+                let all_nodes = std::mem::take(&mut nodes);
+                let digest = digest_of_entry(&entry.key, all_nodes.iter().map(Vec::as_slice));
                 found.push((entry.key, digest));
             }
         }
+
         if !is_partial {
             return Ok(Some(found));
         }
@@ -109,6 +114,7 @@ async fn local_rows(
                 if last.as_ref().is_some_and(|last| entry.key > *last) || found.len() > MAX_KEYS {
                     return ControlFlow::Break(());
                 }
+
                 let digest = digest_of_entry(&entry.key, entry.nodes());
                 found.push((entry.key, digest));
                 ControlFlow::Continue(())
@@ -116,6 +122,7 @@ async fn local_rows(
         })?;
         Ok::<_, core::Error>(found)
     });
+
     Ok(read.await??)
 }
 
@@ -127,6 +134,7 @@ fn differing_keys(local: &[Row], remote: &[Row]) -> Vec<String> {
             digests.entry(key).or_default()[side] = Some(*digest);
         }
     }
+
     digests
         .into_iter()
         .filter(|(_, [one, other])| one != other)

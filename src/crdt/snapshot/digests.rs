@@ -64,6 +64,7 @@ pub(crate) fn range_of(key: &str) -> &str {
     } else {
         RANGE_BYTES
     };
+
     let length = (0..=length.min(key.len()))
         .rev()
         .find(|at| key.is_char_boundary(*at));
@@ -77,29 +78,23 @@ impl Digests {
         let mut state = self.lock();
         state.n_commits += 1;
         let now = state.n_commits;
+
         for key in keys {
             let range = range_of(&key);
-            match state.by_range.get_mut(range) {
-                Some(cached) => {
-                    *cached = CachedDigest {
-                        changed_at: now,
-                        digest: None,
-                    }
-                }
-                None => {
-                    if state.by_range.len() >= MAX_RANGES {
-                        state.by_range.clear();
-                        state.cleared_at = now;
-                    }
-                    state.by_range.insert(
-                        range.to_owned(),
-                        CachedDigest {
-                            changed_at: now,
-                            digest: None,
-                        },
-                    );
-                }
+            let invalidated = CachedDigest {
+                changed_at: now,
+                digest: None,
+            };
+            if let Some(cached) = state.by_range.get_mut(range) {
+                *cached = invalidated;
+                continue;
             }
+
+            if state.by_range.len() >= MAX_RANGES {
+                state.by_range.clear();
+                state.cleared_at = now;
+            }
+            state.by_range.insert(range.to_owned(), invalidated);
         }
     }
 
@@ -116,25 +111,27 @@ impl Digests {
                     let Some(range) = next_range(view, &after)? else {
                         return Ok::<_, core::Error>(true);
                     };
-                    let cached = self
-                        .lock()
-                        .by_range
-                        .get(&range)
-                        .and_then(|cached| cached.digest);
-                    let digest = match cached {
+
+                    let digest = match self.cached(&range) {
                         Some(digest) => digest,
                         None => digest_of(view, &range)?,
                     };
                     self.cache(&range, digest, n_commits);
+
                     after.clone_from(&range);
                     found.push(Digest { range, digest });
                 }
                 Ok(false)
             })?;
+
             if is_complete {
                 return Ok(found);
             }
         }
+    }
+
+    fn cached(&self, range: &str) -> Option<[u8; 16]> {
+        self.lock().by_range.get(range)?.digest
     }
 
     /// Caches a digest that was computed after commit number `n_commits`, unless its range may have
@@ -144,6 +141,7 @@ impl Digests {
         if state.cleared_at > n_commits || state.by_range.len() >= MAX_RANGES {
             return;
         }
+
         let cached = state
             .by_range
             .entry(range.to_owned())
@@ -167,6 +165,7 @@ fn next_range(view: &dyn KvRead, after: &str) -> Result<Option<String>, store::E
     let from = [after.as_bytes(), b"\xff"].concat();
     let mut found = None;
     let from = (!after.is_empty()).then_some(from.as_slice());
+
     view.scan(Table::Values, b"", from, &mut |key, _| {
         found = std::str::from_utf8(key)
             .ok()
@@ -189,11 +188,15 @@ fn digest_of(view: &dyn KvRead, range: &str) -> Result<[u8; 16], core::Error> {
 /// Computes the digest of a key from the key and the hashes of the DAG nodes that wrote its
 /// undeleted versions.
 pub(crate) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8]>) -> u128 {
-    let mut hash = Sha256::new();
-    hash.update(key.as_bytes());
     let mut nodes: Vec<_> = nodes.collect();
     nodes.sort_unstable();
-    nodes.iter().for_each(|node| hash.update(node));
+
+    let mut hash = Sha256::new();
+    hash.update(key.as_bytes());
+    for node in nodes {
+        hash.update(node);
+    }
+
     let hash: [u8; 32] = hash.finalize().into();
     hash.first_chunk()
         .map_or(0, |half| u128::from_be_bytes(*half))
@@ -201,7 +204,7 @@ pub(crate) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8
 
 /// Returns the sorted ranges whose digest differs between two lists or is missing from one list.
 pub(crate) fn differing_ranges(local: &[Digest], remote: &[Digest]) -> Vec<String> {
-    let cached: HashMap<&str, [u8; 16]> = local
+    let local_by_range: HashMap<&str, [u8; 16]> = local
         .iter()
         .map(|one| (one.range.as_str(), one.digest))
         .collect();
@@ -209,11 +212,13 @@ pub(crate) fn differing_ranges(local: &[Digest], remote: &[Digest]) -> Vec<Strin
         .iter()
         .map(|one| (one.range.as_str(), one.digest))
         .collect();
+
     let all = local.iter().chain(remote).map(|one| one.range.as_str());
     let mut ranges: Vec<String> = all
-        .filter(|range| cached.get(range) != remote_by_range.get(range))
+        .filter(|range| local_by_range.get(range) != remote_by_range.get(range))
         .map(str::to_owned)
         .collect();
+
     ranges.sort_unstable();
     ranges.dedup();
     ranges

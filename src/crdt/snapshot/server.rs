@@ -62,6 +62,7 @@ pub(crate) fn serve(
         network.clone(),
         Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS),
     );
+
     let network = network.clone();
     let respond = move |peer, stream| {
         let responding = respond(stream, db.clone(), Arc::clone(&digests));
@@ -74,6 +75,7 @@ pub(crate) fn serve(
             }
         }
     };
+
     tasks.spawn(
         "crdt sets",
         answer_each(streams, "set", admission, respond, tasks.clone()),
@@ -89,15 +91,18 @@ async fn respond(
 ) -> io::Result<()> {
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
     let request = Request::decode(&message).map_err(io::Error::other)?;
+
     let (out, mut frames) = mpsc::channel(MAX_BUFFERED_FRAMES);
     let out = FrameSink {
         frames: out,
         can_split: set_pb::has_flag(&message),
     };
     let reading = tokio::task::spawn_blocking(move || send_response(&db, &digests, request, &out));
+
     while let Some(frame) = frames.recv().await {
         timeout(IO_TIMEOUT, stream.write_all(&frame)).await??;
     }
+
     reading
         .await
         .map_err(io::Error::other)?
@@ -151,6 +156,7 @@ impl FrameSink {
     ) -> ControlFlow<()> {
         buffer.items.push(item.to_vec());
         buffer.n_bytes += item.len();
+
         if buffer.n_bytes < PAGE_BYTES {
             ControlFlow::Continue(())
         } else {
@@ -177,17 +183,19 @@ impl FrameSink {
                 return ControlFlow::Continue(last);
             }
         };
+
         let key = entry.key.clone();
         let n_bytes = entry.size();
         if self.can_split {
             let mut parts = entry.into_parts(PAGE_BYTES).peekable();
             while let Some(part) = parts.next() {
                 let message = Frame::Rows(vec![part]).encode();
-                self.send_encoded(&if parts.peek().is_some() {
-                    set_pb::set_flag(&message)
+                let is_last = parts.peek().is_none();
+                if is_last {
+                    self.send_encoded(&message)?;
                 } else {
-                    message
-                })?;
+                    self.send_encoded(&set_pb::set_flag(&message))?;
+                }
             }
         } else if n_bytes <= 2 * MAX_FRAME_BYTES {
             // The entry may be too large for this client, which cannot read split messages. Send it
@@ -235,18 +243,7 @@ fn send_rows(
 ) -> Result<(), core::Error> {
     for range in ranges {
         loop {
-            // The parts of an entry that is split across frames are sent within one read
-            // transaction, so that they are consistent. Ordinary entries are sent after the
-            // transaction has ended.
-            let sent = kv::read(db, |view| {
-                Ok::<_, core::Error>(
-                    match snapshot_export::page(view, range, &after, PAGE_BYTES)? {
-                        Page::Entries(rows) => Err(rows),
-                        large => Ok(out.send_page(large)),
-                    },
-                )
-            })?;
-            match sent.unwrap_or_else(|rows| out.send_page(Page::Entries(rows))) {
+            match send_next_page(db, range, &after, out)? {
                 ControlFlow::Continue(Some(last)) => after = last,
                 ControlFlow::Continue(None) => break,
                 ControlFlow::Break(()) => return Ok(()),
@@ -254,37 +251,64 @@ fn send_rows(
         }
         after.clear();
     }
+
     let _ = out.send(&Frame::End);
     Ok(())
 }
 
+/// Reads and sends the next entries of a range. Continues with their last key, or with `None` at
+/// the end of the range.
+fn send_next_page(
+    db: &Db,
+    range: &str,
+    after: &str,
+    out: &FrameSink,
+) -> Result<ControlFlow<(), Option<String>>, core::Error> {
+    // The parts of an entry that is split across frames are sent within one read transaction, so
+    // that they are consistent. Ordinary entries are sent after the transaction has ended.
+    let mut entries = Vec::new();
+    let sent = kv::read(db, |view| {
+        match snapshot_export::page(view, range, after, PAGE_BYTES)? {
+            Page::Entries(page) => {
+                entries = page;
+                Ok::<_, core::Error>(None)
+            }
+            large @ Page::Large(_) => Ok(Some(out.send_page(large))),
+        }
+    })?;
+
+    Ok(sent.unwrap_or_else(|| out.send_page(Page::Entries(entries))))
+}
+
+/// Sends the snapshot header, the hashes of the merged DAG nodes, and the tombstones for unmerged
+/// ones. Stops early if the client is gone.
 fn send_header(view: &dyn store::KvRead, out: &FrameSink) -> Result<(), core::Error> {
     let Some(header) = snapshot_export::header(view)? else {
         let _ = out.send(&Frame::Refused("its own pinset is not whole".into()));
         return Ok(());
     };
-    let mut flow = out.send(&Frame::Extent(header));
+    if out.send(&Frame::Extent(header)).is_break() {
+        return Ok(());
+    }
+
     let mut items = FrameBuffer::default();
-    if flow.is_continue() {
-        snapshot_export::nodes(view, &mut |node| {
-            flow = out.add(&mut items, node, Frame::Nodes);
-            flow
-        })?;
+    let mut flow = ControlFlow::Continue(());
+    snapshot_export::nodes(view, &mut |node| {
+        flow = out.add(&mut items, node, Frame::Nodes);
+        flow
+    })?;
+    if flow.is_break() || out.finish(&mut items, Frame::Nodes).is_break() {
+        return Ok(());
     }
-    if flow.is_continue() {
-        flow = out.finish(&mut items, Frame::Nodes);
+
+    snapshot_export::deletes_ahead(view, &mut |pair| {
+        flow = out.add(&mut items, pair, Frame::Deletes);
+        flow
+    })?;
+    if flow.is_break() || out.finish(&mut items, Frame::Deletes).is_break() {
+        return Ok(());
     }
-    if flow.is_continue() {
-        snapshot_export::deletes_ahead(view, &mut |pair| {
-            flow = out.add(&mut items, pair, Frame::Deletes);
-            flow
-        })?;
-    }
-    if flow.is_continue() {
-        flow = out.finish(&mut items, Frame::Deletes);
-    }
-    if flow.is_continue() {
-        let _ = out.send(&Frame::End);
-    }
+
+    let _ = out.send(&Frame::End);
     Ok(())
 }

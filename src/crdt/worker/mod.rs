@@ -12,7 +12,7 @@ use base::observe::metrics;
 use cluster_compat::types::Cid;
 use state::consensus::{Error, PinsetEvent};
 use state::index;
-use store::{Kv, kv};
+use store::{Kv, KvWrite, kv};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -20,7 +20,6 @@ use tracing::{error, info};
 
 use super::commands::{Cmd, HistoryCmd, OwnedReplacement, respond};
 use super::core::{self, Event, State};
-
 use super::fetch::Arrival;
 use super::inbox::Inbox;
 use super::lag;
@@ -126,8 +125,10 @@ impl Worker {
         } = args;
         let mut state = kv::read(&*kv, State::load).map_err(from_core)?;
         let replayed = replay(&*kv, &mut state)?;
+
         let heads = watch::Sender::new(state.heads().list());
         replication.recent.add(&state.heads().list());
+
         let mut worker = Self {
             kv,
             state,
@@ -154,6 +155,7 @@ impl Worker {
             due: watch::Sender::new(None),
             replayed,
         };
+
         worker.update_metrics(&Committed::default());
         Ok(worker)
     }
@@ -193,9 +195,10 @@ impl Worker {
                 ..Committed::default()
             }),
             Err(cause) => {
-                error!(target: "crdt", "error reading what is to be deleted again: {cause}")
+                error!(target: "crdt", "error reading what is to be deleted again: {cause}");
             }
         }
+
         loop {
             let (mut group, mut input) = runtime.block_on(self.wait());
             let is_closed =
@@ -204,6 +207,7 @@ impl Worker {
                 .iter()
                 .position(|command| matches!(command, Cmd::Stop));
             let late = stops_at.map(|at| group.split_off(at));
+
             if !group.is_empty() {
                 self.on_group(group);
             }
@@ -211,10 +215,13 @@ impl Worker {
                 self.on_stop(late.unwrap_or_default());
                 return;
             }
+
             if let Some(part) = input.part.take() {
                 self.on_install_request(part);
             }
-            if (!input.is_empty() || self.has_more()) && !self.replicate(input) {
+
+            let has_work = !input.is_empty() || self.has_more();
+            if has_work && !self.replicate(input) {
                 self.paused_until = Some(Instant::now() + STORE_RETRY_DELAY);
             }
         }
@@ -231,12 +238,14 @@ impl Worker {
         let mut group = Vec::new();
         let mut input = RemoteInput::default();
         let is_paused = self.paused_until.is_some();
+        let resumes_at = self.paused_until.unwrap_or_else(Instant::now);
         // DAG nodes of other peers must wait while a snapshot is being merged.
         let can_merge = !is_paused && !self.state.is_merging_snapshot();
         let takes_arrivals = can_merge && self.replication.backlog.is_empty();
         let has_more = self.has_more();
         let repair = Arc::clone(&self.repair);
         let inbox = Arc::clone(&self.inbox);
+
         tokio::select! {
             biased;
             _ = self.commands.recv_many(&mut group, MAX_GROUP_COMMANDS) => {}
@@ -244,11 +253,12 @@ impl Worker {
             Some(arrival) = self.arrivals.recv(), if takes_arrivals => input.arrivals.push(arrival),
             () = inbox.filled(), if can_merge => {}
             () = repair.notified(), if can_merge => input.repair = true,
-            () = tokio::time::sleep_until(self.paused_until.unwrap_or_else(Instant::now)), if is_paused => {
+            () = tokio::time::sleep_until(resumes_at), if is_paused => {
                 self.paused_until = None;
             }
             () = std::future::ready(()), if has_more => {}
         }
+
         if can_merge {
             input.announced = self.inbox.take();
         }
@@ -266,6 +276,7 @@ impl Worker {
         for command in late.into_iter().chain(queued) {
             respond(command, Err(Error::Message(SHUTTING_DOWN.into())), None);
         }
+
         if self.batching.is_some()
             && let Err(cause) = self.commit_batch("shutdown")
         {
@@ -280,13 +291,15 @@ impl Worker {
             Ok(mut done) => {
                 let mut replaced = std::mem::take(&mut done.replaced).into_iter();
                 self.publish(done);
-                group
-                    .into_iter()
-                    .for_each(|command| respond(command, Ok(()), Some(&mut replaced)));
+                for command in group {
+                    respond(command, Ok(()), Some(&mut replaced));
+                }
             }
-            Err(_) if group.len() > 1 => group
-                .into_iter()
-                .for_each(|command| self.on_group(vec![command])),
+            Err(_) if group.len() > 1 => {
+                for command in group {
+                    self.on_group(vec![command]);
+                }
+            }
             Err(cause) => {
                 error!(target: "crdt", "error writing to the pinset: {cause}");
                 match (group.into_iter().next(), self.batching) {
@@ -303,141 +316,42 @@ impl Worker {
         }
     }
 
+    /// Executes a group of commands in one transaction. If it fails, the in-memory state is rolled
+    /// back.
     fn write(&mut self, group: &[Cmd]) -> Result<Committed, core::Error> {
-        let n_batched = self.n_batched;
         let due = *self.due.borrow();
-        let must_flush = group.iter().any(|command| {
-            matches!(command, Cmd::Flush { key, .. } if key.as_ref().is_none_or(|key| self.state.has_pending_write(key)))
+        let must_flush = group.iter().any(|command| match command {
+            Cmd::Flush { key: Some(key), .. } => self.state.has_pending_write(key),
+            Cmd::Flush { key: None, .. } => true,
+            _ => false,
         });
         for command in group {
             if let Cmd::History(HistoryCmd::Reconcile { go_peers, .. }) = command {
                 self.replication.go_peers.clone_from(go_peers);
             }
         }
-        let state = &mut self.state;
-        let batching = self.batching;
-        let n_batched_now = &mut self.n_batched;
+
+        let n_batched_before = self.n_batched;
         let written = kv::write(&*self.kv, |transaction| {
-            let mut done = Committed::default();
-            let mut handle = |event: Event<'_>, done: &mut Committed| {
-                done.handle(state, event, transaction)
-                    .map(|effects| effects.replaced)
+            let writer = GroupWriter {
+                state: &mut self.state,
+                transaction,
+                done: Committed::default(),
+                batching: self.batching,
+                n_batched: &mut self.n_batched,
+                due,
+                must_flush,
+                is_single: group.len() == 1,
+                unbatched_keys: HashSet::new(),
             };
-            let mut common = HashSet::new();
-            for command in group {
-                if matches!(command, Cmd::Write { value: Some(value), .. } if value.len() > core::MAX_BATCHED_VALUE_BYTES)
-                {
-                    handle(Event::Commit, &mut done)?;
-                }
-                match (command, batching) {
-                    // A write that shares its transaction with no other command gets its own DAG
-                    // node, as in Go.
-                    (
-                        Cmd::Write {
-                            key,
-                            value: Some(value),
-                            ..
-                        },
-                        None,
-                    ) if group.len() == 1 => {
-                        handle(Event::Put { key, value }, &mut done)?;
-                    }
-                    (
-                        Cmd::Write {
-                            key, value: None, ..
-                        },
-                        None,
-                    ) if group.len() == 1 => {
-                        handle(Event::Delete { key }, &mut done)?;
-                    }
-                    (Cmd::Write { key, value, .. }, None) => {
-                        // Replicas only agree on the order of two writes to the same key if the
-                        // writes are in different DAG nodes.
-                        if !common.insert(key.as_str()) {
-                            handle(Event::Commit, &mut done)?;
-                            common = HashSet::from([key.as_str()]);
-                        }
-                        handle(
-                            Event::Queue {
-                                key,
-                                value: value.as_deref(),
-                                is_journalled: false,
-                            },
-                            &mut done,
-                        )?;
-                    }
-                    (Cmd::Write { key, value, .. }, Some(batching)) => {
-                        let value = value.as_deref();
-                        handle(
-                            Event::Queue {
-                                key,
-                                value,
-                                is_journalled: true,
-                            },
-                            &mut done,
-                        )?;
-                        *n_batched_now += 1;
-                        if *n_batched_now >= batching.max_size {
-                            handle(Event::Commit, &mut done)?;
-                            done.commits.push(("size", *n_batched_now));
-                            *n_batched_now = 0;
-                        }
-                    }
-                    (Cmd::BatchAge(at), _) if due == Some(*at) && *n_batched_now > 0 => {
-                        handle(Event::Commit, &mut done)?;
-                        done.commits.push(("max age", *n_batched_now));
-                        *n_batched_now = 0;
-                    }
-                    (Cmd::Flush { .. }, _) if must_flush && *n_batched_now > 0 => {
-                        handle(Event::Commit, &mut done)?;
-                        done.commits.push(("read", *n_batched_now));
-                        *n_batched_now = 0;
-                    }
-                    (Cmd::Replace { items, .. }, _) => {
-                        let items: Vec<_> = items.iter().map(OwnedReplacement::borrowed).collect();
-                        let mut replaced = Vec::new();
-                        for items in core::split_into_nodes(&items) {
-                            replaced.extend(handle(Event::Replace(items), &mut done)?);
-                        }
-                        done.replaced.push(replaced);
-                    }
-                    (
-                        Cmd::Edit {
-                            item,
-                            survives_deletes,
-                            ..
-                        },
-                        _,
-                    ) => {
-                        let edit = Event::Edit {
-                            item: item.borrowed(),
-                            survives_deletes: *survives_deletes,
-                        };
-                        let replaced = handle(edit, &mut done)?;
-                        done.replaced.push(replaced);
-                    }
-                    (Cmd::ResolveConflict { key, .. }, _) => {
-                        handle(Event::Settle { key }, &mut done)?;
-                    }
-                    (Cmd::History(history), _) => {
-                        handle(history.event(), &mut done)?;
-                    }
-                    (Cmd::BatchAge(_) | Cmd::Flush { .. } | Cmd::Stop, _) => {}
-                }
-            }
-            if !common.is_empty() {
-                handle(Event::Commit, &mut done)?;
-            }
-            Ok::<_, core::Error>(done)
+            writer.execute_all(group)
         });
-        match written {
-            Ok(done) => Ok(done),
-            Err(cause) => {
-                self.n_batched = n_batched;
-                self.reload();
-                Err(cause)
-            }
+
+        if written.is_err() {
+            self.n_batched = n_batched_before;
+            self.reload();
         }
+        written
     }
 
     /// Reloads the in-memory CRDT state from the database, because that state still includes the
@@ -463,12 +377,14 @@ impl Worker {
             self.digests
                 .on_changed(std::mem::take(&mut done.touched).into_iter());
         }
+
         for (reason, n_items) in &done.commits {
             info!(target: "crdt", "batch commit ({reason}): {n_items} items");
         }
         done.maintenance.log();
         self.set_due(!done.commits.is_empty());
         self.update_metrics(&done);
+
         if !done.stored.is_empty() || done.is_from_snapshot {
             let heads = self.state.heads().list();
             self.replication.recent.add(&heads);
@@ -482,10 +398,12 @@ impl Worker {
                 (self.on_stored)(&done.stored);
             }
         }
+
         if !done.made.is_empty() {
             self.n_created
                 .send_modify(|n_created| *n_created += done.made.len());
         }
+
         for event in done.into_events() {
             if self.events.blocking_send(event).is_err() {
                 return;
@@ -496,22 +414,24 @@ impl Worker {
     /// Updates the metrics, the time of the last merge, and the time since which DAG nodes have
     /// been missing.
     fn update_metrics(&mut self, done: &Committed) {
-        let of = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
+        let to_gauge = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
         if done.stored.len() > done.made.len() {
             self.merged_at = Some(std::time::Instant::now());
         }
+
         let n_unfinished = self.state.n_unfinished();
         lag::record(&self.walking, n_unfinished > 0);
         lag::record(
             &self.fetching,
             n_unfinished > self.state.n_stalled() || self.state.is_merging_snapshot(),
         );
+
         metrics::CRDT_NODES_MADE.add(done.made.len() as u64);
         metrics::CRDT_NODES_MERGED.add(done.stored.len().saturating_sub(done.made.len()) as u64);
-        metrics::CRDT_BATCH_ITEMS.set(of(self.state.n_pending()));
-        metrics::CRDT_UNFINISHED.set(of(self.state.n_unfinished()));
-        metrics::CRDT_STALLED.set(of(self.state.n_stalled()));
-        metrics::CRDT_HEADS.set(of(self.state.heads().heights().count()));
+        metrics::CRDT_BATCH_ITEMS.set(to_gauge(self.state.n_pending()));
+        metrics::CRDT_UNFINISHED.set(to_gauge(self.state.n_unfinished()));
+        metrics::CRDT_STALLED.set(to_gauge(self.state.n_stalled()));
+        metrics::CRDT_HEADS.set(to_gauge(self.state.heads().heights().count()));
         metrics::CRDT_MAX_HEIGHT
             .set(i64::try_from(self.state.heads().max_height()).unwrap_or(i64::MAX));
     }
@@ -521,6 +441,7 @@ impl Worker {
         let Some(batching) = self.batching else {
             return;
         };
+
         self.due.send_if_modified(|due| {
             let before = *due;
             if self.n_batched == 0 {
@@ -530,6 +451,138 @@ impl Worker {
             }
             *due != before
         });
+    }
+}
+
+/// Executes the commands of one group commit in their transaction.
+struct GroupWriter<'a> {
+    state: &'a mut State,
+    transaction: &'a mut dyn KvWrite,
+    done: Committed,
+    batching: Option<Batching>,
+    /// Number of items batched since the last logged batch commit.
+    n_batched: &'a mut usize,
+    /// When the pending batch reaches its maximum age.
+    due: Option<Instant>,
+    /// Whether a [`Cmd::Flush`] of the group needs the pending batch to be committed.
+    must_flush: bool,
+    /// Whether the group has only one command.
+    is_single: bool,
+    /// Without batching, the keys of the writes that will share the next DAG node.
+    unbatched_keys: HashSet<&'a str>,
+}
+
+impl<'a> GroupWriter<'a> {
+    fn execute_all(mut self, group: &'a [Cmd]) -> Result<Committed, core::Error> {
+        for command in group {
+            self.execute(command)?;
+        }
+
+        if !self.unbatched_keys.is_empty() {
+            self.handle(Event::Commit)?;
+        }
+        Ok(self.done)
+    }
+
+    fn execute(&mut self, command: &'a Cmd) -> Result<(), core::Error> {
+        match command {
+            Cmd::Write { key, value, .. } => self.write(key, value.as_deref())?,
+            Cmd::BatchAge(at) if self.due == Some(*at) && *self.n_batched > 0 => {
+                self.commit_batch("max age")?
+            }
+            Cmd::Flush { .. } if self.must_flush && *self.n_batched > 0 => {
+                self.commit_batch("read")?
+            }
+            Cmd::Replace { items, .. } => {
+                let items: Vec<_> = items.iter().map(OwnedReplacement::borrowed).collect();
+                let mut replaced = Vec::new();
+                for items in core::split_into_nodes(&items) {
+                    replaced.extend(self.handle(Event::Replace(items))?);
+                }
+                self.done.replaced.push(replaced);
+            }
+            Cmd::Edit {
+                item,
+                survives_deletes,
+                ..
+            } => {
+                let replaced = self.handle(Event::Edit {
+                    item: item.borrowed(),
+                    survives_deletes: *survives_deletes,
+                })?;
+                self.done.replaced.push(replaced);
+            }
+            Cmd::ResolveConflict { key, .. } => {
+                self.handle(Event::Settle { key })?;
+            }
+            Cmd::History(history) => {
+                self.handle(history.event())?;
+            }
+            Cmd::BatchAge(_) | Cmd::Flush { .. } | Cmd::Stop => {}
+        }
+        Ok(())
+    }
+
+    /// Writes a key, or deletes it if `value` is `None`.
+    fn write(&mut self, key: &'a str, value: Option<&[u8]>) -> Result<(), core::Error> {
+        if value.is_some_and(|value| value.len() > core::MAX_BATCHED_VALUE_BYTES) {
+            self.handle(Event::Commit)?;
+        }
+
+        let Some(batching) = self.batching else {
+            return self.write_unbatched(key, value);
+        };
+
+        self.handle(Event::Queue {
+            key,
+            value,
+            is_journalled: true,
+        })?;
+        *self.n_batched += 1;
+        if *self.n_batched >= batching.max_size {
+            self.commit_batch("size")?;
+        }
+        Ok(())
+    }
+
+    fn write_unbatched(&mut self, key: &'a str, value: Option<&[u8]>) -> Result<(), core::Error> {
+        // A write that shares its transaction with no other command gets its own DAG node, as in
+        // Go.
+        if self.is_single {
+            let event = match value {
+                Some(value) => Event::Put { key, value },
+                None => Event::Delete { key },
+            };
+            return self.handle(event).map(drop);
+        }
+
+        // Replicas only agree on the order of two writes to the same key if the writes are in
+        // different DAG nodes.
+        if !self.unbatched_keys.insert(key) {
+            self.handle(Event::Commit)?;
+            self.unbatched_keys = HashSet::from([key]);
+        }
+
+        self.handle(Event::Queue {
+            key,
+            value,
+            is_journalled: false,
+        })?;
+        Ok(())
+    }
+
+    /// Commits the pending batch, and records `reason` for the log.
+    fn commit_batch(&mut self, reason: &'static str) -> Result<(), core::Error> {
+        self.handle(Event::Commit)?;
+        self.done.commits.push((reason, *self.n_batched));
+        *self.n_batched = 0;
+        Ok(())
+    }
+
+    /// Applies an event. Returns, for each of its compare-and-swap writes, whether it was applied.
+    fn handle(&mut self, event: Event<'_>) -> Result<Vec<bool>, core::Error> {
+        let effects = self.done.handle(self.state, event, self.transaction)?;
+        Ok(effects.replaced)
     }
 }
 

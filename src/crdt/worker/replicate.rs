@@ -47,6 +47,7 @@ impl Worker {
             self.replication.remember(Announced { head, ..announced });
         }
         self.replication.backlog.extend(input.arrivals);
+
         match self.merge(&tips, input.repair) {
             Ok(done) => {
                 self.log_sync(&done);
@@ -65,6 +66,7 @@ impl Worker {
         let started = Instant::now();
         let state = &mut self.state;
         let replication = &mut self.replication;
+
         kv::write(&*self.kv, |transaction| {
             let mut done = Committed::default();
             let mut events = VecDeque::new();
@@ -75,6 +77,7 @@ impl Worker {
             if repair {
                 events.push_back(Event::Repair);
             }
+
             loop {
                 let arrival = replication
                     .backlog
@@ -88,14 +91,18 @@ impl Worker {
                         None => return Ok(done),
                     },
                 };
-                let was_fetched = !matches!(event, Event::Unavailable(_));
+
+                let is_unavailable = matches!(event, Event::Unavailable(_));
                 let effects = done.handle(state, event, transaction)?;
                 for (cid, cause) in effects.skipped {
                     warn!(target: "crdt", "error processing new head: {cid}: {cause}");
                 }
-                for given_up in effects.given_up.iter().filter(|_| !was_fetched) {
-                    replication.log_unavailable(given_up);
+                if is_unavailable {
+                    for given_up in &effects.given_up {
+                        replication.log_unavailable(given_up);
+                    }
                 }
+
                 for fetch in effects.fetch {
                     match replication.fetcher.take_prefetched(&fetch.cid) {
                         Some(data) => replication.backlog.push_front(Arrival::Block {
@@ -105,6 +112,7 @@ impl Worker {
                         None => replication.want(fetch),
                     }
                 }
+
                 is_full = started.elapsed() > MAX_ROUND
                     || done.stored.len() >= MAX_ROUND_NODES
                     || done.changes.len() >= MAX_ROUND_CHANGES;
@@ -123,16 +131,20 @@ impl Worker {
             self.replication.sync = Some((n_merged, since));
             return;
         }
+
         self.replication.sync = None;
         if !self.state.is_walking() {
             // No DAG nodes are missing any more, so forget which peers announced which heads.
             self.replication.forget_holders();
         }
+
         let took = since.elapsed();
         if took >= LONG_SYNC {
             let height = self.state.heads().max_height();
-            info!(target: "crdt", "merged {n_merged} nodes of other peers in {took:.1?}. Current \
-                max-height: {height}");
+            info!(
+                target: "crdt",
+                "merged {n_merged} nodes of other peers in {took:.1?}. Current max-height: {height}"
+            );
         }
     }
 }

@@ -20,22 +20,28 @@ impl Worker {
             InstallStep::Begin => self.state.can_merge_snapshot(),
             _ => self.state.is_merging_snapshot(),
         };
-        let should_continue = is_wanted
-            && match self.install(&part.step) {
-                Ok(should_continue) => should_continue,
-                Err(cause) => {
-                    error!(target: "crdt", "error installing a snapshot from another peer: {cause}");
-                    self.reload();
-                    false
-                }
-            };
-        if let Some(mut ended) = self
-            .install_progress
-            .take_if(|_| !self.state.is_merging_snapshot())
+        let should_continue = is_wanted && self.install_or_reload(&part.step);
+
+        if !self.state.is_merging_snapshot()
+            && let Some(mut ended) = self.install_progress.take()
         {
             self.send(ended.bulk.end());
         }
+
         let _ = part.respond_to.send(should_continue);
+    }
+
+    /// Performs one installation step, and returns whether to continue. A failure is logged and
+    /// rolled back.
+    fn install_or_reload(&mut self, step: &InstallStep) -> bool {
+        match self.install(step) {
+            Ok(should_continue) => should_continue,
+            Err(cause) => {
+                error!(target: "crdt", "error installing a snapshot from another peer: {cause}");
+                self.reload();
+                false
+            }
+        }
     }
 
     fn send(&self, event: Option<PinsetEvent>) {
@@ -56,6 +62,7 @@ impl Worker {
                 self.state.is_snapshot_useful(is_overdue, view)
             });
         }
+
         let was_stuck = self
             .merged_at
             .is_none_or(|at| at.elapsed() >= INITIAL_BACKOFF);
@@ -68,33 +75,40 @@ impl Worker {
             };
             let state = &mut self.state;
             let bulk = &mut self.install_progress.get_or_insert_with(begun).bulk;
+
             let effects = kv::write(&*self.kv, |transaction| {
                 bulk.prepare(transaction)?;
                 let effects = state.handle(Event::Take(step), transaction.as_read())?;
                 apply_effects(&effects, transaction)?;
                 Ok::<_, core::Error>(effects)
             })?;
+
             self.digests.on_changed(effects.touched());
             joined = effects.joined;
+
             let mut changes = effects.changes;
-            let unsettled = effects.unsettled;
             changes.retain(|change| bulk.count(matches!(change, Change::Put { before: None, .. })));
-            let others = bulk.progress();
+            let progress_event = bulk.progress();
             self.publish(Committed {
                 changes,
-                unsettled,
+                unsettled: effects.unsettled,
                 is_from_snapshot: true,
                 ..Committed::default()
             });
-            self.send(others);
+            self.send(progress_event);
+
             if joined.is_none() {
                 break;
             }
         }
+
         if let (InstallStep::End { from, .. }, Some(progress)) = (part, &self.install_progress) {
             let n_changed = progress.bulk.n_changed();
             let took = progress.since.elapsed();
-            info!(target: "crdt", "installed the snapshot from {from}: {n_changed} pins changed in {took:.1?}");
+            info!(
+                target: "crdt",
+                "installed the snapshot from {from}: {n_changed} pins changed in {took:.1?}"
+            );
         }
         Ok(true)
     }
