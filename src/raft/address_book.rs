@@ -28,7 +28,7 @@ pub(super) async fn run(local: Arc<RaftNode>, network: Network) {
     loop {
         let mut metrics = local.engine().server_metrics();
         loop {
-            let mut now: BTreeSet<PeerId> = {
+            let mut current: BTreeSet<PeerId> = {
                 let metrics = metrics.borrow_and_update();
                 metrics
                     .membership_config
@@ -37,33 +37,41 @@ pub(super) async fn run(local: Arc<RaftNode>, network: Network) {
                     .map(|(member, _)| member.0)
                     .collect()
             };
-            if now.is_empty() {
+
+            if current.is_empty() {
                 // A Raft engine that has just started has not loaded the membership yet, so keep
                 // the previous one.
-                now.clone_from(&members);
+                current.clone_from(&members);
             }
+
             departed.retain(|_, (since, _)| since.elapsed() < RETAIN_ADDRS_FOR);
-            for peer in members
-                .difference(&now)
-                .filter(|peer| **peer != network.local_peer())
-            {
-                departed.insert(*peer, (Instant::now(), network.addrs_of(&[*peer])));
-                network.forget(peer);
-            }
-            for addr in now
-                .iter()
-                .filter_map(|peer| departed.remove(peer))
-                .flat_map(|(_, addrs)| addrs)
-            {
-                if let Err(cause) = network.add_addr(&addr) {
-                    debug!(target: "raft", "{addr} is not remembered: {cause}");
+            for peer in members.difference(&current) {
+                if *peer != network.local_peer() {
+                    departed.insert(*peer, (Instant::now(), network.addrs_of(&[*peer])));
+                    network.forget(peer);
                 }
             }
-            members = now;
+
+            for peer in &current {
+                if let Some((_, addrs)) = departed.remove(peer) {
+                    restore_addrs(&network, &addrs);
+                }
+            }
+
+            members = current;
             if metrics.changed().await.is_err() {
                 break;
             }
         }
+
         tokio::time::sleep(RESUBSCRIBE_DELAY).await;
+    }
+}
+
+fn restore_addrs(network: &Network, addrs: &[Multiaddr]) {
+    for addr in addrs {
+        if let Err(cause) = network.add_addr(addr) {
+            debug!(target: "raft", "{addr} is not remembered: {cause}");
+        }
     }
 }

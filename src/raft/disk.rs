@@ -198,11 +198,13 @@ pub(super) fn write_group(kv: &dyn Kv, group: Vec<QueuedWrite>) {
             .all(|write| Arc::ptr_eq(&write.sticky_error, &sticky_error)),
         "a failed asynchronous write must block the whole queue"
     );
+
     let is_async = group.iter().any(|write| write.is_async);
     let (jobs, waiting): (Vec<_>, Vec<_>) = group
         .into_iter()
         .map(|write| (write.job, write.done))
         .unzip();
+
     let earlier_error = sticky_error.lock().clone();
     let response = match earlier_error {
         Some(cause) => Err(cause),
@@ -216,11 +218,13 @@ pub(super) fn write_group(kv: &dyn Kv, group: Vec<QueuedWrite>) {
             written.map_err(|cause| DiskError::Transaction(Arc::new(cause)))
         }
     };
+
     if let Err(cause) = &response
         && is_async
     {
         sticky_error.lock().get_or_insert_with(|| cause.clone());
     }
+
     for done in waiting {
         done.call(response.clone());
     }

@@ -19,12 +19,14 @@ pub(super) async fn read(
             n => n_read += n,
         }
     }
+
     let length = usize::try_from(u32::from_be_bytes(prefix)).unwrap_or(usize::MAX);
     if length > max_bytes {
         return Err(io::Error::other(format!(
             "a message of {length} bytes; {max_bytes} is the most"
         )));
     }
+
     // The buffer grows as bytes arrive, so a false length prefix cannot force a large allocation.
     let mut message = Vec::with_capacity(length.min(64 << 10));
     (&mut *stream)
@@ -45,6 +47,7 @@ pub(super) async fn write(
     let length = u32::try_from(message.len());
     let length =
         length.map_err(|_| io::Error::other(format!("a message of {} bytes", message.len())))?;
+
     stream.write_all(&length.to_be_bytes()).await?;
     stream.write_all(message).await
 }

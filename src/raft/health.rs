@@ -32,6 +32,7 @@ pub(super) async fn report(
         }
         _ => Vec::new(),
     };
+
     let membership = metrics.membership_config.membership();
     let voters: Vec<_> = membership.voter_ids().collect();
     let members = membership.nodes().map(|(member, _)| RaftMember {
@@ -45,6 +46,7 @@ pub(super) async fn report(
     });
     let mut members: Vec<RaftMember> = members.collect();
     members.sort_by_cached_key(|member| member.peer.to_string());
+
     let state = match metrics.state {
         // A leader that has lost contact with its quorum is reported as a candidate.
         ServerState::Leader if leader != Some(local.peer) => "candidate",
@@ -53,6 +55,7 @@ pub(super) async fn report(
         ServerState::Follower => "follower",
         ServerState::Learner | ServerState::Shutdown => "learner",
     };
+
     RaftHealth {
         peer: local.peer,
         state: state.into(),

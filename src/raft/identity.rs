@@ -23,9 +23,10 @@ pub(super) struct OriginDigest(Sha256);
 impl OriginDigest {
     pub(super) fn new(members: &BTreeSet<Member>) -> Self {
         let mut digest = Self(Sha256::new());
-        members
-            .iter()
-            .for_each(|member| digest.add(&member.0.to_bytes()));
+        for member in members {
+            digest.add(&member.0.to_bytes());
+        }
+
         if members.len() == 1 {
             // A peer that founds a cluster alone need not agree on the digest with anyone, so
             // random bytes are added to make it unique.
@@ -60,6 +61,7 @@ pub(super) async fn assign_id(local: Arc<RaftNode>) {
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }
+
     if let Some(cluster) = local.gate.cluster() {
         info!(target: "raft", "this peer belongs to {cluster}");
     }

@@ -14,6 +14,7 @@
 //! carries the log id of the sender's latest membership. A new incarnation can have a later
 //! membership than the old one was seen with only if a leader has admitted it.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -55,11 +56,13 @@ pub(super) fn parse_handshake(mut bytes: &[u8]) -> Option<Handshake<'_>> {
         cluster = Some(ClusterIdentity::decode(identity).ok()?);
         bytes = rest;
     }
+
     let (incarnation, rest) = bytes.split_at_checked(ID_BYTES)?;
     let membership = match rest.split_first_chunk::<ID_BYTES>() {
         None => None,
         Some((cluster_id, at)) => Some((*cluster_id, decode_log_id(at).ok()?)),
     };
+
     Some(Handshake {
         cluster,
         incarnation,
@@ -109,6 +112,7 @@ impl Registry {
         handshake: &Handshake<'_>,
     ) -> Result<(), HandshakeError> {
         let own = self.cluster().ok_or(HandshakeError::NoCluster)?;
+
         // A version 1.0.0 handshake identifies the sender's cluster by its id at most, so assume
         // that the missing part of the cluster identity matches ours.
         let theirs = handshake.cluster.unwrap_or(ClusterIdentity {
@@ -119,6 +123,7 @@ impl Registry {
             self.foreign_peers.remove(peer);
             return Ok(());
         }
+
         let refusal = HandshakeError::OtherCluster {
             peer: Box::new(*peer),
             theirs,
@@ -154,13 +159,14 @@ impl IncarnationGate {
         writes: &WriteQueue,
         peer: PeerId,
     ) -> Result<Self, Error> {
-        let read = |view: &dyn store::KvRead| {
-            let cluster = schema::last(view)?
-                .map(|_| schema::cluster(view))
-                .transpose()?;
+        let (id, owner, cluster) = kv::read(disk.kv(), |view| {
+            let cluster = match schema::last(view)? {
+                Some(_) => Some(schema::cluster(view)?),
+                None => None,
+            };
             Ok::<_, store::Error>((schema::incarnation(view)?, schema::owner(view)?, cluster))
-        };
-        let (id, owner, cluster) = kv::read(disk.kv(), read)?;
+        })?;
+
         let me = peer.to_bytes();
         if let Some(owner) = owner.filter(|owner| *owner != me) {
             let owner =
@@ -171,6 +177,7 @@ impl IncarnationGate {
                 disk.directory().display()
             )));
         }
+
         let id = match id {
             Some(id) => id,
             None => {
@@ -182,6 +189,7 @@ impl IncarnationGate {
                 id
             }
         };
+
         let registry = Mutex::new(Registry {
             cluster,
             ..Registry::default()
@@ -203,16 +211,17 @@ impl IncarnationGate {
     /// Binds a data directory without a log to `cluster`. Does nothing if the directory already has
     /// a cluster.
     pub(super) async fn bind(&self, cluster: ClusterIdentity) -> Result<(), Error> {
-        if self.cluster().is_none() {
-            let writes = self
-                .writes
-                .upgrade()
-                .ok_or_else(|| Error::Message("consensus is shutdown".into()))?;
-            writes
-                .commit(move |t| schema::put_cluster(t, &cluster))
-                .await?;
-            self.lock().cluster = Some(cluster);
+        if self.cluster().is_some() {
+            return Ok(());
         }
+
+        let Some(writes) = self.writes.upgrade() else {
+            return Err(Error::Message("consensus is shutdown".into()));
+        };
+        writes
+            .commit(move |t| schema::put_cluster(t, &cluster))
+            .await?;
+        self.lock().cluster = Some(cluster);
         Ok(())
     }
 
@@ -238,17 +247,20 @@ impl IncarnationGate {
             .cluster()
             .ok_or(HandshakeError::NoCluster)?
             .encode();
+
         let mut handshake = Vec::new();
         if is_identified {
             handshake = [&IDENTITY_PREFIX[..], &[identity.len() as u8], &identity].concat();
         }
         handshake.extend_from_slice(&self.id);
+
         // The initial membership (log index 0) is not sent. It does not prove that a leader
         // admitted this node, because any peer with an empty directory can write that entry itself.
-        let membership_at = registry
-            .membership_at
-            .filter(|at| registry.is_member && at.index > 0);
-        if let (Some(cluster_id), Some(membership_at)) = (registry.cluster_id, membership_at) {
+        if let Some(cluster_id) = registry.cluster_id
+            && let Some(membership_at) = registry.membership_at
+            && registry.is_member
+            && membership_at.index > 0
+        {
             handshake.extend_from_slice(&cluster_id);
             handshake.extend_from_slice(&encode_log_id(&membership_at));
         }
@@ -261,47 +273,30 @@ impl IncarnationGate {
         let parsed = parse_handshake(handshake).ok_or(HandshakeError::Malformed(*peer))?;
         let mut registry = self.lock();
         registry.check_cluster(peer, &parsed)?;
+
         let presented = parsed.incarnation;
         let membership_at = parsed.membership.map(|(_, at)| at);
-        let Registry {
-            incarnations: records,
-            membership_at: local_membership_at,
-            ..
-        } = &mut *registry;
-        if !records.contains_key(peer) {
-            let stored = kv::read(self.disk.kv(), |view| {
-                schema::incarnation_of(view, &peer.to_bytes())
-            })?;
-            let is_persisted = stored.is_some();
-            let incarnation = stored.unwrap_or_else(|| presented.to_vec());
-            let seen_at = kv::read(self.disk.kv(), |view| schema::seen_at(view, &incarnation))?;
-            records.insert(
-                *peer,
-                IncarnationRecord {
-                    incarnation,
-                    since: None,
-                    seen_at,
-                    is_persisted,
-                    conflicting_id: None,
-                },
-            );
-        }
-        let Some(member) = records.get_mut(peer) else {
-            return Ok(());
+        let local_membership_at = registry.membership_at;
+        let member = match registry.incarnations.entry(*peer) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => unknown.insert(self.load_record(peer, presented)?),
         };
+
         if member.incarnation == *presented {
-            let seen_at = membership_at.or(*local_membership_at);
+            let seen_at = membership_at.or(local_membership_at);
             if seen_at > member.seen_at {
                 member.seen_at = seen_at;
                 member.is_persisted = false;
             }
             return Ok(());
         }
+
         // A peer that rejoined with a new data directory may have missed the latest membership
         // change. So it is enough that the peer presents a newer membership than the last one seen
         // with its old directory.
         let is_successor = member.seen_at.is_some() && membership_at > member.seen_at;
-        if (is_successor || membership_at >= *local_membership_at) && membership_at > member.since {
+        let is_readmitted = is_successor || membership_at >= local_membership_at;
+        if is_readmitted && membership_at > member.since {
             info!(target: "raft", "{peer} has left the cluster and come back with a new folder");
             *member = IncarnationRecord {
                 incarnation: presented.to_vec(),
@@ -312,6 +307,7 @@ impl IncarnationGate {
             };
             return Ok(());
         }
+
         let refusal = HandshakeError::OtherIncarnation(*peer);
         if member.conflicting_id.as_deref() != Some(presented) {
             member.conflicting_id = Some(presented.to_vec());
@@ -320,15 +316,37 @@ impl IncarnationGate {
         Err(refusal)
     }
 
+    /// Reads the stored record of `peer`. If there is none, creates one for the incarnation that
+    /// the peer has `presented`.
+    fn load_record(
+        &self,
+        peer: &PeerId,
+        presented: &[u8],
+    ) -> Result<IncarnationRecord, store::Error> {
+        let stored = self.stored_incarnation(peer)?;
+        let is_persisted = stored.is_some();
+        let incarnation = stored.unwrap_or_else(|| presented.to_vec());
+        let seen_at = kv::read(self.disk.kv(), |view| schema::seen_at(view, &incarnation))?;
+
+        Ok(IncarnationRecord {
+            incarnation,
+            since: None,
+            seen_at,
+            is_persisted,
+            conflicting_id: None,
+        })
+    }
+
+    fn stored_incarnation(&self, peer: &PeerId) -> Result<Option<Vec<u8>>, store::Error> {
+        kv::read(self.disk.kv(), |view| {
+            schema::incarnation_of(view, &peer.to_bytes())
+        })
+    }
+
     /// Whether an incarnation (data directory id) is on record for `peer`, in memory or on disk.
     pub(super) fn has_record(&self, peer: &PeerId) -> bool {
-        let stored = || {
-            kv::read(self.disk.kv(), |view| {
-                schema::incarnation_of(view, &peer.to_bytes())
-            })
-        };
         self.lock().incarnations.contains_key(peer)
-            || stored().is_ok_and(|stored: Option<Vec<u8>>| stored.is_some())
+            || matches!(self.stored_incarnation(peer), Ok(Some(_)))
     }
 
     /// Whether a process has tried to connect as `peer` with a different data directory id than the
@@ -354,31 +372,33 @@ impl IncarnationGate {
         writes: &WriteQueue,
     ) -> Result<(), Error> {
         let is_member = |peer: &PeerId| members.membership().get_node(&Member(*peer)).is_some();
-        let new: Vec<_> = {
+        let mut changed = Vec::new();
+        {
             let mut registry = self.lock();
             registry.membership_at = *members.log_id();
             registry.is_member = is_member(&self.peer);
-            let new = registry
-                .incarnations
-                .iter_mut()
-                .filter(|(peer, record)| !record.is_persisted && is_member(peer));
-            new.map(|(peer, record)| {
-                record.is_persisted = true;
-                record.seen_at = record.seen_at.or(*members.log_id());
-                (peer.to_bytes(), record.incarnation.clone(), record.seen_at)
-            })
-            .collect()
-        };
-        if new.is_empty() {
+
+            for (peer, record) in &mut registry.incarnations {
+                if !record.is_persisted && is_member(peer) {
+                    record.is_persisted = true;
+                    record.seen_at = record.seen_at.or(*members.log_id());
+                    changed.push((peer.to_bytes(), record.incarnation.clone(), record.seen_at));
+                }
+            }
+        }
+
+        if changed.is_empty() {
             return Ok(());
         }
+
         let written = writes.commit(move |t| {
-            new.iter().try_for_each(|(peer, id, seen_at)| {
+            for (peer, id, seen_at) in &changed {
                 schema::put_incarnation_of(t, peer, Some(id))?;
-                seen_at
-                    .iter()
-                    .try_for_each(|at| schema::put_seen_at(t, id, at))
-            })
+                if let Some(seen_at) = seen_at {
+                    schema::put_seen_at(t, id, seen_at)?;
+                }
+            }
+            Ok(())
         });
         Ok(written.await?)
     }

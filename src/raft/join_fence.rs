@@ -71,6 +71,7 @@ impl JoinFence {
             )),
             None => Ok(OnceLock::new()),
         })?;
+
         Ok(Self {
             min_log_id,
             search: Semaphore::new(1),
@@ -119,6 +120,7 @@ impl JoinFence {
         if self.min_log_id.get().is_some() {
             return;
         }
+
         // Only one request at a time may trigger the queries to other peers. Wait for a turn
         // instead of giving up, or frequent requests from a stale peer could starve the real
         // leader.
@@ -130,6 +132,7 @@ impl JoinFence {
         if self.min_log_id.get().is_some() {
             return;
         }
+
         let confirmed = match sender {
             Sender::Leader(vote) => self.confirmed_read_index(from, vote).await,
             Sender::Candidate(last) => (last == imported_at()).then_some(last),
@@ -143,6 +146,7 @@ impl JoinFence {
             self.min_log_id.get().is_none(),
             "the minimum log id must be established only once"
         );
+
         let Some(writes) = self.writes.upgrade() else {
             return;
         };
@@ -168,36 +172,40 @@ impl JoinFence {
         let Ok(Reply::Index(index)) = self.call(leader, Request::ReadIndex).await else {
             return None;
         };
+
         // The read index has no term, and belongs to the term of `vote` only if that term is still
         // current. To check that, send a request with the lowest possible vote: the leader always
         // rejects it, and the rejection reveals its current vote.
-        let present = self
-            .call(
-                leader,
-                Request::Vote {
-                    vote: Vote::default(),
-                    last: None,
-                },
-            )
-            .await;
-        let is_same_term = matches!(present, Ok(Reply::Voted { vote: now, .. }) if now.leader_id == vote.leader_id);
-        is_same_term.then(|| LogId::new(vote.leader_id, index))
+        let lowest_vote = Request::Vote {
+            vote: Vote::default(),
+            last: None,
+        };
+        let Ok(Reply::Voted { vote: current, .. }) = self.call(leader, lowest_vote).await else {
+            return None;
+        };
+        if current.leader_id != vote.leader_id {
+            return None;
+        }
+
+        Some(LogId::new(vote.leader_id, index))
     }
 
     /// Whether this node is a founding member: `from` lists it in the initial membership, and all
     /// other peers of `init_peerset` report that the membership has never changed.
     async fn is_founder(&self, from: PeerId) -> bool {
         let probe = |peer| self.call(peer, Request::Probe { last: None });
-        if !matches!(
+        let is_listed = matches!(
             probe(from).await,
             Ok(Reply::Probed {
                 is_member: true,
                 known_by: 0,
                 ..
             })
-        ) {
+        );
+        if !is_listed {
             return false;
         }
+
         let responses = join_all(self.founders.iter().copied().map(probe)).await;
         let mut silent = Vec::new();
         for (peer, response) in self.founders.iter().zip(responses) {
@@ -207,6 +215,7 @@ impl JoinFence {
                 Err(_) => silent.push(peer.to_string()),
             }
         }
+
         if !silent.is_empty() {
             self.warned.call_once(|| {
                 warn!(

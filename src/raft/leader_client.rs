@@ -103,6 +103,7 @@ impl LeaderClient {
         let index = timeout_at(deadline, self.read_index(deadline))
             .await
             .map_err(|_| self.no_leader_error())??;
+
         self.wait_applied(index).await?;
         operation::note_quorum(false);
         Ok(())
@@ -121,6 +122,7 @@ impl LeaderClient {
             rounds.n_started += 1;
             rounds.n_started
         };
+
         match self.deliver_by(Request::ReadIndex, deadline).await {
             Ok((_, Reply::Index(index))) => {
                 debug_assert_eq!(
@@ -170,19 +172,21 @@ impl LeaderClient {
         request: Request,
         mut deadline: Instant,
     ) -> Result<(PeerId, Reply), DeliveryError> {
+        let adds_member = matches!(
+            request,
+            Request::Members {
+                is_removal: false,
+                ..
+            }
+        );
         let mut attempt = 0;
         let mut was_sent = false;
+
         while let Some(leader) = self.leader(deadline).await {
             was_sent = true;
             let started_at = Instant::now();
             let pending = self.send_once(leader, request.clone());
-            let response = if matches!(
-                request,
-                Request::Members {
-                    is_removal: false,
-                    ..
-                }
-            ) {
+            let response = if adds_member {
                 // Adding a member includes transferring the pinset, so this request does not count
                 // against the deadline.
                 let response = pending.await;
@@ -194,6 +198,7 @@ impl LeaderClient {
                 };
                 response
             };
+
             let failure = match response {
                 Ok(Reply::NotLeader(_)) => {
                     self.local
@@ -205,11 +210,17 @@ impl LeaderClient {
                 Ok(reply) => return Ok((leader, reply)),
                 Err(cause) => DeliveryError::NoReply(cause),
             };
+
             if attempt == self.n_retries {
                 return Err(failure);
             }
             attempt += 1;
-            error!(target: "raft", "retrying upon failed commit (retry {attempt}): {}", failure.cause());
+            error!(
+                target: "raft",
+                "retrying upon failed commit (retry {attempt}): {}",
+                failure.cause()
+            );
+
             if matches!(failure, DeliveryError::NoReply(_)) {
                 // A failed leader is normally replaced within two heartbeat timeouts.
                 let election = self.local.heartbeat_timeout * 2;
@@ -220,6 +231,7 @@ impl LeaderClient {
                 return Err(failure);
             }
         }
+
         let cause = self.no_leader_error();
         error!(target: "raft", "{cause}");
         Err(DeliveryError::without_reply(cause, was_sent))
@@ -241,6 +253,7 @@ impl LeaderClient {
         if let Some(leader) = self.local.leader() {
             return Some(leader);
         }
+
         warn!(target: "raft", "there seems to be no leader. Waiting for one");
         self.local.wait_for_leader(None, time_left(deadline)).await
     }
@@ -253,12 +266,14 @@ impl LeaderClient {
             if leader == local.peer {
                 return Ok(local.handle_request(leader, request).await);
             }
+
             debug!(target: "raft", "redirecting to leader: {leader}");
             match self.transport.send(leader, request).await {
                 Ok(response) => response.map_err(LeaderError::Link),
                 Err(_) => Err(LeaderError::Lost),
             }
         };
+
         tokio::select! {
             biased;
             response = response => response,

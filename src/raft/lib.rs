@@ -174,10 +174,12 @@ impl Raft {
         let pinset = Pinset::new(Arc::new(db.clone()));
         let indexer = Indexer::start(&tasks, &db, |row| Ok(row));
         let directory = db.folder().to_owned();
+
         let disk: Arc<dyn Disk> = Arc::new(Lmdb(db));
         let writes = WriteQueue::start(&disk, &tasks);
         let gate = Arc::new(IncarnationGate::open(&disk, &writes, peer).await?);
         let recorder = startup.apply(&gate, &writes).await?;
+
         let stall_timeout = config.network_timeout.to_std();
         let links = Links::new(
             network.clone(),
@@ -199,6 +201,7 @@ impl Raft {
             indexer,
         });
         let raft = raft.await?;
+
         let departures = address_book::run(Arc::clone(&raft.local), network.clone());
         tasks.spawn_until_stopped("raft contacts", departures);
         let members = Arc::downgrade(&raft);
@@ -208,8 +211,10 @@ impl Raft {
                 .map(|raft| raft.members())
                 .unwrap_or_default()
         }));
+
         server::start(&network, &raft.local, &gate, directory, &tasks)
             .map_err(|cause| Error::Message(cause.to_string()))?;
+
         tasks.spawn_until_stopped(
             "raft cluster id",
             identity::assign_id(Arc::clone(&raft.local)),
@@ -255,6 +260,7 @@ impl Raft {
             indexer,
         } = args;
         bootstrap_log(&config, peer, &disk, &writes, is_staging).await?;
+
         let (applied_tx, applied) = watch::channel(0);
         let unstable = Arc::new(UnstableLog::new());
         let deps = EngineDeps {
@@ -275,6 +281,7 @@ impl Raft {
                 .max(1),
             panic_guard: tasks.panic_guard("the Raft engine"),
         };
+
         let disk = Arc::clone(&deps.disk);
         let progress = Arc::clone(&deps.progress);
         let (engine_tx, engine) = watch::channel(deps.start().await?);
@@ -293,6 +300,7 @@ impl Raft {
             gate: Arc::clone(&gate),
             transport: Arc::clone(&transport),
         }));
+
         let (removed_tx, removed) = watch::channel(false);
         let election_timer = ElectionTimer {
             local: Arc::clone(&local),
@@ -312,6 +320,7 @@ impl Raft {
         );
         let compaction = compact_log(Arc::clone(&local), config.clone());
         tasks.spawn_until_stopped("raft snapshots", compaction);
+
         let client = LeaderClient {
             local: Arc::clone(&local),
             transport,
@@ -321,6 +330,7 @@ impl Raft {
             read_barrier: leader_client::ReadBarrier::default(),
         };
         let proposals = Proposals::start(client, &tasks);
+
         let wait_for_leader = config.wait_for_leader_timeout.to_std();
         Ok(Arc::new(Self {
             local,
@@ -337,6 +347,7 @@ impl Raft {
     pub fn members(&self) -> Vec<PeerId> {
         let metrics: Metrics = self.local.metrics();
         let members = metrics.membership_config.membership();
+
         let mut peers: Vec<PeerId> = members.nodes().map(|(member, _)| member.0).collect();
         if *self.removed.borrow() {
             peers.retain(|peer| *peer != self.local.peer);
@@ -351,22 +362,25 @@ impl Raft {
             let metrics = self.local.metrics();
             let mut voters = metrics.membership_config.membership().voter_ids();
             let is_voter = voters.any(|voter| voter.0 == self.local.peer);
-            if is_voter && self.local.leader_of(&metrics).is_some() {
-                let at = self.proposals.client.deliver(Request::ReadIndex).await;
-                if let Ok(Reply::Index(at)) = at
-                    && self
-                        .local
-                        .applied
-                        .clone()
-                        .wait_for(|applied| *applied >= at)
-                        .await
-                        .is_ok()
-                {
-                    return;
-                }
+            if is_voter && self.local.leader_of(&metrics).is_some() && self.apply_committed().await
+            {
+                return;
             }
+
             tokio::time::sleep(READY_POLL_EVERY).await;
         }
+    }
+
+    /// Asks the leader for its commit index, and waits without a timeout until that entry is
+    /// applied. Returns whether it succeeded.
+    async fn apply_committed(&self) -> bool {
+        let reply = self.proposals.client.deliver(Request::ReadIndex).await;
+        let Ok(Reply::Index(index)) = reply else {
+            return false;
+        };
+
+        let mut applied = self.local.applied.clone();
+        applied.wait_for(|applied| *applied >= index).await.is_ok()
     }
 
     async fn change_members(&self, peer: PeerId, is_removal: bool) -> Result<(), Error> {
@@ -417,6 +431,7 @@ fn engine_config(config: &config::Raft) -> Config {
     let millis = |span: cluster_compat::go::time::Duration| {
         u64::try_from(span.to_std().as_millis()).unwrap_or(u64::MAX)
     };
+
     let lease = millis(config.leader_lease_timeout).max(4);
     Config {
         cluster_name: "ipfs-cluster".into(),
@@ -454,6 +469,7 @@ async fn bootstrap_log(
         info!(target: "raft", "peer is ready to join a cluster");
         return Ok(());
     }
+
     let members: std::collections::BTreeSet<Member> = config
         .init_peerset
         .iter()
@@ -461,11 +477,18 @@ async fn bootstrap_log(
         .chain([peer])
         .map(Member)
         .collect();
+
     let names: Vec<String> = members
         .iter()
         .map(|member| format!("        {member}\n"))
         .collect();
-    info!(target: "raft", multiline = true, "initializing raft cluster with the following voters:\n{}", names.concat());
+    info!(
+        target: "raft",
+        multiline = true,
+        "initializing raft cluster with the following voters:\n{}",
+        names.concat()
+    );
+
     let entry = Entry {
         log_id: LogId::default(),
         payload: Payload::Membership(Membership::new(vec![members], ())),
@@ -489,12 +512,14 @@ async fn compact_log(local: Arc<RaftNode>, config: config::Raft) {
         let applied = metrics.last_applied.map_or(0, |at| at.index);
         let included = metrics.snapshot.map_or(0, |at| at.index);
         let engine = local.engine();
+
         if applied.saturating_sub(included) >= config.snapshot_threshold && applied > included {
             let _ = engine.trigger().snapshot().await;
         } else if is_first && applied > config.trailing_logs {
             let unneeded = (applied - config.trailing_logs).min(included);
             let _ = engine.trigger().purge_log(unneeded).await;
         }
+
         is_first = false;
         tokio::time::sleep(config.snapshot_interval.to_std()).await;
     }
@@ -525,10 +550,12 @@ impl Consensus for Raft {
         } else {
             EncodedChange::pin(&pin)
         };
+
         let condition = protocol::Condition::of(read.map(|read| &read.bytes[..]));
         let is_written = self.proposals.try_write(change.on(&condition)).await?;
         if is_written {
-            info!(target: "raft", "{} committed to global state: {}", if is_removal { "unpin" } else { "pin" }, pin.cid);
+            let kind = if is_removal { "unpin" } else { "pin" };
+            info!(target: "raft", "{kind} committed to global state: {}", pin.cid);
         }
         Ok(is_written)
     }
@@ -581,9 +608,12 @@ impl Consensus for Raft {
     async fn ready(&self) -> bool {
         let mut removed = self.removed.clone();
         let stall_timeout = self.wait_for_leader + READY_MARGIN;
+        let progress = self.local.progress.subscribe();
+        let joining = wait_while_progressing(self.join(), progress, stall_timeout);
+
         tokio::select! {
             biased;
-            has_joined = wait_while_progressing(self.join(), self.local.progress.subscribe(), stall_timeout) => has_joined,
+            has_joined = joining => has_joined,
             Ok(_) = removed.wait_for(|is_removed| *is_removed) => false,
         }
     }

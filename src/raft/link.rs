@@ -31,7 +31,7 @@ use super::network::{RpcResult, Transport};
 use super::snapshot::TempFile;
 use crate::protocol::{
     GO_PROTOCOL, IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL,
-    Reply, Request, SNAPSHOT_PROTOCOL, SnapshotHeader, decode_reply, encode_request,
+    Request, SNAPSHOT_PROTOCOL, SnapshotHeader, decode_reply, encode_request,
     encode_snapshot_header,
 };
 
@@ -115,13 +115,26 @@ impl Links {
             self.stall_timeout,
         )
         .await?;
+
         let mut pins = tokio::fs::File::open(file.path())
             .await
             .map_err(LinkError::snapshot_file)?;
-        let mut chunk = encode_snapshot_header(&header);
+        self.send_snapshot_data(&mut stream, &header, &mut pins)
+            .await?;
+        self.read_snapshot_reply(&mut stream).await
+    }
+
+    /// Sends a snapshot's header, the content of its file, and the empty frame that ends it.
+    async fn send_snapshot_data(
+        &self,
+        stream: &mut Stream,
+        header: &SnapshotHeader,
+        pins: &mut tokio::fs::File,
+    ) -> Result<(), LinkError> {
+        let mut chunk = encode_snapshot_header(header);
         loop {
             let write = async {
-                framing::write(&mut stream, &chunk).await?;
+                framing::write(stream, &chunk).await?;
                 stream.flush().await
             };
             timeout(self.stall_timeout, write)
@@ -129,31 +142,35 @@ impl Links {
                 .map_err(|_| LinkError::NoResponse)?
                 .map_err(LinkError::stream)?;
             if chunk.is_empty() {
-                break;
+                return Ok(());
             }
+
             chunk.clear();
-            let mut part = tokio::io::AsyncReadExt::take(&mut pins, CHUNK_BYTES as u64);
+            let mut part = tokio::io::AsyncReadExt::take(&mut *pins, CHUNK_BYTES as u64);
             tokio::io::AsyncReadExt::read_to_end(&mut part, &mut chunk)
                 .await
                 .map_err(LinkError::snapshot_file)?;
         }
-        // Installing a large snapshot takes long, so the follower sends empty keepalive frames
-        // until it replies.
+    }
+
+    /// Waits for the reply to a snapshot. Installing a large snapshot takes long, so the follower
+    /// sends empty keepalive frames until it replies.
+    async fn read_snapshot_reply(&self, stream: &mut Stream) -> RpcResult {
         loop {
-            let read = timeout(
-                self.stall_timeout,
-                framing::read(&mut stream, MAX_FRAME_BYTES),
-            )
-            .await;
-            let reply = read
+            let read = framing::read(stream, MAX_FRAME_BYTES);
+            let frame = timeout(self.stall_timeout, read)
+                .await
                 .map_err(|_| LinkError::NoResponse)?
                 .map_err(LinkError::stream)?
                 .ok_or(LinkError::Lost)?;
-            if !reply.is_empty() {
-                let (_, reply) =
-                    decode_reply(&reply).map_err(|cause| LinkError::BadReply(Arc::new(cause)))?;
-                return Ok(reply);
+            if frame.is_empty() {
+                continue;
             }
+
+            return match decode_reply(&frame) {
+                Ok((_, reply)) => Ok(reply),
+                Err(cause) => Err(LinkError::BadReply(Arc::new(cause))),
+            };
         }
     }
 }
@@ -185,18 +202,19 @@ async fn exchange_handshakes(
 impl Transport for Links {
     fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<RpcResult> {
         let (respond_to, response) = oneshot::channel();
-        if let Err(refused) = self.link(to).try_send(QueuedRequest {
+        let queued = QueuedRequest {
             request,
             respond_to,
-        }) {
-            let queued = match refused {
-                mpsc::error::TrySendError::Full(queued)
-                | mpsc::error::TrySendError::Closed(queued) => queued,
-            };
-            let _ = queued.respond_to.send(Err(LinkError::QueueFull {
-                peer: to,
-                n_queued: MAX_QUEUED_REQUESTS,
-            }));
+        };
+
+        if let Err(refused) = self.link(to).try_send(queued) {
+            let _ = refused
+                .into_inner()
+                .respond_to
+                .send(Err(LinkError::QueueFull {
+                    peer: to,
+                    n_queued: MAX_QUEUED_REQUESTS,
+                }));
         }
         response
     }
@@ -231,6 +249,7 @@ impl Link {
                     reason
                 }
             };
+
             debug!(target: "raft", peer = %self.peer, "link: {reason}");
             self.back_off(&reason).await;
         }
@@ -259,6 +278,7 @@ impl Link {
                 LinkError::Open(source)
             }
         })?;
+
         exchange_handshakes(
             &mut stream,
             &self.peer,
@@ -275,8 +295,8 @@ impl Link {
         let (mut reader, writer) = stream.split();
         let mut writer = BufWriter::new(writer);
         let waiting: Mutex<HashMap<u64, oneshot::Sender<RpcResult>>> = Mutex::default();
-        let lock = || waiting.lock();
         let requests = &mut self.requests;
+
         let sends = async {
             let mut number = 0;
             let mut next = Some(first);
@@ -289,9 +309,10 @@ impl Link {
                         .respond_to
                         .send(Err(LinkError::RequestTooLarge { n_bytes }));
                 } else {
-                    lock().insert(number, queued.respond_to);
+                    waiting.lock().insert(number, queued.respond_to);
                     framing::write(&mut writer, &frame).await?;
                 }
+
                 next = match requests.try_recv() {
                     Ok(queued) => Some(queued),
                     Err(_) => {
@@ -302,17 +323,18 @@ impl Link {
             }
             Ok(())
         };
+
         let responses = async {
             loop {
                 let frame = framing::read(&mut reader, MAX_FRAME_BYTES).await?;
                 let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)?;
-                let (number, reply) =
-                    crate::protocol::decode_reply(&frame).map_err(io::Error::other)?;
-                if let Some(respond_to) = lock().remove(&number) {
+                let (number, reply) = decode_reply(&frame).map_err(io::Error::other)?;
+                if let Some(respond_to) = waiting.lock().remove(&number) {
                     let _ = respond_to.send(Ok(reply));
                 }
             }
         };
+
         tokio::select! {
             sent = sends => sent,
             responded = responses => responded,

@@ -50,6 +50,7 @@ impl Log {
         if start >= first {
             return Ok(newest);
         }
+
         let older = kv::read(self.disk.kv(), |view| {
             read_entries(view, start, end.min(first), max_bytes)
         })?;
@@ -71,16 +72,18 @@ fn read_entries(
     let mut entries = Vec::new();
     let mut n_bytes = 0;
     let mut damaged = None;
+
     let after = start.checked_sub(1).map(schema::key);
     view.scan(
         Table::RaftLog,
         b"",
         after.as_ref().map(<[u8; 8]>::as_slice),
         &mut |key, row| {
-            if schema::index(key) >= end || (!entries.is_empty() && n_bytes + row.len() > max_bytes)
-            {
+            let is_full = !entries.is_empty() && n_bytes + row.len() > max_bytes;
+            if schema::index(key) >= end || is_full {
                 return ControlFlow::Break(());
             }
+
             n_bytes += row.len();
             match schema::entry(key, row) {
                 Ok(entry) => {
@@ -94,6 +97,7 @@ fn read_entries(
             }
         },
     )?;
+
     damaged.map_or(Ok(entries), Err)
 }
 
@@ -112,6 +116,7 @@ impl RaftLogReader<Types> for Log {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
+
         self.read(start, end, usize::MAX).map_err(unreadable)
     }
 
@@ -169,18 +174,20 @@ impl RaftLogStorage<Types> for Log {
             self.unstable.begin_write(&entries);
             let unstable = Arc::clone(&self.unstable);
             let write = move |t: &mut dyn store::KvWrite| {
-                entries
-                    .iter()
-                    .try_for_each(|entry| schema::put_entry(t, entry))?;
-                entries
-                    .last()
-                    .map_or(Ok(()), |last| schema::put_last(t, Some(&last.log_id)))
+                for entry in &entries {
+                    schema::put_entry(t, entry)?;
+                }
+                if let Some(last) = entries.last() {
+                    schema::put_last(t, Some(&last.log_id))?;
+                }
+                Ok(())
             };
             self.writes
                 .enqueue(write, move |outcome| unstable.finish_write(outcome))
                 .await
                 .map_err(unwritable)?;
         }
+
         // Report the entries as flushed before they are. `UnstableLog` waits for the disk wherever
         // safety requires it.
         callback.log_io_completed(Ok(()));
@@ -190,14 +197,14 @@ impl RaftLogStorage<Types> for Log {
     async fn truncate(&mut self, since: LogId) -> Result<(), StorageError<Member>> {
         let truncated = self.writes.commit(move |t| {
             remove(t, since.index, u64::MAX)?;
-            let before = since.index.checked_sub(1);
-            let last = before
-                .map(|index| last_at(t.as_read(), index))
-                .transpose()?
-                .flatten();
+            let last = match since.index.checked_sub(1) {
+                Some(index) => last_at(t.as_read(), index)?,
+                None => None,
+            };
             schema::put_last(t, last.as_ref())
         });
         truncated.await.map_err(unwritable)?;
+
         self.unstable.truncate(since.index);
         Ok(())
     }
@@ -213,6 +220,7 @@ impl RaftLogStorage<Types> for Log {
             .map(drop);
         purgeable
             .map_err(|_| unwritable("the pinset does not include what the log should forget"))?;
+
         let purged = self.writes.commit(move |t| {
             remove(t, 0, upto.index.saturating_add(1))?;
             schema::put_purged(t, &upto)?;
@@ -238,7 +246,7 @@ fn last_at(view: &dyn KvRead, index: u64) -> Result<Option<LogId>, store::Error>
 
 /// Deletes the log entries in `start..end`.
 fn remove(t: &mut dyn store::KvWrite, start: u64, end: u64) -> Result<(), store::Error> {
-    let mut keys = Vec::new();
+    let mut indexes = Vec::new();
     let after = start.checked_sub(1).map(schema::key);
     t.scan(
         Table::RaftLog,
@@ -248,10 +256,13 @@ fn remove(t: &mut dyn store::KvWrite, start: u64, end: u64) -> Result<(), store:
             if schema::index(key) >= end {
                 return ControlFlow::Break(());
             }
-            keys.push(schema::index(key));
+            indexes.push(schema::index(key));
             ControlFlow::Continue(())
         },
     )?;
-    keys.into_iter()
-        .try_for_each(|index| t.delete(Table::RaftLog, &schema::key(index)).map(drop))
+
+    for index in indexes {
+        t.delete(Table::RaftLog, &schema::key(index))?;
+    }
+    Ok(())
 }

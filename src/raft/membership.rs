@@ -17,7 +17,7 @@ use super::network::call;
 use super::node::RaftNode;
 use super::rng;
 use super::types::Metrics;
-use crate::protocol::{BatchWriter, EncodedChange, Member, Reply, Request};
+use crate::protocol::{BatchWriter, EncodedChange, Member, Membership, Reply, Request};
 
 /// Error text for an attempt to remove the only voter. Go: `consensus/raft/raft.go`.
 const ONLY_MEMBER: &str = "cannot remove ourselves from a 1-peer cluster";
@@ -32,6 +32,7 @@ pub(super) async fn complete_changes(local: Arc<RaftNode>) {
         let Ok(_permit) = local.changes.try_acquire() else {
             continue;
         };
+
         let steps = async {
             local.leave_joint().await?;
             local.promote_learner().await
@@ -65,6 +66,7 @@ impl RaftNode {
             state.server_state == ServerState::Leader && members.get_node(&me).is_some()
         });
         let leads = matches!(leads.await, Ok(true));
+
         let metrics = self.metrics();
         if !leads || self.leader_of(&metrics) != Some(self.peer) {
             return Err(Reply::NotLeader(
@@ -81,6 +83,7 @@ impl RaftNode {
         let [old, new] = &metrics.membership_config.membership().get_joint_config()[..] else {
             return Ok(());
         };
+
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new()))
             .await?;
         for member in old.difference(new) {
@@ -98,15 +101,15 @@ impl RaftNode {
             .membership()
             .learner_ids()
             .collect();
-        for learner in learners
-            .into_iter()
-            .filter(|learner| has_caught_up(&metrics, learner))
-        {
+
+        for learner in learners {
+            if !has_caught_up(&metrics, &learner) {
+                continue;
+            }
+
             let probe = Request::Probe { last: None };
-            if call(&*self.transport, learner.0, probe, self.heartbeat_timeout)
-                .await
-                .is_ok()
-            {
+            let reply = call(&*self.transport, learner.0, probe, self.heartbeat_timeout).await;
+            if reply.is_ok() {
                 self.change(ChangeMembers::AddVoterIds([learner].into()))
                     .await?;
                 info!(target: "raft", "peer added to Raft: {learner}");
@@ -123,48 +126,65 @@ impl RaftNode {
             .await
             .map_err(|_| Reply::Failed("stopping".into()))?;
         self.leave_joint().await?;
+
         let metrics = self.as_leader().await?;
         let members = metrics.membership_config.membership();
-        let member = Member(peer);
+        if is_removal {
+            self.on_remove(Member(peer), members).await
+        } else {
+            self.on_add(Member(peer), members).await
+        }
+    }
+
+    /// Handles a request to remove a peer, which may be a voter, a learner or absent already.
+    async fn on_remove(&self, member: Member, members: &Membership) -> Result<(), Reply> {
         let voters: BTreeSet<Member> = members.voter_ids().collect();
-        let is_voter = voters.contains(&member);
-        let is_known = members.get_node(&member).is_some();
-        match (is_removal, is_voter) {
-            (true, true) if voters.len() == 1 => Err(Reply::Failed(ONLY_MEMBER.into())),
-            (true, true) => self.remove(member).await,
-            (true, false) if is_known => {
-                self.change(ChangeMembers::RemoveNodes([member].into()))
-                    .await
+        if voters.contains(&member) {
+            if voters.len() == 1 {
+                return Err(Reply::Failed(ONLY_MEMBER.into()));
             }
-            // The peer to remove is already absent from this leader's membership. The peer may
-            // delete its state when it gets the reply, so confirm first that the earlier removal is
-            // committed.
-            (true, false) => self
-                .engine()
-                .ensure_linearizable()
-                .await
-                .map(drop)
-                .map_err(|_| Reply::NotLeader(None)),
+            return self.remove(member).await;
+        }
+
+        let is_learner = members.get_node(&member).is_some();
+        if is_learner {
+            return self
+                .change(ChangeMembers::RemoveNodes([member].into()))
+                .await;
+        }
+
+        // The peer to remove is already absent from this leader's membership. The peer may delete
+        // its state when it gets the reply, so confirm first that the earlier removal is committed.
+        match self.engine().ensure_linearizable().await {
+            Ok(_) => Ok(()),
+            Err(_) => Err(Reply::NotLeader(None)),
+        }
+    }
+
+    /// Handles a request to add a peer, which may be a voter or a learner already.
+    async fn on_add(&self, member: Member, members: &Membership) -> Result<(), Reply> {
+        let voters: BTreeSet<Member> = members.voter_ids().collect();
+        if voters.contains(&member) {
             // A voter that has lost its data directory must be removed before it can be added again
             // with its new one.
-            (false, true) if voters.len() > 1 && self.has_lost_its_state(&member).await => {
+            if voters.len() > 1 && self.has_lost_its_state(&member).await {
                 self.remove(member).await?;
-                self.add(member).await
+                self.add(member).await?;
             }
-            (false, true) => Ok(()),
-            // The peer tried to join before, and has lost its state since that attempt.
-            (false, false)
-                if self.gate.has_record(&peer) && self.has_lost_its_state(&member).await =>
-            {
-                if is_known {
-                    self.change(ChangeMembers::RemoveNodes([member].into()))
-                        .await?;
-                }
-                self.forget(&member).await;
-                self.add(member).await
-            }
-            (false, false) => self.add(member).await,
+            return Ok(());
         }
+
+        // The peer may have tried to join before, and lost its state since that attempt.
+        if self.gate.has_record(&member.0) && self.has_lost_its_state(&member).await {
+            let is_learner = members.get_node(&member).is_some();
+            if is_learner {
+                self.change(ChangeMembers::RemoveNodes([member].into()))
+                    .await?;
+            }
+            self.forget(&member).await;
+        }
+
+        self.add(member).await
     }
 
     /// Whether a joining peer has lost its data directory since this node last saw it. Only a new
@@ -181,6 +201,7 @@ impl RaftNode {
             }
             true
         };
+
         tokio::time::timeout(self.heartbeat_timeout * 4, pending)
             .await
             .unwrap_or(false)
@@ -202,6 +223,7 @@ impl RaftNode {
             &rng::bytes(),
             self.contact.committed().max(*self.applied.borrow()),
         );
+
         // The write fails if the leader has just removed itself. The failure is ignored, and the
         // members then keep the removed peer's data directory id on record.
         let _ = self.engine().client_write(batch).await;
@@ -215,6 +237,7 @@ impl RaftNode {
             .add_learner(member, EmptyNode::new(), false)
             .await
             .map_err(error_reply)?;
+
         // Transferring a large pinset takes long, so keep waiting as long as the learner responds.
         while tokio::time::timeout(self.network_timeout, self.wait_until_caught_up(&member))
             .await
@@ -226,6 +249,7 @@ impl RaftNode {
                 return Err(unreachable);
             }
         }
+
         self.change(ChangeMembers::AddVoterIds([member].into()))
             .await
     }
@@ -257,6 +281,7 @@ impl RaftNode {
         if member.0 == self.peer {
             return Ok(());
         }
+
         let probe = Request::Probe { last: None };
         match call(&*self.transport, member.0, probe, self.network_timeout).await {
             Ok(_) => Ok(()),

@@ -163,24 +163,28 @@ impl MemberClient {
             sent: Vec::new(),
             confirmed: None,
         };
+
         let mut previous = rpc.prev_log_id;
         let mut rest = rpc.entries;
-        while let Some(last) = rest.get(self.max_entries.min(rest.len()).wrapping_sub(1)) {
-            let last = last.log_id;
-            let later = rest.split_off(self.max_entries.min(rest.len()));
+        loop {
+            let n_entries = self.max_entries.min(rest.len());
+            let Some(last) = rest[..n_entries].last().map(|entry| entry.log_id) else {
+                return pending;
+            };
+
+            let later = rest.split_off(n_entries);
             let request = Request::Append {
                 vote: rpc.vote,
                 previous,
                 committed: rpc.leader_commit,
                 entries: rest,
             };
-            pending
-                .sent
-                .push((last, self.transport.send(self.target.0, request)));
+
+            let response = self.transport.send(self.target.0, request);
+            pending.sent.push((last, response));
             previous = Some(last);
             rest = later;
         }
-        pending
     }
 
     /// Whether an AppendEntries request was built from the log as it was under the request's
@@ -204,17 +208,12 @@ impl MemberClient {
     /// would still count towards the quorum. So this returns a made-up higher vote, which ends the
     /// term. The next leader determines each follower's progress afresh.
     fn on_conflict(&self, vote: Vote, previous: Option<LogId>) -> AppendEntriesResponse<Member> {
-        let confirmed = self.metrics.get().and_then(|metrics| {
-            let metrics = metrics.borrow();
-            *metrics
-                .replication
-                .as_ref()
-                .filter(|_| metrics.vote == vote)?
-                .get(&self.target)?
-        });
+        let confirmed = self.confirmed_by_target(vote);
+
         if confirmed < previous {
             return AppendEntriesResponse::Conflict;
         }
+
         warn!(
             target: "raft",
             "{} has lost entries that it had confirmed, as with a folder from a backup: it gets \
@@ -222,6 +221,43 @@ impl MemberClient {
             self.target
         );
         AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, Member::default()))
+    }
+
+    /// Returns the last entry that the follower has acknowledged to the leader with this vote.
+    fn confirmed_by_target(&self, vote: Vote) -> Option<LogId> {
+        let metrics = self.metrics.get()?.borrow();
+        if metrics.vote != vote {
+            return None;
+        }
+        *metrics.replication.as_ref()?.get(&self.target)?
+    }
+
+    /// Sends a request to the member and waits for its reply.
+    async fn request(&self, request: Request) -> Result<Reply, RpcError> {
+        let response = self.transport.send(self.target.0, request).await;
+        response
+            .unwrap_or(Err(LinkError::Lost))
+            .map_err(unreachable)
+    }
+
+    /// Sends an AppendEntries request that has no entries.
+    async fn send_heartbeat(
+        &self,
+        rpc: AppendEntriesRequest<Types>,
+    ) -> Result<AppendEntriesResponse<Member>, RpcError> {
+        let request = Request::Append {
+            vote: rpc.vote,
+            previous: rpc.prev_log_id,
+            committed: rpc.leader_commit,
+            entries: Vec::new(),
+        };
+
+        match self.request(request).await? {
+            Reply::Appended => Ok(AppendEntriesResponse::Success),
+            Reply::Conflict => Ok(self.on_conflict(rpc.vote, rpc.prev_log_id)),
+            Reply::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
+            reply => Err(unexpected(&reply)),
+        }
     }
 
     /// Waits for the replies to all messages in flight. Cancel safe: replies that have arrived are
@@ -234,6 +270,7 @@ impl MemberClient {
                 .map_err(unreachable);
             let last = *last;
             pending.sent.remove(0);
+
             let outcome = match reply {
                 Ok(Reply::Appended) => {
                     pending.confirmed = Some(last);
@@ -246,6 +283,7 @@ impl MemberClient {
                 Ok(reply) => Err(unexpected(&reply)),
                 Err(cause) => Err(cause),
             };
+
             pending.sent.clear();
             if pending.confirmed.is_none() {
                 return outcome;
@@ -264,32 +302,19 @@ impl RaftNetwork<Types> for MemberClient {
         if self.unstable.is_stuck(self.disk_stall_timeout) {
             return Err(unreachable("this member's disk does not answer"));
         }
-        if let (Some(at), true) = (rpc.leader_commit, rpc.entries.is_empty()) {
-            let _ = tokio::time::timeout(COMMIT_SYNC_TIMEOUT, self.unstable.wait_durable(at.index))
-                .await;
+
+        let is_heartbeat = rpc.entries.is_empty();
+        if is_heartbeat && let Some(committed) = rpc.leader_commit {
+            let durable = self.unstable.wait_durable(committed.index);
+            let _ = tokio::time::timeout(COMMIT_SYNC_TIMEOUT, durable).await;
         }
         rpc.leader_commit = self.durable_commit(rpc.leader_commit);
+        if is_heartbeat {
+            return self.send_heartbeat(rpc).await;
+        }
+
         let vote = rpc.vote;
         let previous = rpc.prev_log_id;
-        let committed = rpc.leader_commit;
-        if rpc.entries.is_empty() {
-            let request = Request::Append {
-                vote,
-                previous,
-                committed,
-                entries: Vec::new(),
-            };
-            let response = self.transport.send(self.target.0, request).await;
-            return match response
-                .unwrap_or(Err(LinkError::Lost))
-                .map_err(unreachable)?
-            {
-                Reply::Appended => Ok(AppendEntriesResponse::Success),
-                Reply::Conflict => Ok(self.on_conflict(vote, previous)),
-                Reply::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
-                reply => Err(unexpected(&reply)),
-            };
-        }
         let last = rpc.entries.last().map(|entry| entry.log_id);
         let is_sent = self
             .pending
@@ -301,6 +326,7 @@ impl RaftNetwork<Types> for MemberClient {
             }
             self.pending = Some(self.start(rpc));
         }
+
         // The messages in flight are stored in `self`, so they survive if openraft cancels this
         // call.
         let Some(pending) = &mut self.pending else {
@@ -308,6 +334,7 @@ impl RaftNetwork<Types> for MemberClient {
         };
         let responded = Self::finish(pending).await;
         self.pending = None;
+
         match responded {
             // An earlier attempt may have sent more entries than the current request contains.
             Ok(AppendEntriesResponse::PartialSuccess(confirmed)) if confirmed >= last => {
@@ -327,11 +354,8 @@ impl RaftNetwork<Types> for MemberClient {
             vote: rpc.vote,
             last: rpc.last_log_id,
         };
-        let response = self.transport.send(self.target.0, request).await;
-        match response
-            .unwrap_or(Err(LinkError::Lost))
-            .map_err(unreachable)?
-        {
+
+        match self.request(request).await? {
             Reply::Voted {
                 vote,
                 is_granted,
@@ -351,6 +375,7 @@ impl RaftNetwork<Types> for MemberClient {
     {
         let failed =
             |cause: String| StreamingError::from(Unreachable::from(AnyError::error(cause)));
+
         let last = snapshot
             .meta
             .last_log_id
@@ -364,6 +389,7 @@ impl RaftNetwork<Types> for MemberClient {
             recent: body.recent.clone(),
             first: body.first,
         };
+
         let sent = async {
             let file = body
                 .into_file()
@@ -380,6 +406,7 @@ impl RaftNetwork<Types> for MemberClient {
             closed = cancel => return Err(closed.into()),
             reply = sent => reply?,
         };
+
         match reply {
             Reply::Done => Ok(SnapshotResponse::new(vote)),
             Reply::HigherVote(vote) => Ok(SnapshotResponse::new(vote)),

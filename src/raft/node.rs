@@ -183,14 +183,15 @@ impl RaftNode {
     pub(super) fn leader_of(&self, metrics: &Metrics) -> Option<PeerId> {
         let leader = metrics.current_leader?.0;
         if leader != self.peer {
-            return (self.contact.silence() < self.heartbeat_timeout * 2).then_some(leader);
+            let is_heard = self.contact.silence() < self.heartbeat_timeout * 2;
+            return is_heard.then_some(leader);
         }
+
         let is_alone = metrics.membership_config.membership().voter_ids().count() == 1;
-        let has_quorum = || {
-            let silence = metrics.millis_since_quorum_ack.map(Duration::from_millis);
-            silence.is_some_and(|silence| silence <= self.leader_lease)
-        };
-        (metrics.state.is_leader() && (is_alone || has_quorum())).then_some(leader)
+        let quorum_silence = metrics.millis_since_quorum_ack.map(Duration::from_millis);
+        let has_quorum =
+            is_alone || quorum_silence.is_some_and(|silence| silence <= self.leader_lease);
+        (metrics.state.is_leader() && has_quorum).then_some(leader)
     }
 
     /// Waits up to `limit` for a leader other than `not`.
@@ -206,6 +207,7 @@ impl RaftNode {
                 if leader.is_some() && leader != not {
                     return leader;
                 }
+
                 // Poll as well, because a silent leader can resume its heartbeats without any
                 // change in openraft's metrics.
                 let changed = tokio::time::timeout(self.leader_lease / 4, metrics.changed()).await;
@@ -265,11 +267,12 @@ impl RaftNode {
             }
             Request::Probe { last } => self.on_probe(from, last).await,
             Request::Propose(batch) => self.on_propose(batch).await,
-            Request::Members { peer, is_removal } => self
-                .on_members(peer, is_removal)
-                .await
-                .err()
-                .unwrap_or(Reply::Done),
+            Request::Members { peer, is_removal } => {
+                match self.on_members(peer, is_removal).await {
+                    Ok(()) => Reply::Done,
+                    Err(refusal) => refusal,
+                }
+            }
             Request::Lags => Reply::Lags(self.lags()),
             Request::Replace { read, pins } => self.on_replace(read, &pins).await,
             Request::ReadIndex => match self.engine().get_read_log_id().await {
@@ -290,10 +293,12 @@ impl RaftNode {
         if !self.join_fence.may_follow(vote).await {
             return Reply::Failed(UNCONFIRMED.into());
         }
+
         let engine = self.engine();
         if vote >= engine.metrics().borrow().vote {
             self.contact.record(leader_commit.as_ref());
         }
+
         let last = entries.last().map(|entry| entry.log_id).or(prev_log_id);
         let response = engine.append_entries(AppendEntriesRequest {
             vote,
@@ -320,6 +325,7 @@ impl RaftNode {
         if !self.join_fence.may_follow(header.vote).await {
             return Reply::Failed(UNCONFIRMED.into());
         }
+
         self.contact.record(Some(&header.last));
         let meta = SnapshotMeta {
             last_log_id: Some(header.last),
@@ -330,6 +336,7 @@ impl RaftNode {
             meta,
             snapshot: Box::new(SnapshotBody::received(header.recent, header.first, file)),
         };
+
         match self
             .engine()
             .install_full_snapshot(header.vote, snapshot)
@@ -353,6 +360,7 @@ impl RaftNode {
         };
         let is_candidate_behind = self.last() > last;
         let members = metrics.membership_config.membership();
+
         Reply::Probed {
             is_welcome: may_support && !has_live_leader && !is_candidate_behind,
             is_member: members.get_node(&Member(from)).is_some(),
@@ -367,10 +375,12 @@ impl RaftNode {
             self.proposals.available_permits() < MAX_PROPOSALS as usize,
             "the caller must hold a proposal permit"
         );
+
         let metrics = self.metrics();
         if self.leader_of(&metrics) != Some(self.peer) {
             return Reply::NotLeader(metrics.current_leader.map(|leader| leader.0));
         }
+
         match self.engine().client_write(batch).await {
             Ok(written) if written.data == Applied::TooOld => Reply::Failed(TOO_OLD.into()),
             Ok(written) => Reply::Index(written.log_id.index),

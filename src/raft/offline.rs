@@ -67,6 +67,7 @@ impl RaftDirectory {
         if !store::exists(&self.path) || backups::is_go_state(&self.path) {
             return Ok(());
         }
+
         pages::check(&self.path, scope)?;
         let db = Self::open(&self.path, self.map_size_bytes)?;
         kv::read(&db, |view| check_rows(view, &self.path))
@@ -94,11 +95,20 @@ impl RaftDirectory {
     fn back_up(&self, condition: Condition) -> Result<DataDirectory, Error> {
         let directory = DataDirectory::raft(&self.path).map_err(self.failed())?;
         if condition != Condition::Empty {
-            tracing::info!(target: "raft", "cleaning and backing up Raft data folder ({})", self.path.display());
+            tracing::info!(
+                target: "raft",
+                "cleaning and backing up Raft data folder ({})",
+                self.path.display()
+            );
             directory.back_up(self.n_backups).map_err(self.failed())?;
         } else if store::exists(&self.path) {
-            tracing::info!(target: "raft", "cleaning empty Raft data folder ({})", self.path.display());
+            tracing::info!(
+                target: "raft",
+                "cleaning empty Raft data folder ({})",
+                self.path.display()
+            );
         }
+
         Ok(directory)
     }
 
@@ -108,11 +118,12 @@ impl RaftDirectory {
         if !store::exists(&self.path) || self.is_unreadable() {
             return Ok(None);
         }
+
         let db = Self::open(&self.path, self.map_size_bytes)?;
-        let state = kv::read(&db, |view| {
+        let (applied, members) = kv::read(&db, |view| {
             Ok::<_, Error>((schema::applied(view)?, schema::members(view)?))
         })?;
-        Ok(state.0.map(|_| state.1))
+        Ok(applied.is_some().then_some(members))
     }
 
     /// Copies unfinished cleanup work from the old database into `next`: pending unpins, and former
@@ -145,6 +156,7 @@ fn check_rows(view: &dyn KvRead, directory: &Path) -> Result<(), store::Error> {
     ] {
         checked = checked.and_then(|()| read(view).map(drop));
     }
+
     view.scan(
         Table::RaftLog,
         b"",
@@ -157,6 +169,7 @@ fn check_rows(view: &dyn KvRead, directory: &Path) -> Result<(), store::Error> {
             }
         },
     )?;
+
     checked.map_err(|cause| match cause {
         store::Error::Damaged { table, message } => {
             store::Error::damaged_row(directory, table, message)
@@ -169,21 +182,21 @@ fn check_rows(view: &dyn KvRead, directory: &Path) -> Result<(), store::Error> {
 /// read or does not list `peer`. Performs blocking I/O.
 pub fn other_members(directory: &RaftDirectory, peer: PeerId) -> Vec<PeerId> {
     let stored = directory.members().ok().flatten().unwrap_or_default();
-    let members: Vec<PeerId> = stored.nodes().map(|(member, _)| member.0).collect();
+    let mut members: Vec<PeerId> = stored.nodes().map(|(member, _)| member.0).collect();
+    if !members.contains(&peer) {
+        return Vec::new();
+    }
+
+    members.retain(|member| *member != peer);
     members
-        .iter()
-        .copied()
-        .filter(|member| *member != peer && members.contains(&peer))
-        .collect()
 }
 
 /// Removes a member's state in one durable step, after keeping it as the newest backup unless it is
 /// empty. Performs blocking I/O.
 pub fn clean(directory: &RaftDirectory) -> Result<(), Error> {
-    directory
-        .back_up(directory.condition()?)?
-        .clear()
-        .map_err(directory.failed())
+    let condition = directory.condition()?;
+    let data_directory = directory.back_up(condition)?;
+    data_directory.clear().map_err(directory.failed())
 }
 
 /// Replaces the Raft state with an imported pinset in one durable step. The membership is that of
@@ -201,6 +214,7 @@ pub fn import<E: std::fmt::Display>(
         Some(before) => before.membership().voter_ids().collect(),
         None => members.iter().copied().map(Member).collect(),
     };
+
     let (staged, n_pins) =
         Staged::build(&directory.path, directory.map_size_bytes, |db, scratch| {
             let n_pins = fill(db, pins, overrides, scratch, voters)?;
@@ -209,6 +223,7 @@ pub fn import<E: std::fmt::Display>(
             }
             Ok::<_, Error>(n_pins)
         })?;
+
     directory.back_up(condition)?.install(staged)?;
     Ok(n_pins)
 }
@@ -226,10 +241,13 @@ pub(crate) fn take_over(directory: &RaftDirectory) -> Result<u64, Error> {
             kv::write(db, schema::put_taken_over)?;
             Ok::<_, Error>(n_pins)
         })?;
+
     directory.back_up(Condition::Unreadable)?.install(staged)?;
     Ok(n_pins)
 }
 
+/// Writes the state of a new cluster with these pins and voters into an empty database. Returns the
+/// number of pins read.
 fn fill<E: std::fmt::Display>(
     db: &Db,
     pins: impl IntoIterator<Item = Result<Pin, E>>,
@@ -238,25 +256,23 @@ fn fill<E: std::fmt::Display>(
     voters: BTreeSet<Member>,
 ) -> Result<u64, Error> {
     let (mut sorted, n_pins) = import::sort_pins(pins, overrides, scratch)?;
+
     let mut digest = OriginDigest::new(&voters);
     // Add a marker to the digest that identifies the new cluster, so that even an empty import
     // differs from a cluster founded by the same members.
     digest.add(b"import");
     while !kv::write(db, |t| write_some(&mut sorted, &mut digest, t))? {}
+
+    let cluster = ClusterIdentity {
+        origin: digest.finish(),
+        id: None,
+    };
+    let initial = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
+    let members = StoredMembership::new(Some(initial), Membership::new(vec![voters], ()));
+    let applied = imported_at();
     kv::write(db, |t| {
-        schema::put_cluster(
-            t,
-            &ClusterIdentity {
-                origin: digest.finish(),
-                id: None,
-            },
-        )?;
-        let initial = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
-        let applied = imported_at();
-        schema::put_members(
-            t,
-            &StoredMembership::new(Some(initial), Membership::new(vec![voters], ())),
-        )?;
+        schema::put_cluster(t, &cluster)?;
+        schema::put_members(t, &members)?;
         schema::put_applied(t, &applied)?;
         schema::put_purged(t, &applied)?;
         schema::put_last(t, Some(&applied))
@@ -275,6 +291,7 @@ fn write_some(
         let Some((key, value)) = sorted.next().map_err(message)? else {
             return Ok(true);
         };
+
         n_bytes += key.len() + value.len();
         digest.add(value);
         t.put(Table::Values, key, value)?;

@@ -60,11 +60,14 @@ impl ElectionTimer {
         // campaign at once.
         let mut leader_timeout = self.randomized_timeout();
         let mut was_member = false;
+        let me = Member(self.local.peer);
+        let pause = self.local.heartbeat_timeout / POLLS_PER_TIMEOUT;
+
         loop {
             let metrics = self.local.metrics();
             let members = metrics.membership_config.membership();
             let voters: BTreeSet<Member> = members.voter_ids().collect();
-            let me = Member(self.local.peer);
+
             let is_member = members.get_node(&me).is_some();
             if was_member && !is_member {
                 self.removed.send_replace(true);
@@ -72,43 +75,40 @@ impl ElectionTimer {
             // Old log entries may remove an earlier member that had the same peer id as this node.
             // Do not mistake that for the removal of this node.
             was_member |= is_member && self.local.join_fence.is_reached_by(metrics.last_applied);
+
             // A stopped engine and a removal are logged elsewhere, so they are not also reported as
             // a missing leader.
             if metrics.running_state.is_ok() && !*self.removed.borrow() {
                 self.log_leader(&metrics, voters.len());
             }
-            if let Err(cause) = self
+
+            let updated = self
                 .gate
                 .update_membership(&metrics.membership_config, &self.writes)
-                .await
-            {
+                .await;
+            if let Err(cause) = updated {
                 warn!(target: "raft", "writing down the members: {cause}");
             }
-            let silence = self.local.contact.silence();
-            let is_alone = voters.len() == 1;
-            let pause = self.local.heartbeat_timeout / POLLS_PER_TIMEOUT;
+
             if metrics.running_state.is_err() {
                 // The restart task will replace the stopped Raft engine.
                 tokio::time::sleep(pause).await;
                 continue;
             }
+
+            let silence = self.local.contact.silence();
+            let is_alone = voters.len() == 1;
+            let is_due = is_alone || silence >= leader_timeout;
             let may_campaign =
                 voters.contains(&me) && self.local.join_fence.is_reached_by(self.local.last());
-            if metrics.state.is_leader() || !may_campaign || (silence < leader_timeout && !is_alone)
-            {
-                tokio::time::sleep(
-                    pause
-                        .min(leader_timeout.saturating_sub(silence))
-                        .max(pause / POLLS_PER_TIMEOUT),
-                )
-                .await;
+            if metrics.state.is_leader() || !may_campaign || !is_due {
+                let time_left = leader_timeout.saturating_sub(silence);
+                tokio::time::sleep(pause.min(time_left).max(pause / POLLS_PER_TIMEOUT)).await;
                 continue;
             }
-            if is_alone
-                || self
-                    .wins_pre_vote(members.get_joint_config(), &metrics)
-                    .await
-            {
+
+            let configs = members.get_joint_config();
+            if is_alone || self.wins_pre_vote(configs, &metrics).await {
                 info!(target: "raft", "{} stands for election", self.local.peer);
                 self.campaign(metrics.current_term).await;
                 leader_timeout = self.randomized_timeout();
@@ -123,6 +123,7 @@ impl ElectionTimer {
     async fn campaign(&self, term: u64) {
         let engine = self.local.engine();
         let _ = engine.trigger().elect().await;
+
         let mut metrics = engine.metrics();
         let decided = metrics
             .wait_for(|metrics| metrics.current_term > term && metrics.current_leader.is_some());
@@ -151,13 +152,13 @@ impl ElectionTimer {
             .copied()
             .filter(|other| *other != me)
             .collect();
+
         let pending = others.into_iter().map(|other| async move {
             let limit = self.local.heartbeat_timeout / 2;
-            (
-                other,
-                call(&*self.transport, other.0, Request::Probe { last }, limit).await,
-            )
+            let reply = call(&*self.transport, other.0, Request::Probe { last }, limit).await;
+            (other, reply)
         });
+
         let membership_index = metrics.membership_config.log_id().map_or(0, |at| at.index);
         let mut granted = BTreeSet::from([me]);
         let mut pending: FuturesUnordered<_> = pending.collect();
@@ -170,6 +171,7 @@ impl ElectionTimer {
             else {
                 continue;
             };
+
             if !is_member && known_by > membership_index {
                 self.removed.send_replace(true);
                 return false;
@@ -177,12 +179,13 @@ impl ElectionTimer {
             if is_welcome {
                 granted.insert(other);
             }
+
             // Decide as soon as a quorum agrees, because the old leader may never respond. If the
             // local vote has changed meanwhile, a new leader may exist and must not be deposed.
-            if configs
+            let has_quorum = configs
                 .iter()
-                .all(|config| config.intersection(&granted).count() * 2 > config.len())
-            {
+                .all(|config| config.intersection(&granted).count() * 2 > config.len());
+            if has_quorum {
                 let vote = self
                     .local
                     .engine()
@@ -200,6 +203,7 @@ impl ElectionTimer {
         if leader == Some(self.local.peer) {
             self.led_at = Instant::now();
         }
+
         let silence = self.local.contact.silence().min(self.led_at.elapsed());
         let logged = match leader {
             Some(leader) => LoggedLeader::Leader(leader),
@@ -208,6 +212,7 @@ impl ElectionTimer {
             None if n_voters == 0 => return,
             None => LoggedLeader::NoLeader,
         };
+
         if logged == self.logged {
             return;
         }

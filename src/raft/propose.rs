@@ -92,6 +92,7 @@ impl Proposals {
             n_decided: AtomicU64::new(0),
             deciding: Semaphore::new(1),
         });
+
         let collecting = collect(
             writes,
             Arc::clone(&client),
@@ -99,6 +100,7 @@ impl Proposals {
             tasks.clone(),
         );
         tasks.spawn_until_stopped("raft proposals", collecting);
+
         Self {
             queue,
             client,
@@ -121,6 +123,7 @@ impl Proposals {
             );
             return Err(Error::Message(text));
         }
+
         let deadline = self.client.deadline();
         let is_claimed = Arc::new(AtomicBool::new(false));
         let (respond_to, response) = oneshot::channel();
@@ -130,26 +133,16 @@ impl Proposals {
             is_claimed: Arc::clone(&is_claimed),
             respond_to,
         };
+
         let response = async {
             self.queue.send(write).await.ok()?;
             response.await.ok()
         };
-        let response = timeout_at(deadline, response)
-            .await
-            .ok()
-            .flatten()
-            .unwrap_or_else(|| {
-                let is_late = Instant::now() >= deadline;
-                let cause = if is_late {
-                    self.client.no_leader_error()
-                } else {
-                    LeaderError::Shutdown
-                };
-                Err(DeliveryError::without_reply(
-                    cause,
-                    is_claimed.swap(true, Ordering::Relaxed),
-                ))
-            });
+        let response = match timeout_at(deadline, response).await {
+            Ok(Some(response)) => response,
+            Ok(None) | Err(_) => Err(self.withdraw(&is_claimed, deadline)),
+        };
+
         let Some(index) = response.map_err(DeliveryError::into_error)? else {
             self.client
                 .catch_up()
@@ -157,12 +150,26 @@ impl Proposals {
                 .map_err(|cause| DeliveryError::NotSent(cause).into_error())?;
             return Ok(false);
         };
+
         self.client
             .wait_applied(index)
             .await
             .map_err(|cause| Error::not_visible(&cause.to_string()))?;
         operation::note_quorum(true);
         Ok(true)
+    }
+
+    /// Gives up on a write that got no response, and returns the error for it. A write that no
+    /// batch has claimed yet will never be sent.
+    fn withdraw(&self, is_claimed: &AtomicBool, deadline: Instant) -> DeliveryError {
+        let cause = if Instant::now() >= deadline {
+            self.client.no_leader_error()
+        } else {
+            LeaderError::Shutdown
+        };
+
+        let was_sent = is_claimed.swap(true, Ordering::Relaxed);
+        DeliveryError::without_reply(cause, was_sent)
     }
 
     /// Waits until each batch that has been sent so far is applied here, or can no longer be
@@ -172,15 +179,16 @@ impl Proposals {
         let batches = &self.batches;
         let _permit = batches.deciding.acquire().await;
         drop(batches.permits.acquire_many(MAX_BATCHES).await);
+
         let n_in_doubt = batches.n_in_doubt.load(Ordering::Relaxed);
         while batches.n_decided.load(Ordering::Relaxed) < n_in_doubt {
             // Commit an empty batch as a barrier: an earlier batch that is not committed before it
             // never will be.
-            if client
+            let leader = client
                 .local
                 .wait_for_leader(None, client.wait_for_leader)
-                .await
-                .is_some()
+                .await;
+            if leader.is_some()
                 && let Ok(Some(index)) = propose(client, &mut Vec::new(), client.deadline()).await
             {
                 batches.last_index.fetch_max(index, Ordering::Relaxed);
@@ -189,6 +197,7 @@ impl Proposals {
                 tokio::time::sleep(client.retry_delay).await;
             }
         }
+
         let last_index = batches.last_index.load(Ordering::Relaxed);
         while client.wait_applied(last_index).await.is_err() {
             tokio::time::sleep(client.retry_delay).await;
@@ -229,76 +238,119 @@ async fn collect(
     let exclusive = Arc::new(Semaphore::new(1));
     let last = Arc::new(LastBatch::default());
     let mut next = None;
+
     loop {
         if next.is_none() {
             next = writes.recv().await;
         }
         let Some(first) = next.take() else { return };
+
         let Ok(permit) = Arc::clone(&batches.permits).acquire_owned().await else {
             return;
         };
         if first.respond_to.is_closed() || client.leader(first.deadline).await.is_none() {
             continue;
         }
-        let exclusive =
-            tokio::time::timeout(MAX_BATCH_DELAY, Arc::clone(&exclusive).acquire_owned())
-                .await
-                .ok();
-        let mut n_bytes = 0;
-        let mut waiting = Vec::new();
-        let mut deadline = first.deadline;
-        let mut candidate = Some(first);
-        let until = Instant::now() + last.linger();
-        while let Some(write) = candidate {
-            if n_bytes > 0 && n_bytes + write.change.len() > MAX_BATCH_BYTES {
-                next = Some(write);
-                break;
-            }
-            if !write.respond_to.is_closed() && !write.is_claimed.swap(true, Ordering::Relaxed) {
-                n_bytes += write.change.len();
-                deadline = deadline.max(write.deadline);
-                waiting.push(write);
-            }
-            candidate = match writes.try_recv() {
-                Ok(write) => Some(write),
-                Err(_) if waiting.len() >= last.n_writes.load(Ordering::Relaxed) => None,
-                Err(_) => timeout_at(until, writes.recv()).await.ok().flatten(),
-            };
-        }
-        if waiting.is_empty() {
+
+        // This permit is free once the previous batch has been committed and applied.
+        let previous_done = Arc::clone(&exclusive).acquire_owned();
+        let exclusive = tokio::time::timeout(MAX_BATCH_DELAY, previous_done)
+            .await
+            .ok();
+
+        let batch;
+        (batch, next) = fill_batch(first, &mut writes, &last).await;
+        if batch.writes.is_empty() {
             continue;
         }
-        debug_assert!(
-            waiting.len() == 1 || n_bytes <= MAX_BATCH_BYTES,
-            "only a single write may exceed the batch size"
-        );
+
         let client = Arc::clone(&client);
         let batches = Arc::clone(&batches);
         let last = Arc::clone(&last);
         tasks.spawn_until_stopped("raft batch", async move {
-            let started_at = Instant::now();
-            let n_writes = waiting.len();
-            let response = propose(&client, &mut waiting, deadline).await;
-            match &response {
-                Ok(Some(index)) => _ = batches.last_index.fetch_max(*index, Ordering::Relaxed),
-                Ok(None) | Err(DeliveryError::NotSent(_)) => {}
-                Err(_) => _ = batches.n_in_doubt.fetch_add(1, Ordering::Relaxed),
-            }
-            for write in waiting {
-                let _ = write.respond_to.send(response.clone());
-            }
-            if let Ok(Some(index)) = response {
-                // Callers send their next writes once this batch is applied locally, so hold the
-                // next batch until then.
-                client
-                    .local
-                    .is_applied(index, client.local.heartbeat_timeout)
-                    .await;
-            }
-            last.record(n_writes, started_at.elapsed());
+            commit_batch(batch, &client, &batches, &last).await;
             drop((permit, exclusive));
         });
     }
+}
+
+/// The writes that are proposed together.
+struct ClaimedBatch {
+    writes: Vec<QueuedWrite>,
+    /// The latest deadline of the writes.
+    deadline: Instant,
+}
+
+/// Claims `first` and the writes queued behind it for a batch. Waits briefly for more writes while
+/// the batch has fewer than the last one. Also returns the write that did not fit, if any.
+async fn fill_batch(
+    first: QueuedWrite,
+    queue: &mut mpsc::Receiver<QueuedWrite>,
+    last: &LastBatch,
+) -> (ClaimedBatch, Option<QueuedWrite>) {
+    let mut batch = ClaimedBatch {
+        writes: Vec::new(),
+        deadline: first.deadline,
+    };
+    let mut n_bytes = 0;
+    let until = Instant::now() + last.linger();
+
+    let mut candidate = Some(first);
+    while let Some(write) =
+        candidate.take_if(|write| n_bytes == 0 || n_bytes + write.change.len() <= MAX_BATCH_BYTES)
+    {
+        if !write.respond_to.is_closed() && !write.is_claimed.swap(true, Ordering::Relaxed) {
+            n_bytes += write.change.len();
+            batch.deadline = batch.deadline.max(write.deadline);
+            batch.writes.push(write);
+        }
+
+        candidate = match queue.try_recv() {
+            Ok(write) => Some(write),
+            Err(_) if batch.writes.len() >= last.n_writes.load(Ordering::Relaxed) => None,
+            Err(_) => timeout_at(until, queue.recv()).await.ok().flatten(),
+        };
+    }
+
+    debug_assert!(
+        batch.writes.len() == 1 || n_bytes <= MAX_BATCH_BYTES,
+        "only a single write may exceed the batch size"
+    );
+    (batch, candidate)
+}
+
+/// Proposes a batch, records the outcome, and responds to the callers of its writes.
+async fn commit_batch(
+    batch: ClaimedBatch,
+    client: &LeaderClient,
+    batches: &Batches,
+    last: &LastBatch,
+) {
+    let ClaimedBatch {
+        mut writes,
+        deadline,
+    } = batch;
+    let started_at = Instant::now();
+    let n_writes = writes.len();
+
+    let response = propose(client, &mut writes, deadline).await;
+    match &response {
+        Ok(Some(index)) => _ = batches.last_index.fetch_max(*index, Ordering::Relaxed),
+        Ok(None) | Err(DeliveryError::NotSent(_)) => {}
+        Err(_) => _ = batches.n_in_doubt.fetch_add(1, Ordering::Relaxed),
+    }
+
+    for write in writes {
+        let _ = write.respond_to.send(response.clone());
+    }
+
+    if let Ok(Some(index)) = response {
+        // Callers send their next writes once this batch is applied locally, so hold the next batch
+        // until then.
+        let local = &client.local;
+        local.is_applied(index, local.heartbeat_timeout).await;
+    }
+    last.record(n_writes, started_at.elapsed());
 }
 
 /// Proposes writes to the leader as one batch, and returns the index of its log entry once it is
@@ -311,38 +363,35 @@ async fn propose(
 ) -> Result<Option<u64>, DeliveryError> {
     loop {
         let mut batch = BatchWriter::default();
-        writes.iter().for_each(|write| batch.push(&write.change));
-        let base = client
-            .local
-            .contact
-            .committed()
-            .max(*client.local.applied.borrow());
-        match client
-            .deliver_by(
-                Request::Propose(batch.finish(&rng::bytes(), base)),
-                deadline,
-            )
-            .await?
-        {
-            (_, Reply::Index(index)) => return Ok(Some(index)),
-            (_, Reply::Replaced(holds))
-                if holds.len() == writes.len() && holds.contains(&false) =>
-            {
-                for (write, holds) in std::mem::take(writes).into_iter().zip(holds) {
-                    if holds {
-                        writes.push(write)
-                    } else {
-                        drop(write.respond_to.send(Ok(None)))
-                    }
-                }
-                if writes.is_empty() {
-                    return Ok(None);
-                }
+        for write in writes.iter() {
+            batch.push(&write.change);
+        }
+        let local = &client.local;
+        let base = local.contact.committed().max(*local.applied.borrow());
+        let request = Request::Propose(batch.finish(&rng::bytes(), base));
+
+        let (_, reply) = client.deliver_by(request, deadline).await?;
+        let holds = match reply {
+            Reply::Index(index) => return Ok(Some(index)),
+            Reply::Replaced(holds) if holds.len() == writes.len() && holds.contains(&false) => {
+                holds
             }
-            (_, other) => {
+            other => {
                 let cause = LeaderError::UnexpectedReply(Box::new(other));
                 return Err(DeliveryError::Refused(cause));
             }
+        };
+
+        // The leader has committed nothing. Propose the writes whose conditions hold again.
+        for (write, holds) in std::mem::take(writes).into_iter().zip(holds) {
+            if holds {
+                writes.push(write);
+            } else {
+                let _ = write.respond_to.send(Ok(None));
+            }
+        }
+        if writes.is_empty() {
+            return Ok(None);
         }
     }
 }

@@ -44,13 +44,14 @@ impl LeaderClient {
     /// local pinset shows the outcome when this returns.
     pub(super) async fn replace(&self, replacements: &[Replacement]) -> Result<Vec<bool>, Error> {
         let mut pins = BatchWriter::default();
-        replacements
-            .iter()
-            .for_each(|replacement| pins.push(&EncodedChange::pin(&replacement.pin)));
+        for replacement in replacements {
+            pins.push(&EncodedChange::pin(&replacement.pin));
+        }
         let read: Vec<_> = replacements
             .iter()
             .map(|replacement| replacement.read.bytes.clone())
             .collect();
+
         let n_bytes = pins.len() + read.iter().map(Vec::len).sum::<usize>();
         if n_bytes > 2 * MAX_WRITE_BYTES {
             return Err(Error::Message(format!(
@@ -58,6 +59,7 @@ impl LeaderClient {
                 2 * MAX_WRITE_BYTES
             )));
         }
+
         let request = Request::Replace {
             read,
             pins: pins.finish(&rng::bytes(), 0),
@@ -71,6 +73,7 @@ impl LeaderClient {
             other => return Err(Error::in_doubt(&format!("unexpected reply {other:?}"))),
         };
         operation::note_quorum(true);
+
         // The reply has no log index to wait for, so a follower catches up through a linearizable
         // read (ReadIndex). If no pin was replaced, the leader needs that read too: without a
         // commit, no quorum has confirmed that its pinset was current.
@@ -100,10 +103,12 @@ impl RaftNode {
             };
             return self.write(batch).await;
         }
+
         let (_permit, last) = match self.exclude_proposals().await {
             Ok(excluded) => excluded,
             Err(refusal) => return refusal,
         };
+
         match self.check(&batch, &conditions) {
             Ok(Checked::Holds) => self.write(batch).await,
             Ok(Checked::Applied) => Reply::Index(last),
@@ -120,6 +125,7 @@ impl RaftNode {
         conditions: &[Option<Condition>],
     ) -> Result<Checked, CheckError> {
         let (id, _, changes) = batch.read()?;
+
         let mut written = HashSet::new();
         let mut holds = Vec::with_capacity(changes.len());
         for (change, condition) in changes.iter().zip(conditions) {
@@ -131,6 +137,7 @@ impl RaftNode {
                     continue;
                 }
             };
+
             let stored = self.pinset.stored(&cid)?;
             let found = Condition::of(stored.as_ref().map(|stored| &stored.bytes[..]));
             let is_first = written.insert(cid);
@@ -140,9 +147,11 @@ impl RaftNode {
                     .is_none_or(|condition| is_first && *condition == found),
             );
         }
+
         if holds.iter().all(|holds| *holds) {
             return Ok(Checked::Holds);
         }
+
         // A batch that is proposed again after a lost reply fails on its own writes.
         let metadata = kv::read(self.disk.kv(), snapshot::read_metadata)?;
         let is_applied = metadata.recent.iter().any(|(_, applied)| *applied == id);
@@ -161,14 +170,18 @@ impl RaftNode {
             .acquire_many(MAX_PROPOSALS)
             .await
             .map_err(|_| Reply::Failed("stopping".into()))?;
+
         // The log may hold an unapplied entry whose proposer has given up.
         let last = self.last_submitted().await.map_or(0, |last| last.index);
         tokio::select! {
             biased;
-            is_applied = self.is_applied(last, self.network_timeout) => match is_applied {
-                true => Ok((permit, last)),
-                false => Err(Reply::Failed("the last writes are not agreed on yet".into())),
-            },
+            is_applied = self.is_applied(last, self.network_timeout) => {
+                if is_applied {
+                    Ok((permit, last))
+                } else {
+                    Err(Reply::Failed("the last writes are not agreed on yet".into()))
+                }
+            }
             () = self.wait_until_deposed(self.peer) => Err(Reply::NotLeader(None)),
         }
     }
@@ -181,10 +194,12 @@ impl RaftNode {
             Ok(_) => return Reply::Failed("pins without what they replace".into()),
             Err(cause) => return Reply::Failed(cause.to_string()),
         };
+
         let (_permit, last) = match self.exclude_proposals().await {
             Ok(excluded) => excluded,
             Err(refusal) => return refusal,
         };
+
         let mut batch = BatchWriter::default();
         let mut replaced = Vec::with_capacity(read.len());
         for (read, change) in read.iter().zip(&changes) {
@@ -195,12 +210,14 @@ impl RaftNode {
                 Ok(stored) => stored,
                 Err(cause) => return Reply::Failed(cause.to_string()),
             };
+
             let is_unchanged = stored.is_some_and(|stored| stored.bytes == *read);
             if is_unchanged {
                 batch.push(&EncodedChange::pin(pin));
             }
             replaced.push(is_unchanged);
         }
+
         if batch.is_empty() {
             // A deposed leader may have compared against a stale pinset.
             return if self.leader() == Some(self.peer) {
@@ -209,6 +226,7 @@ impl RaftNode {
                 Reply::NotLeader(None)
             };
         }
+
         match self.write(batch.finish(&rng::bytes(), last)).await {
             // openraft responds only after it has applied the entry to the leader's pinset.
             Reply::Index(_) => Reply::Replaced(replaced),

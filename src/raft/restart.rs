@@ -51,6 +51,7 @@ impl EngineDeps {
     pub(super) async fn start(&self) -> Result<Engine, Error> {
         self.unstable.reset();
         self.step_down().await?;
+
         let state_machine = StateMachine::open(self).await?;
         let log = Log {
             disk: Arc::clone(&self.disk),
@@ -58,6 +59,7 @@ impl EngineDeps {
             unstable: Arc::clone(&self.unstable),
             purgeable: state_machine.purgeable(),
         };
+
         let metrics = Arc::default();
         let factory = ClientFactory {
             metrics: Arc::clone(&metrics),
@@ -68,6 +70,7 @@ impl EngineDeps {
             max_entries: self.max_entries,
             panic_guard: self.panic_guard.clone(),
         };
+
         let engine = Engine::new(
             Member(self.peer),
             Arc::clone(&self.config),
@@ -109,7 +112,7 @@ impl EngineDeps {
         stop: CancellationToken,
     ) {
         loop {
-            let mut logged = tokio::select! {
+            let cause = tokio::select! {
                 biased;
                 // During shutdown the engine stops too, which must not be logged as a failure.
                 () = stop.cancelled() => return,
@@ -122,22 +125,30 @@ impl EngineDeps {
                 }
                 cause = wait_until_stopped(&engines) => cause,
             };
-            error!(target: "raft", "this peer takes no part in the cluster's decisions for now: {logged}");
-            loop {
-                tokio::time::sleep(RESTART_BACKOFF).await;
-                match self.try_restart().await {
-                    Ok(engine) => {
-                        info!(target: "raft", "this peer takes part again");
-                        engines.send_replace(engine);
-                        break;
-                    }
-                    // An unchanged error is not logged again on every attempt.
-                    Err(cause) if logged.ends_with(&cause.to_string()) => {}
-                    Err(cause) => {
-                        logged = cause.to_string();
-                        error!(target: "raft", "this peer still takes no part: {logged}");
-                    }
-                }
+            error!(
+                target: "raft",
+                "this peer takes no part in the cluster's decisions for now: {cause}"
+            );
+
+            let engine = self.restart(cause).await;
+            info!(target: "raft", "this peer takes part again");
+            engines.send_replace(engine);
+        }
+    }
+
+    /// Tries to restart the engine until it succeeds. `logged` is the failure that was logged last.
+    async fn restart(&self, mut logged: String) -> Engine {
+        loop {
+            tokio::time::sleep(RESTART_BACKOFF).await;
+            let cause = match self.try_restart().await {
+                Ok(engine) => return engine,
+                Err(cause) => cause.to_string(),
+            };
+
+            // An unchanged error is not logged again on every attempt.
+            if !logged.ends_with(&cause) {
+                error!(target: "raft", "this peer still takes no part: {cause}");
+                logged = cause;
             }
         }
     }

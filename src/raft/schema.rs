@@ -157,12 +157,14 @@ pub(super) fn put_members(t: &mut dyn KvWrite, members: &StoredMembership) -> Re
 pub(super) fn entry(key: &[u8], row: &[u8]) -> Result<Entry, Error> {
     let at = index(key);
     let broken = |what: &str| damaged(Table::RaftLog, format!("entry {at} {what}"));
+
     let (checksum, bytes) = row
         .split_first_chunk::<CHECKSUM_BYTES>()
         .ok_or_else(|| broken("is cut short"))?;
     if u32::from_be_bytes(*checksum) != crc32fast::hash(bytes) {
         return Err(broken("has another checksum than it was written with"));
     }
+
     let entry = decode_entry(&bytes::Bytes::copy_from_slice(bytes));
     entry.map_err(|cause| broken(&format!("cannot be read: {cause}")))
 }
@@ -210,10 +212,10 @@ pub(super) fn put_taken_over(t: &mut dyn KvWrite) -> Result<(), Error> {
 }
 
 pub(super) fn generation(view: &dyn KvRead) -> Result<u64, Error> {
-    Ok(read(view, GENERATION, |bytes| {
+    let generation = read(view, GENERATION, |bytes| {
         bytes.try_into().map(u64::from_be_bytes)
-    })?
-    .unwrap_or(0))
+    })?;
+    Ok(generation.unwrap_or(0))
 }
 
 pub(super) fn put_generation(t: &mut dyn KvWrite, generation: u64) -> Result<(), Error> {
@@ -275,6 +277,7 @@ pub(super) fn put_incarnation_of(
     if let Some(before) = incarnation_of(t.as_read(), peer)? {
         t.delete(Table::RaftState, &[SEEN_AT, &before].concat())?;
     }
+
     match id {
         Some(id) => t.put(Table::RaftState, &incarnation_key(peer), id),
         None => t.delete(Table::RaftState, &incarnation_key(peer)).map(drop),

@@ -64,6 +64,7 @@ pub(super) fn start(
     )?;
     // Under Raft, every peer that has the secret is trusted.
     let limited = |quota| (network.clone(), Admission::new(quota, Quota::each(0)));
+
     let member = Arc::clone(local);
     let admission = Arc::clone(gate);
     let serve = move |peer, stream| {
@@ -80,6 +81,7 @@ pub(super) fn start(
         serve,
     );
     tasks.spawn("raft requests", responses);
+
     let member = Arc::clone(local);
     let admission = Arc::clone(gate);
     let serve = move |peer, stream| {
@@ -127,14 +129,13 @@ async fn exchange_handshakes(
     let theirs = timeout(limit, framing::read(stream, MAX_FRAME_BYTES))
         .await??
         .unwrap_or_default();
+
     let is_identified =
         parse_handshake(&theirs).is_some_and(|handshake| handshake.cluster.is_some());
-    framing::write(
-        stream,
-        &gate.handshake(is_identified).map_err(io::Error::other)?,
-    )
-    .await?;
+    let own = gate.handshake(is_identified).map_err(io::Error::other)?;
+    framing::write(stream, &own).await?;
     stream.flush().await?;
+
     gate.admit(peer, &theirs).map_err(io::Error::other)
 }
 
@@ -147,8 +148,10 @@ async fn serve_requests(
     gate: Arc<IncarnationGate>,
 ) -> io::Result<()> {
     exchange_handshakes(&mut stream, &peer, &gate, local.network_timeout).await?;
+
     let (mut reader, writer) = stream.split();
     let (frames_tx, mut frames_rx) = mpsc::channel::<Bytes>(1);
+
     let reads = async {
         while let Some(frame) = framing::read(&mut reader, MAX_FRAME_BYTES).await? {
             if frames_tx.send(frame).await.is_err() {
@@ -158,6 +161,7 @@ async fn serve_requests(
         drop(frames_tx);
         Ok::<_, io::Error>(())
     };
+
     let responses = async {
         let mut writer = BufWriter::new(writer);
         let mut working = FuturesUnordered::new();
@@ -167,7 +171,9 @@ async fn serve_requests(
                     let Some(frame) = frame else { return Ok(()) };
                     let (number, request) = decode_request(&frame).map_err(io::Error::other)?;
                     let local = &local;
-                    working.push(async move { (number, local.handle_request(peer, request).await) });
+                    working.push(async move {
+                        (number, local.handle_request(peer, request).await)
+                    });
                 }
                 Some((number, reply)) = working.next() => {
                     framing::write(&mut writer, &encode_reply(number, &reply)).await?;
@@ -176,6 +182,7 @@ async fn serve_requests(
             }
         }
     };
+
     tokio::select! {
         read = reads => read,
         responded = responses => responded,
@@ -192,16 +199,13 @@ async fn receive_snapshot(
 ) -> io::Result<()> {
     let limit = local.network_timeout;
     exchange_handshakes(&mut stream, &peer, &gate, limit).await?;
-    let cut = || io::Error::from(io::ErrorKind::UnexpectedEof);
-    let header = timeout(limit, framing::read(&mut stream, MAX_FRAME_BYTES))
-        .await??
-        .ok_or_else(cut)?;
+
+    let header = read_snapshot_frame(&mut stream, MAX_FRAME_BYTES, limit).await?;
     let header = decode_snapshot_header(&header).map_err(io::Error::other)?;
+
     let mut pins = tokio::fs::File::create(file.path()).await?;
     loop {
-        let chunk = timeout(limit, framing::read(&mut stream, CHUNK_BYTES))
-            .await??
-            .ok_or_else(cut)?;
+        let chunk = read_snapshot_frame(&mut stream, CHUNK_BYTES, limit).await?;
         if chunk.is_empty() {
             break;
         }
@@ -210,6 +214,7 @@ async fn receive_snapshot(
     }
     tokio::io::AsyncWriteExt::flush(&mut pins).await?;
     drop(pins);
+
     let installed = local.on_snapshot(header, file);
     tokio::pin!(installed);
     let reply = loop {
@@ -221,6 +226,17 @@ async fn receive_snapshot(
             }
         }
     };
+
     framing::write(&mut stream, &reply).await?;
     stream.close().await
+}
+
+/// Reads the next frame of a snapshot within `limit`. The end of the stream is an error.
+async fn read_snapshot_frame(
+    stream: &mut Stream,
+    max_bytes: usize,
+    limit: Duration,
+) -> io::Result<Bytes> {
+    let frame = timeout(limit, framing::read(stream, max_bytes)).await??;
+    frame.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }

@@ -168,20 +168,23 @@ pub(super) async fn capture(disk: &Arc<dyn Disk>) -> Result<(Metadata, SnapshotB
         // it runs. So request them in advance.
         let _ = start.send(());
     }
+
     let directory = disk.directory();
     Arc::clone(disk).background(Box::new(move |kv| {
         let mut send_metadata = Some(send_metadata);
         let copied = kv::read(kv, |view| {
-            let metadata = self::read_metadata(view)?;
+            let metadata = read_metadata(view)?;
             if let Some(send_metadata) = send_metadata.take() {
                 let _ = send_metadata.send(Ok(metadata));
             }
+
             // If the snapshot is dropped without being sent, the pins are never copied.
             match started.recv() {
                 Ok(()) => export_pins(view, &directory).map(Some),
                 Err(_) => Ok(None),
             }
         });
+
         match (copied, send_metadata) {
             (Err(cause), Some(send_metadata)) => drop(send_metadata.send(Err(cause))),
             (Ok(None), _) => {}
@@ -189,19 +192,16 @@ pub(super) async fn capture(disk: &Arc<dyn Disk>) -> Result<(Metadata, SnapshotB
             (Err(cause), None) => drop(respond_to.send(Err(cause))),
         }
     }));
+
     let metadata = metadata
         .await
         .map_err(|_| Error::Message("the pinset was not read".into()))??;
-    let recent = metadata.recent.clone();
-    let first = metadata.first;
-    Ok((
-        metadata,
-        SnapshotBody {
-            recent,
-            first,
-            source: Source::DeferredExport(DeferredExport { start, written }),
-        },
-    ))
+    let body = SnapshotBody {
+        recent: metadata.recent.clone(),
+        first: metadata.first,
+        source: Source::DeferredExport(DeferredExport { start, written }),
+    };
+    Ok((metadata, body))
 }
 
 /// Copies all pins into a temporary file, in key order.
@@ -211,6 +211,7 @@ fn export_pins(view: &dyn KvRead, directory: &Path) -> Result<TempFile, Error> {
         Error::Message(format!("writing {}: {cause}", file.path().display()))
     };
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, File::create(file.path()).map_err(failed)?);
+
     let mut outcome = Ok(());
     let mut n_rows = 0;
     view.scan(Table::Values, b"", None, &mut |key, value| {
@@ -223,6 +224,7 @@ fn export_pins(view: &dyn KvRead, directory: &Path) -> Result<TempFile, Error> {
         }
     })?;
     outcome.and_then(|()| out.flush()).map_err(failed)?;
+
     // A damaged page can hide rows from the scan, and the follower would unpin every pin that is
     // missing.
     let n_pins = view.len(Table::Values)?;
@@ -304,6 +306,7 @@ impl Merge {
             if self.old.is_empty() && !self.is_old_exhausted {
                 self.read_old(t.as_read())?;
             }
+
             let new = self.new.peek()?;
             let order = match (self.old.front(), new) {
                 (None, None) => {
@@ -314,21 +317,18 @@ impl Merge {
                 (None, Some(_)) => std::cmp::Ordering::Greater,
                 (Some((old, _)), Some((new, _))) => old.cmp(new),
             };
+
             if order.is_gt() {
                 n_bytes += self.put(t, None)?;
                 continue;
             }
+
             let Some((old, value)) = self.old.pop_front() else {
                 continue;
             };
             if order.is_lt() {
-                state::changed(t, &old, Some(&value), None)?;
-                t.delete(Table::Values, &old)?;
-                outbox::enqueue(t, &old)?;
+                self.delete(t, &old, &value)?;
                 n_bytes += old.len();
-                self.bulk.count(false);
-                self.events
-                    .extend(key::to_cid(&old).map(PinsetEvent::Unpinned));
             } else if new.is_some_and(|(_, new)| *new == value) {
                 self.new.next = None;
                 n_bytes += old.len();
@@ -339,15 +339,34 @@ impl Merge {
         Ok(())
     }
 
+    /// Deletes a pin that the snapshot does not have. `before` is the stored pin.
+    fn delete(
+        &mut self,
+        t: &mut dyn KvWrite,
+        key: &[u8],
+        before: &[u8],
+    ) -> Result<(), store::Error> {
+        state::changed(t, key, Some(before), None)?;
+        t.delete(Table::Values, key)?;
+        outbox::enqueue(t, key)?;
+
+        self.bulk.count(false);
+        self.events
+            .extend(key::to_cid(key).map(PinsetEvent::Unpinned));
+        Ok(())
+    }
+
     /// Writes the next row of the snapshot file to the pinset. `before` is the stored pin that the
     /// row replaces.
     fn put(&mut self, t: &mut dyn KvWrite, before: Option<&[u8]>) -> Result<usize, store::Error> {
         let Some((key, value)) = self.new.next.take() else {
             return Ok(0);
         };
+
         state::changed(t, &key, before, Some(&value))?;
         t.put(Table::Values, &key, &value)?;
         outbox::enqueue(t, &key)?;
+
         let read =
             |value: &[u8]| key::to_cid(&key).and_then(|cid| pin_pb::decode_as(cid, value).ok());
         if self.bulk.count(before.is_none())
@@ -358,6 +377,7 @@ impl Merge {
             self.events.push(PinsetEvent::Pinned(Box::new(pin)));
             self.events.extend(reallocated);
         }
+
         Ok(key.len() + value.len())
     }
 
@@ -376,6 +396,7 @@ impl Merge {
                 }
             },
         )?;
+
         self.is_old_exhausted = self.old.len() < PAGE_ROWS;
         self.cursor = self.old.back().map(|(key, _)| key.clone());
         Ok(())
@@ -447,6 +468,7 @@ impl RowReader {
             } else {
                 scanner.scan(rest)?
             };
+
             if let Some(length) = length {
                 let (key, value) = decode_row(&rest[..length])?;
                 self.start += length;
@@ -456,6 +478,7 @@ impl RowReader {
                 self.last.clone_from(&key);
                 return Ok(Some((key, value)));
             }
+
             if self.is_at_end {
                 return if rest.is_empty() {
                     Ok(None)
@@ -466,6 +489,7 @@ impl RowReader {
             if rest.len() > MAX_ROW_BYTES {
                 return Err(RowError::TooLarge);
             }
+
             self.buffer.drain(..self.start);
             self.start = 0;
             let mut chunk = self.file.by_ref().take(CHUNK_BYTES as u64);

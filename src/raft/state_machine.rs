@@ -28,7 +28,7 @@ use super::schema;
 use super::snapshot::{self, Merge, Metadata, SnapshotBody};
 use super::types::{Applied, Types};
 use crate::protocol::{
-    BatchId, Change, LogId, Member, Payload, SnapshotHeader, StoredMembership, Vote,
+    Batch, BatchId, Change, LogId, Member, Payload, SnapshotHeader, StoredMembership, Vote,
     decode_snapshot_header, encode_snapshot_header,
 };
 
@@ -73,6 +73,7 @@ impl RecentBatches {
         if base.saturating_add(schema::MAX_RECENT) < index {
             return Verdict::TooOld;
         }
+
         self.by_index.push_back((index, id));
         self.ids.insert(id);
         debug_assert!(
@@ -119,6 +120,7 @@ impl StateMachine {
     pub(super) async fn open(deps: &EngineDeps) -> Result<Self, Error> {
         let header = kv::read(deps.disk.kv(), schema::installing)?;
         snapshot::remove_leftovers(&deps.disk.directory(), header.is_some());
+
         let mut state_machine = Self {
             disk: Arc::clone(&deps.disk),
             writes: deps.writes.clone(),
@@ -131,11 +133,13 @@ impl StateMachine {
             gate: Arc::clone(&deps.gate),
             _panic_guard: deps.panic_guard.clone(),
         };
+
         if let Some(header) = header {
             let header = decode_snapshot_header(&header)
                 .map_err(|cause| Error::Message(cause.to_string()))?;
             state_machine.install(&header).await?;
         }
+
         let Metadata {
             applied,
             recent,
@@ -188,23 +192,25 @@ impl StateMachine {
         let last_event = merge.lock().bulk.end();
         self.send(last_event).await;
         merged?;
+
         let last = header.last;
         let members = header.membership.clone();
         let recent = header.recent.clone();
         let first = header.first;
         let finished = self.writes.commit(move |t| {
-            first
-                .iter()
-                .try_for_each(|id| schema::put_cluster_id(t, id))?;
+            if let Some(id) = &first {
+                schema::put_cluster_id(t, id)?;
+            }
             t.clear(Table::RaftRecent)?;
-            recent
-                .iter()
-                .try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
+            for (at, id) in &recent {
+                schema::put_recent(t, *at, id)?;
+            }
             schema::put_members(t, &members)?;
             schema::put_applied(t, &last)?;
             schema::put_installing(t, None)
         });
         finished.await?;
+
         snapshot::remove_leftovers(&directory, false);
         self.recent = RecentBatches::new(header.recent.clone());
         self.gate.learn_cluster_id(first);
@@ -214,12 +220,41 @@ impl StateMachine {
 }
 
 impl StateMachine {
+    /// Adds the changes of the batch at log index `index` to `update`, unless the batch may be a
+    /// duplicate.
+    fn apply_batch(
+        &mut self,
+        index: u64,
+        batch: &Batch,
+        update: &mut Update,
+        events: &mut Vec<PinsetEvent>,
+    ) -> Result<Applied, wire::Error> {
+        let (id, base, changes) = batch.read()?;
+        match self.recent.classify(index, id, base) {
+            Verdict::Duplicate => return Ok(Applied::Done),
+            Verdict::TooOld => return Ok(Applied::TooOld),
+            Verdict::New => {}
+        }
+
+        update.recent.push((index, id));
+        if self.gate.cluster_id().or(update.first).is_none() {
+            update.first = Some(id);
+        }
+
+        for change in changes {
+            let before = self.stored(&change);
+            update.add(change, before.as_ref(), events);
+        }
+        Ok(Applied::Done)
+    }
+
     /// Returns the stored pin that `change` overwrites, or `None` if there is none or it cannot be
     /// read.
     fn stored(&self, change: &Change) -> Option<Pin> {
         let Change::Pin(pin) = change else {
             return None;
         };
+
         let read = kv::read(self.disk.kv(), |view| {
             let value = view.get(Table::Values, key::of_cid(&pin.cid).as_bytes())?;
             Ok::<_, store::Error>(value.and_then(|value| pin_pb::decode_as(pin.cid, value).ok()))
@@ -269,52 +304,41 @@ impl RaftStateMachine<Types> for StateMachine {
         let mut events = Vec::new();
         let mut update = Update::default();
         let mut last = None;
+
         for entry in entries {
             let index = entry.log_id.index;
             last = Some(entry.log_id);
-            let mut outcome = Applied::Done;
-            match entry.payload {
-                Payload::Blank => {}
+            let outcome = match entry.payload {
+                Payload::Blank => Applied::Done,
                 Payload::Membership(members) => {
                     update.members = Some(StoredMembership::new(Some(entry.log_id), members));
+                    Applied::Done
                 }
-                Payload::Batch(batch) => {
-                    let read = batch.read();
-                    let (id, base, changes) = read.map_err(|cause| {
-                        unreadable(format!("entry {index} of the log: {cause}"))
-                    })?;
-                    match self.recent.classify(index, id, base) {
-                        Verdict::Duplicate => {}
-                        Verdict::TooOld => outcome = Applied::TooOld,
-                        Verdict::New => {
-                            update.recent.push((index, id));
-                            if self.gate.cluster_id().or(update.first).is_none() {
-                                update.first = Some(id);
-                            }
-                            for change in changes {
-                                let before = self.stored(&change);
-                                update.add(change, before.as_ref(), &mut events);
-                            }
-                        }
-                    }
-                }
-            }
+                Payload::Batch(batch) => self
+                    .apply_batch(index, &batch, &mut update, &mut events)
+                    .map_err(|cause| unreadable(format!("entry {index} of the log: {cause}")))?,
+            };
             outcomes.push(outcome);
         }
+
         let Some(last) = last else {
             return Ok(outcomes);
         };
+
         update.forgotten = self
             .recent
             .forget_before(last.index.saturating_sub(schema::MAX_RECENT));
-        let forgotten = update.forgotten_peers.clone();
+        let forgotten_peers = update.forgotten_peers.clone();
         let first = update.first;
         self.writes
             .commit(move |t| update.write(t, &last))
             .await
             .map_err(unwritable)?;
+
         self.gate.learn_cluster_id(first);
-        forgotten.iter().for_each(|peer| self.gate.forget(peer));
+        for peer in &forgotten_peers {
+            self.gate.forget(peer);
+        }
         self.publish_applied(Some(last));
         self.send(events).await;
         Ok(outcomes)
@@ -345,6 +369,7 @@ impl RaftStateMachine<Types> for StateMachine {
             recent: snapshot.recent.clone(),
             first: snapshot.first,
         };
+
         let file = snapshot.into_file().await.map_err(unwritable)?;
         snapshot::persist(&file, &self.disk.directory()).map_err(unwritable)?;
         let encoded = encode_snapshot_header(&header);
@@ -352,6 +377,7 @@ impl RaftStateMachine<Types> for StateMachine {
             .commit(move |t| schema::put_installing(t, Some(&encoded)))
             .await
             .map_err(unwritable)?;
+
         raise(&self.purgeable, last.index);
         self.install(&header).await.map_err(unwritable)
     }
@@ -360,8 +386,11 @@ impl RaftStateMachine<Types> for StateMachine {
         &mut self,
     ) -> Result<Option<Snapshot<Types>>, StorageError<Member>> {
         let (metadata, body) = snapshot::capture(&self.disk).await.map_err(unreadable)?;
-        let is_any = metadata.applied.is_some();
-        Ok(is_any.then(|| Snapshot {
+        if metadata.applied.is_none() {
+            return Ok(None);
+        }
+
+        Ok(Some(Snapshot {
             meta: meta(&metadata),
             snapshot: Box::new(body),
         }))
@@ -398,21 +427,25 @@ impl Update {
             }
             outbox::enqueue(t, key.as_bytes())?;
         }
+
         for peer in &self.forgotten_peers {
             schema::put_incarnation_of(t, &peer.to_bytes(), None)?;
         }
-        self.recent
-            .iter()
-            .try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
+
+        for (at, id) in &self.recent {
+            schema::put_recent(t, *at, id)?;
+        }
         for at in self.forgotten {
             t.delete(Table::RaftRecent, &schema::key(at))?;
         }
+
         if let Some(members) = &self.members {
             schema::put_members(t, members)?;
         }
-        self.first
-            .iter()
-            .try_for_each(|id| schema::put_cluster_id(t, id))?;
+        if let Some(id) = &self.first {
+            schema::put_cluster_id(t, id)?;
+        }
+
         schema::put_applied(t, last)
     }
 }
@@ -433,6 +466,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
             })
         });
         let metadata = metadata.map_err(|cause: store::Error| unreadable(cause))?;
+
         Ok(Snapshot {
             meta: meta(&metadata),
             snapshot: Box::new(SnapshotBody::empty()),

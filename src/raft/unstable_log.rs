@@ -75,6 +75,7 @@ impl State {
             self.n_bytes == 0,
             "the cached size must match the entries"
         );
+
         let first_unstable = self.first_unstable();
         while (self.entries.len() > MAX_CACHED || self.n_bytes > MAX_CACHED_BYTES)
             && let Some(entry) = self
@@ -105,6 +106,7 @@ impl UnstableLog {
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else {
             return;
         };
+
         let mut state = self.state.lock();
         if state
             .entries
@@ -116,6 +118,7 @@ impl UnstableLog {
             state.entries.clear();
             state.n_bytes = 0;
         }
+
         state.n_bytes += entries.iter().map(len).sum::<usize>();
         state.entries.extend(entries.iter().cloned());
         state.writing.push_back((first, Instant::now()));
@@ -131,6 +134,7 @@ impl UnstableLog {
             }
             Err(cause) => state.failure = state.failure.take().or(Some(cause)),
         }
+
         drop(state);
         self.writes.send_replace(());
     }
@@ -158,6 +162,7 @@ impl UnstableLog {
         let Some(first) = state.entries.front().map(|entry| entry.log_id.index) else {
             return (Vec::new(), u64::MAX);
         };
+
         let n_before = usize::try_from(start.saturating_sub(first)).unwrap_or(usize::MAX);
         let mut n_bytes = 0;
         let wanted = state.entries.iter().skip(n_before).take_while(|entry| {
@@ -196,6 +201,7 @@ impl UnstableLog {
                     return Err(cause.clone());
                 }
             }
+
             // `changed` cannot fail, because `self` owns the sender.
             let _ = writes.changed().await;
         }

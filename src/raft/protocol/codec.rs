@@ -36,6 +36,7 @@ pub fn decode_entry(message: &Bytes) -> Result<Entry, Error> {
             _ => {}
         }
     }
+
     Ok(Entry {
         log_id: log_id.ok_or_else(|| malformed("an entry without a place".into()))?,
         payload,
@@ -79,14 +80,15 @@ pub fn encode_membership(membership: &Membership) -> Vec<u8> {
     let mut out = Vec::new();
     for config in membership.get_joint_config() {
         let mut voters = Vec::new();
-        config
-            .iter()
-            .for_each(|member| put_bytes(&mut voters, 1, &member.0.to_bytes()));
+        for member in config {
+            put_bytes(&mut voters, 1, &member.0.to_bytes());
+        }
         put_bytes(&mut out, 1, &voters);
     }
-    membership
-        .nodes()
-        .for_each(|(member, _)| put_bytes(&mut out, 2, &member.0.to_bytes()));
+
+    for (member, _) in membership.nodes() {
+        put_bytes(&mut out, 2, &member.0.to_bytes());
+    }
     out
 }
 
@@ -97,23 +99,26 @@ pub fn decode_membership(message: &[u8]) -> Result<Membership, Error> {
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
         match field {
-            (1, Value::Bytes(bytes)) => {
-                let mut voters = BTreeSet::new();
-                let mut inner = Fields::new(bytes);
-                while let Some(voter) = inner.next()? {
-                    if let (1, Value::Bytes(peer)) = voter {
-                        voters.insert(decode_member(peer)?);
-                    }
-                }
-                configs.push(voters);
-            }
+            (1, Value::Bytes(bytes)) => configs.push(decode_voters(bytes)?),
             (2, Value::Bytes(peer)) => {
                 nodes.insert(decode_member(peer)?, EmptyNode::new());
             }
             _ => {}
         }
     }
+
     Ok(Membership::new(configs, nodes))
+}
+
+fn decode_voters(message: &[u8]) -> Result<BTreeSet<Member>, Error> {
+    let mut voters = BTreeSet::new();
+    let mut fields = Fields::new(message);
+    while let Some(field) = fields.next()? {
+        if let (1, Value::Bytes(peer)) = field {
+            voters.insert(decode_member(peer)?);
+        }
+    }
+    Ok(voters)
 }
 
 pub(super) fn decode_member(bytes: &[u8]) -> Result<Member, Error> {
@@ -152,5 +157,6 @@ fn decode_leader_and_number(message: &[u8]) -> Result<(u64, Member, u64), Error>
             _ => {}
         }
     }
+
     Ok((term, member, third))
 }

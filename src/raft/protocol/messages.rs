@@ -17,6 +17,7 @@ use super::{Batch, LogId, Reply, Request, SnapshotHeader, StoredMembership, Vote
 pub fn encode_request(number: u64, request: &Request) -> Vec<u8> {
     let mut out = Vec::new();
     put_number_if_any(&mut out, 1, number);
+
     let mut body = Vec::new();
     let field = match request {
         Request::Append {
@@ -55,10 +56,13 @@ pub fn encode_request(number: u64, request: &Request) -> Vec<u8> {
         Request::Lags => 8,
         Request::Replace { read, pins } => {
             put_bytes(&mut body, 1, &pins.0);
-            read.iter().for_each(|bytes| put_bytes(&mut body, 4, bytes));
+            for bytes in read {
+                put_bytes(&mut body, 4, bytes);
+            }
             9
         }
     };
+
     put_bytes(&mut out, field, &body);
     out
 }
@@ -67,6 +71,7 @@ pub fn encode_request(number: u64, request: &Request) -> Vec<u8> {
 pub fn decode_request(frame: &Bytes) -> Result<(u64, Request), Error> {
     let (number, kind, body) = decode_frame(frame)?;
     let body_fields = BodyFields::read(&body)?;
+
     let request = match kind {
         2 => {
             let entries = body_fields
@@ -116,6 +121,7 @@ pub fn decode_request(frame: &Bytes) -> Result<(u64, Request), Error> {
 pub fn encode_reply(number: u64, reply: &Reply) -> Vec<u8> {
     let mut out = Vec::new();
     put_number_if_any(&mut out, 1, number);
+
     let mut body = Vec::new();
     let field = match reply {
         Reply::Appended => 2,
@@ -175,6 +181,7 @@ pub fn encode_reply(number: u64, reply: &Reply) -> Vec<u8> {
             12
         }
     };
+
     put_bytes(&mut out, field, &body);
     out
 }
@@ -183,6 +190,7 @@ pub fn encode_reply(number: u64, reply: &Reply) -> Vec<u8> {
 pub fn decode_reply(frame: &Bytes) -> Result<(u64, Reply), Error> {
     let (number, kind, body) = decode_frame(frame)?;
     let body_fields = BodyFields::read(&body)?;
+
     let reply = match kind {
         2 => Reply::Appended,
         3 => Reply::Conflict,
@@ -199,11 +207,8 @@ pub fn decode_reply(frame: &Bytes) -> Result<(u64, Reply), Error> {
         },
         7 => Reply::Index(body_fields.number(1)),
         8 => Reply::Done,
-        9 => Reply::NotLeader(if body_fields.bytes(1).is_some() {
-            Some(body_fields.peer()?)
-        } else {
-            None
-        }),
+        9 if body_fields.bytes(1).is_some() => Reply::NotLeader(Some(body_fields.peer()?)),
+        9 => Reply::NotLeader(None),
         10 => Reply::Failed(
             String::from_utf8_lossy(body_fields.bytes(1).unwrap_or_default()).into_owned(),
         ),
@@ -240,12 +245,14 @@ pub fn encode_snapshot_header(header: &SnapshotHeader) -> Vec<u8> {
         5,
         &encode_membership(header.membership.membership()),
     );
+
     let mut recent = Vec::with_capacity(header.recent.len() * 24);
     for (index, id) in &header.recent {
         recent.extend_from_slice(&index.to_be_bytes());
         recent.extend_from_slice(id);
     }
     put_bytes(&mut out, 6, &recent);
+
     if let Some(first) = &header.first {
         put_bytes(&mut out, 7, first);
     }
@@ -259,6 +266,7 @@ pub fn decode_snapshot_header(message: &[u8]) -> Result<SnapshotHeader, Error> {
         .log_id(2)?
         .ok_or_else(|| malformed("a snapshot of nothing".into()))?;
     let membership = decode_membership(body_fields.bytes(5).unwrap_or_default())?;
+
     let recent = body_fields
         .bytes(6)
         .unwrap_or_default()
@@ -267,6 +275,7 @@ pub fn decode_snapshot_header(message: &[u8]) -> Result<SnapshotHeader, Error> {
             let (index, id) = row.split_first_chunk::<8>()?;
             Some((u64::from_be_bytes(*index), id.try_into().ok()?))
         });
+
     Ok(SnapshotHeader {
         vote: body_fields.vote()?,
         last,
@@ -314,6 +323,7 @@ fn decode_frame(frame: &Bytes) -> Result<(u64, u32, Bytes), Error> {
             _ => {}
         }
     }
+
     let (kind, body) = found.ok_or_else(|| malformed("a frame that says nothing".into()))?;
     Ok((number, kind, body))
 }
@@ -333,6 +343,7 @@ impl<'a> BodyFields<'a> {
             values: [None; MAX_FIELD + 1],
             repeated: Vec::new(),
         };
+
         let mut fields = Fields::new(body);
         while let Some((field, value)) = fields.next()? {
             match value {

@@ -259,7 +259,7 @@ impl Batch {
                 }
                 (2, Value::Varint(number)) => base = number,
                 (3, Value::Bytes(bytes)) => {
-                    changes.push(Change::Pin(Box::new(wire::pin::decode(bytes)?)))
+                    changes.push(Change::Pin(Box::new(wire::pin::decode(bytes)?)));
                 }
                 (4, Value::Bytes(bytes)) => {
                     let cid =
@@ -270,6 +270,7 @@ impl Batch {
                 _ => {}
             }
         }
+
         Ok((id, base, changes))
     }
 

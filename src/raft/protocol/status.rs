@@ -55,9 +55,11 @@ impl ClusterIdentity {
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let invalid = || malformed(format!("a cluster identity of {} bytes", bytes.len()));
         let (origin, id) = bytes.split_first_chunk().ok_or_else(invalid)?;
-        let id = (!id.is_empty())
-            .then(|| id.try_into().map_err(|_| invalid()))
-            .transpose()?;
+        let id = match id {
+            [] => None,
+            id => Some(id.try_into().map_err(|_| invalid())?),
+        };
+
         Ok(Self {
             origin: *origin,
             id,
@@ -116,6 +118,18 @@ impl Offer {
         (self.term, self.index)
     }
 
+    /// Encodes all fields but the members.
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        put_number_if_any(&mut out, 1, self.term);
+        put_number_if_any(&mut out, 2, self.index);
+        if let Some(peer) = &self.supports {
+            put_bytes(&mut out, 3, &peer.to_bytes());
+        }
+        put_number_if_any(&mut out, 4, self.is_founding.into());
+        out
+    }
+
     /// Decodes all fields but the members.
     fn decode(message: &[u8]) -> Result<Self, Error> {
         let mut fields = Fields::new(message);
@@ -163,6 +177,13 @@ pub struct ClusterView {
     pub is_imported: bool,
 }
 
+/// Writes the list of members, which every kind of status has in the same field.
+fn put_members(out: &mut Vec<u8>, members: &[PeerId]) {
+    for peer in members {
+        put_bytes(out, 2, &peer.to_bytes());
+    }
+}
+
 impl Status {
     /// Encodes the status as the body of a frame.
     pub fn encode(&self) -> Vec<u8> {
@@ -172,46 +193,32 @@ impl Status {
                 former_members,
                 would_found,
             } => {
-                former_members
-                    .iter()
-                    .for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
-                would_found
-                    .iter()
-                    .for_each(|origin| put_bytes(&mut out, 10, origin));
+                put_members(&mut out, former_members);
+                if let Some(origin) = would_found {
+                    put_bytes(&mut out, 10, origin);
+                }
             }
             Self::Member(view) => {
                 put_bytes(&mut out, 1, &view.cluster.encode());
-                view.members
-                    .iter()
-                    .for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
+                put_members(&mut out, &view.members);
                 put_log_id(&mut out, 3, Some(&view.members_at));
                 put_log_id(&mut out, 4, Some(&view.last));
                 put_number_if_any(&mut out, 5, view.n_pins);
-                view.leader
-                    .iter()
-                    .for_each(|peer| put_bytes(&mut out, 6, &peer.to_bytes()));
-                view.requester_incarnation
-                    .iter()
-                    .for_each(|id| put_bytes(&mut out, 7, id));
+                if let Some(leader) = &view.leader {
+                    put_bytes(&mut out, 6, &leader.to_bytes());
+                }
+
+                if let Some(id) = &view.requester_incarnation {
+                    put_bytes(&mut out, 7, id);
+                }
                 put_log_id(&mut out, 8, Some(&view.requester_seen_at));
                 put_number_if_any(&mut out, 9, view.is_requester_running.into());
                 put_number_if_any(&mut out, 11, view.invites_requester.into());
                 put_number_if_any(&mut out, 12, view.is_imported.into());
             }
             Self::Offer(offer) => {
-                offer
-                    .members
-                    .iter()
-                    .for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
-                let mut fields = Vec::new();
-                put_number_if_any(&mut fields, 1, offer.term);
-                put_number_if_any(&mut fields, 2, offer.index);
-                offer
-                    .supports
-                    .iter()
-                    .for_each(|peer| put_bytes(&mut fields, 3, &peer.to_bytes()));
-                put_number_if_any(&mut fields, 4, offer.is_founding.into());
-                put_bytes(&mut out, 13, &fields);
+                put_members(&mut out, &offer.members);
+                put_bytes(&mut out, 13, &offer.encode());
             }
         }
         out
@@ -222,8 +229,9 @@ impl Status {
         let mut view = ClusterView::default();
         let mut cluster = None;
         let mut would_found = None;
-        let mut fields = Fields::new(frame);
         let mut offer = None;
+
+        let mut fields = Fields::new(frame);
         while let Some(field) = fields.next()? {
             match field {
                 (1, Value::Bytes(bytes)) => cluster = Some(ClusterIdentity::decode(bytes)?),
@@ -236,7 +244,7 @@ impl Status {
                 (8, Value::Bytes(bytes)) => view.requester_seen_at = decode_log_id(bytes)?,
                 (9, Value::Varint(number)) => view.is_requester_running = number != 0,
                 (10, Value::Bytes(bytes)) => {
-                    would_found = Some(ClusterIdentity::decode(bytes)?.origin)
+                    would_found = Some(ClusterIdentity::decode(bytes)?.origin);
                 }
                 (11, Value::Varint(number)) => view.invites_requester = number != 0,
                 (12, Value::Varint(number)) => view.is_imported = number != 0,
@@ -244,6 +252,7 @@ impl Status {
                 _ => {}
             }
         }
+
         Ok(match (cluster, offer) {
             (Some(cluster), _) => Self::Member(Box::new(ClusterView { cluster, ..view })),
             (None, Some(offer)) => Self::Offer(Offer {

@@ -404,7 +404,7 @@ fn record_panics() {
         std::panic::set_hook(Box::new(move |panic| {
             if RUNS_HISTORIES.get() {
                 PANIC.with_borrow_mut(|noted| {
-                    *noted = noted.take().or_else(|| Some(panic.to_string()))
+                    *noted = noted.take().or_else(|| Some(panic.to_string()));
                 });
             } else {
                 before(panic);

@@ -67,7 +67,7 @@ fn seed_replays_exactly_within_and_across_processes() {
     if let Some(directory) = std::env::var_os(TRACE_DIRECTORY).map(std::path::PathBuf::from) {
         // Running the seeds in reverse order shows that no history depends on the previous one.
         seeds.rev().for_each(|seed| {
-            std::fs::write(directory.join(seed.to_string()), trace_of(seed)).unwrap()
+            std::fs::write(directory.join(seed.to_string()), trace_of(seed)).unwrap();
         });
         return;
     }

@@ -46,9 +46,9 @@ async fn check_rejoin_beside_stale_member(mut world: World) {
     wait_until(async || current.log_pin(pin(0, "1")).await.is_ok()).await;
 
     world.net.heal();
-    [(0, 2), (0, 3), (1, 2), (1, 3)]
-        .into_iter()
-        .for_each(|(one, other)| partition(&world, one, other));
+    for (one, other) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
+        partition(&world, one, other);
+    }
     world.launch(1, true).await;
     sleep(Duration::from_secs(10)).await;
     assert!(

@@ -375,9 +375,9 @@ impl World {
             .iter()
             .map(|peer| (*peer, directory.path().join(peer.to_string())))
             .collect();
-        directories
-            .values()
-            .for_each(|directory| std::fs::create_dir(directory).unwrap());
+        for directory in directories.values() {
+            std::fs::create_dir(directory).unwrap();
+        }
         let millis = cluster_compat::go::time::Duration::from_millis;
         let config = config::Raft {
             init_peerset: peers[..n_members].to_vec(),

@@ -20,26 +20,11 @@ pub(super) struct Advisor {
 
 impl Advisor {
     pub(super) fn explain(&self, obstacle: &Obstacle) -> String {
-        let service = format!(
-            "ipfs-cluster-service --config {}",
-            quote(&self.config_directory)
-        );
-        let bootstrap = |via: &PeerId| {
-            // An outdated address of the other peer may now belong to this one.
-            let own = self.network.listen_addrs();
-            let known = self.network.addrs_of(&[*via]);
-            let addr = known.iter().find(|addr| {
-                !own.iter()
-                    .any(|own| addr.iter().take(2).eq(own.iter().take(2)))
-            });
-            let addr = addr.map(ToString::to_string);
-            format!(
-                "`{service} daemon --bootstrap {}`",
-                addr.unwrap_or_else(|| format!("/p2p/{via}"))
-            )
-        };
+        let service = self.service_command();
+        let bootstrap = |via| self.bootstrap_command(via);
         let peerstore = quote(&self.peerstore_file);
         let member_file = quote(&self.member_file);
+
         match obstacle {
             Obstacle::DuplicateIdentity { witness } => format!(
                 "a second peer runs with the same identity.json, and {witness} is in contact \
@@ -100,39 +85,7 @@ impl Advisor {
                  {member_file}` and start this peer again",
                 list(silent)
             ),
-            Obstacle::Succession(Standing {
-                offering,
-                running_go,
-                absent,
-            }) => {
-                let n_members = offering.len() + running_go.len() + absent.len();
-                let n_offering = offering.len();
-                let n_needed = n_members / 2 + 1;
-                if n_offering >= n_needed {
-                    return "the members of the Go cluster are choosing the one with the latest log"
-                        .to_owned();
-                }
-                let mut text = format!(
-                    "the Go cluster restarts once {n_needed} of its {n_members} members run \
-                     ipfs-cluster-rs with their logs. This peer reaches {n_offering}, counting \
-                     itself."
-                );
-                if !running_go.is_empty() {
-                    text += &format!(
-                        " Swap the program of those that still run Go: {}.",
-                        list(running_go)
-                    );
-                }
-                if !absent.is_empty() {
-                    text += &format!(
-                        " These offer no log: {}. Start them with ipfs-cluster-rs, or add their \
-                         addresses to {peerstore} and restart this peer. If they are gone for \
-                         good, see docs/how-to/migrate.md",
-                        list(absent)
-                    );
-                }
-                text
-            }
+            Obstacle::Succession(standing) => explain_succession(standing, &peerstore),
             Obstacle::UnreadableGoLog(cause) => {
                 format!(
                     "this directory holds the raft log of a Go peer, which cannot be taken over: \
@@ -146,6 +99,62 @@ impl Advisor {
             ),
         }
     }
+
+    fn service_command(&self) -> String {
+        format!(
+            "ipfs-cluster-service --config {}",
+            quote(&self.config_directory)
+        )
+    }
+
+    /// Returns, in backquotes, the command with which this peer joins the cluster of `via`.
+    fn bootstrap_command(&self, via: &PeerId) -> String {
+        // An outdated address of the other peer may now belong to this one.
+        let own = self.network.listen_addrs();
+        let known = self.network.addrs_of(&[*via]);
+        let addr = known.iter().find(|addr| {
+            !own.iter()
+                .any(|own| addr.iter().take(2).eq(own.iter().take(2)))
+        });
+
+        let addr = addr.map_or_else(|| format!("/p2p/{via}"), ToString::to_string);
+        format!("`{} daemon --bootstrap {addr}`", self.service_command())
+    }
+}
+
+/// Explains what the members of a Go cluster are waiting for before they found its successor.
+fn explain_succession(standing: &Standing, peerstore: &str) -> String {
+    let Standing {
+        offering,
+        running_go,
+        absent,
+    } = standing;
+    let n_members = offering.len() + running_go.len() + absent.len();
+    let n_offering = offering.len();
+    let n_needed = n_members / 2 + 1;
+    if n_offering >= n_needed {
+        return "the members of the Go cluster are choosing the one with the latest log".to_owned();
+    }
+
+    let mut text = format!(
+        "the Go cluster restarts once {n_needed} of its {n_members} members run ipfs-cluster-rs \
+         with their logs. This peer reaches {n_offering}, counting itself."
+    );
+    if !running_go.is_empty() {
+        text += &format!(
+            " Swap the program of those that still run Go: {}.",
+            list(running_go)
+        );
+    }
+    if !absent.is_empty() {
+        text += &format!(
+            " These offer no log: {}. Start them with ipfs-cluster-rs, or add their addresses to \
+             {peerstore} and restart this peer. If they are gone for good, see \
+             docs/how-to/migrate.md",
+            list(absent)
+        );
+    }
+    text
 }
 
 /// Returns the text that explains why a Raft state is obsolete and is moved to a backup.

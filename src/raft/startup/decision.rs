@@ -207,6 +207,7 @@ pub(super) fn decide(facts: Facts<'_>) -> Decision {
     {
         return Decision::Refuse(Obstacle::DuplicateIdentity { witness });
     }
+
     match facts.state {
         State::Empty => decide_without_log(facts),
         State::Unusable if facts.intent.has_bootstrap => Decision::SetAside(Obsolete::Unusable),
@@ -223,11 +224,13 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
         cluster: view.cluster,
         via,
     };
+
     let clusters = facts.clusters();
     let bootstrap = facts.bootstrap_cluster();
     if let Some(chosen) = bootstrap.filter(|(_, view)| is_established(view)) {
         return join(chosen);
     }
+
     let accepts = |view: &ClusterView| facts.is_wanted_by(view) || intent.always_joins;
     let mut homes = clusters
         .iter()
@@ -241,34 +244,38 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
         }
         (None, _) => {}
     }
+
     if let Some(chosen) = bootstrap {
         return join(chosen);
     }
+
     let is_go_peer = |(peer, response): &(&PeerId, &Response)| {
         matches!(response, Response::GoPeer) && facts.knows(peer)
     };
     if let Some((via, _)) = facts.responses.iter().find(is_go_peer) {
         return Decision::Refuse(Obstacle::GoCluster { via: *via });
     }
+
     if intent.has_bootstrap {
         return Decision::AwaitBootstrap;
     }
+
     let is_own_cluster = |(peer, offer): &(PeerId, &Offer)| {
         facts.knows(peer) || offer.members.contains(&intent.peer)
     };
-    if let Some((peer, _)) = facts.offers().find(is_own_cluster)
-        && !clusters
-            .iter()
-            .any(|(_, view)| view.is_imported && accepts(view))
-    {
+    let has_successor = clusters
+        .iter()
+        .any(|(_, view)| view.is_imported && accepts(view));
+    if !has_successor && let Some((peer, _)) = facts.offers().find(is_own_cluster) {
         return Decision::Wait(Obstacle::OtherFounder { peer });
     }
+
     // Ignore a new cluster with the same initial members as the one this peer would found. That
     // cluster was started by a cofounder, which wrote the same first log entry as this peer will.
-    match clusters
+    let other_cluster = clusters
         .iter()
-        .find(|(_, view)| is_established(view) || view.cluster.origin != intent.origin)
-    {
+        .find(|(_, view)| is_established(view) || view.cluster.origin != intent.origin);
+    match other_cluster {
         Some(other) if accepts(other.1) => join(*other),
         Some((via, _)) => Decision::Refuse(Obstacle::NotAMember { via: *via }),
         None => decide_to_found(facts),
@@ -288,6 +295,7 @@ fn decide_to_found(facts: Facts<'_>) -> Decision {
         // peerstore before the first start.
         required.extend(&intent.peerstore);
     }
+
     let mut other_founder = None;
     for (peer, response) in facts.responses.iter().filter(|(peer, _)| facts.knows(peer)) {
         let Response::Status(Status::Empty {
@@ -298,16 +306,22 @@ fn decide_to_found(facts: Facts<'_>) -> Decision {
             continue;
         };
         required.extend(former_members);
+
         // If two peers would found different clusters at the same time, the peer with the lower id
         // goes first.
         if *peer < intent.peer && would_found.is_some_and(|origin| origin != intent.origin) {
             other_founder = other_founder.or(Some(*peer));
         }
     }
-    match (facts.silent(required), other_founder) {
-        (silent, _) if !silent.is_empty() => Decision::Wait(Obstacle::MayHaveCluster { silent }),
-        (_, Some(peer)) => Decision::Wait(Obstacle::OtherFounder { peer }),
-        (_, None) => Decision::Found,
+
+    let silent = facts.silent(required);
+    if !silent.is_empty() {
+        return Decision::Wait(Obstacle::MayHaveCluster { silent });
+    }
+
+    match other_founder {
+        Some(peer) => Decision::Wait(Obstacle::OtherFounder { peer }),
+        None => Decision::Found,
     }
 }
 
@@ -317,29 +331,34 @@ fn decide_with_log(facts: Facts<'_>, log: &OwnLog) -> Decision {
     {
         return decision;
     }
+
     let own_cluster_views = || facts.own_cluster_views(log);
     if !log.members.contains(&facts.intent.peer) && own_cluster_views().next().is_none() {
         return Decision::Wait(Obstacle::MembershipUnconfirmed);
     }
+
     // A restored member has lost entries that it acknowledged. It must hear from the leader or from
     // all other members, because either source is sure to have every committed entry.
     let silent = facts.silent(facts.former_members);
-    if log.is_restored
-        && !silent.is_empty()
-        && !own_cluster_views().any(|(peer, view)| view.leader == Some(peer))
-    {
+    let has_heard_leader = own_cluster_views().any(|(peer, view)| view.leader == Some(peer));
+    if log.is_restored && !silent.is_empty() && !has_heard_leader {
         return Decision::Wait(Obstacle::Restored { silent });
     }
-    let min_log_id = own_cluster_views()
-        .map(|(_, view)| view.last)
-        .max()
-        .filter(|_| log.is_restored);
+
+    let min_log_id = if log.is_restored {
+        own_cluster_views().map(|(_, view)| view.last).max()
+    } else {
+        None
+    };
+
     let newest = own_cluster_views().max_by_key(|(_, view)| view.members_at);
     let is_unlisted =
         |view: &ClusterView| !facts.is_listed_in(view) || !log.members.contains(&facts.intent.peer);
-    let join_via = newest
-        .filter(|(_, view)| facts.wants_to_join() && is_unlisted(view))
-        .map(|(via, _)| via);
+    let join_via = match newest {
+        Some((via, view)) if facts.wants_to_join() && is_unlisted(view) => Some(via),
+        _ => None,
+    };
+
     Decision::Resume {
         min_log_id,
         join_via,
@@ -355,25 +374,37 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
             Decision::Refuse(Obstacle::Removed { via })
         });
     }
-    let is_alone = log.members == [facts.intent.peer];
+
     let (via, _) = facts
         .own_cluster_views(log)
-        .filter(|(_, view)| view.cluster.id.is_some())
-        .find(|(_, view)| {
-            let knows_other_incarnation = view.requester_incarnation.is_some()
-                && view.requester_incarnation != log.incarnation;
-            let is_replaced = log.cluster.id.is_none() || view.requester_seen_at > log.members_at;
-            // A backup from before any other member joined lists only this peer. If it were
-            // resumed, the peer would elect itself leader of a second cluster.
-            (knows_other_incarnation && is_replaced)
-                || (is_alone && view.members_at > log.members_at)
-        })?;
+        .find(|(_, view)| is_superseded(facts, log, view))?;
+
     let is_import = log.cluster.id.is_none() && log.n_pins > 0;
     Some(if is_import {
         Decision::Refuse(Obstacle::OtherCluster { via })
     } else {
         Decision::SetAside(Obsolete::Superseded)
     })
+}
+
+/// Whether another member's view shows that the cluster has continued with a later data directory
+/// of this peer.
+fn is_superseded(facts: Facts<'_>, log: &OwnLog, view: &ClusterView) -> bool {
+    if view.cluster.id.is_none() {
+        return false;
+    }
+
+    let knows_other_incarnation =
+        view.requester_incarnation.is_some() && view.requester_incarnation != log.incarnation;
+    let is_replaced = log.cluster.id.is_none() || view.requester_seen_at > log.members_at;
+    if knows_other_incarnation && is_replaced {
+        return true;
+    }
+
+    // A backup from before any other member joined lists only this peer. If it were resumed, the
+    // peer would elect itself leader of a second cluster.
+    let is_alone = log.members == [facts.intent.peer];
+    is_alone && view.members_at > log.members_at
 }
 
 /// Finds a peer in the same cluster whose committed membership is newer than the local one and no
@@ -383,6 +414,7 @@ pub(super) fn witness_of_removal(facts: Facts<'_>, log: &OwnLog) -> Option<PeerI
         .own_cluster_views(log)
         .filter(|(_, view)| view.cluster.id.is_some() || log.cluster.id.is_none());
     let (via, newest) = certain.max_by_key(|(_, view)| view.members_at)?;
+
     let is_later = newest.members_at > log.members_at
         || (newest.members_at == log.members_at && !log.members.contains(&facts.intent.peer));
     (is_later && !facts.is_listed_in(newest)).then_some(via)
@@ -396,12 +428,14 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     if was_always_alone && facts.intent.has_bootstrap {
         return defer_to_bootstrap(facts, log);
     }
+
     let is_foreign =
         |(_, view): &Witness<'_>| !view.cluster.matches(&log.cluster) && is_established(view);
     let foreign_peers: Vec<Witness<'_>> = facts.witnesses().filter(is_foreign).collect();
     let mut claimants = foreign_peers
         .iter()
         .filter(|(_, view)| facts.is_listed_in(view));
+
     let is_unused = log.cluster.id.is_none() && log.n_pins == 0;
     let has_other_bootstrap = foreign_peers
         .iter()
@@ -409,15 +443,14 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     if is_unused && (has_other_bootstrap || claimants.clone().next().is_some()) {
         return Some(Decision::SetAside(Obsolete::NeverShared));
     }
+
     // Two members of a Go cluster that could not reach each other have both founded its successor,
     // and this one lost.
-    if log.is_taken_over
-        && log.cluster.id.is_none()
-        && !is_alone
-        && claimants.clone().any(|(_, view)| view.leader.is_some())
-    {
+    let is_unelected_successor = log.is_taken_over && log.cluster.id.is_none() && !is_alone;
+    if is_unelected_successor && claimants.clone().any(|(_, view)| view.leader.is_some()) {
         return Some(Decision::SetAside(Obsolete::NeverShared));
     }
+
     // Only a cluster with a leader counts. A leftover member of an abandoned cluster has none, and
     // must not keep a peer of the replacement cluster from starting.
     if is_alone && let Some((via, _)) = claimants.find(|(_, view)| view.leader.is_some()) {
@@ -427,15 +460,17 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
             Decision::Refuse(Obstacle::OtherCluster { via: *via })
         });
     }
+
     let lost: Vec<PeerId> = foreign_peers
         .iter()
         .map(|(peer, _)| *peer)
         .filter(|peer| log.members.contains(peer))
         .collect();
     let has_no_quorum = lost.len() * 2 >= log.members.len();
-    lost.first()
-        .filter(|_| has_no_quorum)
-        .map(|via| Decision::Refuse(Obstacle::OtherCluster { via: *via }))
+    match lost.first() {
+        Some(via) if has_no_quorum => Some(Decision::Refuse(Obstacle::OtherCluster { via: *via })),
+        _ => None,
+    }
 }
 
 /// Decides how a peer starts if it has only ever run alone and now has `--bootstrap`. Normally it
@@ -451,6 +486,7 @@ fn defer_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
             }))
         )
     };
+
     match facts.bootstrap_cluster() {
         // The bootstrap peer has just joined this peer's cluster.
         Some((_, view)) if view.cluster.matches(&log.cluster) => None,
@@ -504,6 +540,7 @@ impl<'a> Facts<'a> {
         views.sort_by_key(|(_, view)| {
             std::cmp::Reverse((view.cluster.id.is_some(), view.members_at, view.last))
         });
+
         let mut clusters: Vec<Witness<'_>> = Vec::new();
         for (peer, view) in views {
             if !clusters

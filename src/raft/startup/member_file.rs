@@ -60,6 +60,7 @@ impl MemberRecord {
                 path.display()
             ))
         };
+
         let json: Json = match std::fs::read(path) {
             Ok(bytes) => {
                 serde_json::from_slice(&bytes).map_err(|cause| failed(cause.to_string()))?
@@ -67,6 +68,7 @@ impl MemberRecord {
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(cause) => return Err(failed(cause.to_string())),
         };
+
         let members = json.members.iter().map(|id| {
             id.parse()
                 .map_err(|_| failed(format!("{id:?} is not a peer id")))
@@ -92,6 +94,7 @@ impl MemberRecord {
             generation: self.generation,
             members,
         };
+
         let mut file = AtomicFile::create(path)?;
         writeln!(file, "{}", serde_json::to_string_pretty(&json)?)?;
         file.commit()
@@ -129,6 +132,7 @@ impl Recorder {
             writes,
             has_failed: false,
         };
+
         if let Some(record) = record {
             recorder.save(record).await;
         }
@@ -140,21 +144,28 @@ impl Recorder {
     pub(crate) async fn run(mut self, local: Arc<RaftNode>) {
         let mut saved_at = Instant::now();
         let mut saved_index = None;
+
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
+
             let metrics = local.metrics();
             let members: Vec<PeerId> = metrics
                 .membership_config
                 .nodes()
                 .map(|(member, _)| member.0)
                 .collect();
+
             // A new member first replays old memberships from before it joined, which must not be
             // recorded.
             let is_current = members.contains(&local.peer)
                 && local.join_fence.is_reached_by(metrics.last_applied);
-            let Some(id) = local.gate.cluster_id().filter(|_| is_current) else {
+            if !is_current {
+                continue;
+            }
+            let Some(id) = local.gate.cluster_id() else {
                 continue;
             };
+
             let record = MemberRecord {
                 cluster: hex::encode(id),
                 generation: self.record.generation,
@@ -178,6 +189,7 @@ impl Recorder {
         let path = self.path.clone();
         let generation = record.generation;
         let written = record.clone();
+
         let saved = async {
             self.writes
                 .commit(move |t| schema::put_generation(t, generation))
@@ -187,8 +199,12 @@ impl Recorder {
                 .map_err(message)?
                 .map_err(message)
         };
+
         match saved.await {
-            Ok(()) => (self.record, self.has_failed) = (record, false),
+            Ok(()) => {
+                self.record = record;
+                self.has_failed = false;
+            }
             Err(cause) if !self.has_failed => {
                 self.has_failed = true;
                 warn!(target: "raft", "cannot update {}: {cause}", self.path.display());

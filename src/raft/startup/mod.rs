@@ -125,6 +125,7 @@ impl Startup {
             tasks,
             ..
         } = args;
+
         let peer = network.local_peer();
         let others = |addrs: &[Multiaddr]| {
             addrs
@@ -150,6 +151,7 @@ impl Startup {
             configured: others(&args.peer_addresses),
             ..intent_of(peer, &config)
         };
+
         let member_file = config_directory.join(member_file::NAME);
         let path = member_file.clone();
         let record = blocking(move || MemberRecord::read(&path)).await?;
@@ -160,6 +162,7 @@ impl Startup {
             member_file,
             network: network.clone(),
         };
+
         let former_members = record
             .as_ref()
             .map(|record| record.members.clone())
@@ -170,6 +173,7 @@ impl Startup {
             bootstrap,
             former_members,
         };
+
         let mut startup = Self::new(surveyor, Some(advisor), record, &tasks)?;
         startup.decision = startup
             .repeat_until_decided(
@@ -200,6 +204,7 @@ impl Startup {
             bootstrap: Vec::new(),
             former_members: Vec::new(),
         };
+
         let decision = if is_staging {
             Decision::AwaitBootstrap
         } else {
@@ -222,6 +227,7 @@ impl Startup {
             former_members: surveyor.former_members.clone(),
             would_found,
         };
+
         let bootstrap = surveyor
             .bootstrap
             .iter()
@@ -232,6 +238,7 @@ impl Startup {
             when_empty,
             bootstrap,
         });
+
         responder.serve(&surveyor.network, tasks).map_err(message)?;
         Ok(Self {
             surveyor,
@@ -242,6 +249,8 @@ impl Startup {
         })
     }
 
+    /// Surveys the other peers and decides, until the decision is final. Carries out the decisions
+    /// that change the data directory on the way.
     async fn repeat_until_decided(
         &self,
         directory: &RaftDirectory,
@@ -251,10 +260,12 @@ impl Startup {
         let mut state = self.examine(directory, scratch).await?;
         let mut logged = None;
         let mut started_at = Instant::now();
+
         loop {
             let has_founding_delay_passed = started_at.elapsed() >= FOUNDING_DELAY;
             let survey = self.surveyor.survey(&state, STARTING).await;
             let decision = decide(survey.facts());
+
             // An announcement that was made before this round has been seen by every rival that
             // responded in it.
             let has_announced = matches!(&state, State::GoLog(log) if log.offer.is_founding);
@@ -267,40 +278,25 @@ impl Startup {
                 offer.is_founding = decision == Decision::TakeOver && has_founding_delay_passed;
                 *self.responder.source.lock() = Source::Offer(offer.clone());
             }
+
             match decision {
                 Decision::TakeOver if !has_announced => {}
                 Decision::TakeOver => {
-                    info!(target: "raft", "this peer has the latest log of a majority of the Go \
-                        members, and founds their new cluster");
-                    let taken = directory.clone();
-                    let n_pins = blocking(move || offline::take_over(&taken)).await?;
-                    info!(target: "raft", n_pins, "took over the pins of the Go peer");
-                    state = self.examine(directory, scratch).await?;
+                    state = self.take_over(directory, scratch).await?;
                     started_at = Instant::now();
                     continue;
                 }
                 Decision::Succeed { cluster, via } => {
-                    info!(target: "raft", "the Go cluster has a successor, from which this peer gets the pinset");
-                    let obsolete = directory.clone();
-                    blocking(move || offline::clean(&obsolete)).await?;
-                    self.examine(directory, scratch).await?;
+                    info!(
+                        target: "raft",
+                        "the Go cluster has a successor, from which this peer gets the pinset"
+                    );
+                    self.clean(directory, scratch).await?;
                     return Ok(Decision::Join { cluster, via });
                 }
+
                 Decision::SetAside(reason) => {
-                    let pins = match &state {
-                        State::Log(log) => format!(" with its {} pins", log.n_pins),
-                        _ => String::new(),
-                    };
-                    warn!(target: "raft", "setting the Raft state aside{pins}: {}", advice::describe(reason));
-                    let obsolete = directory.clone();
-                    blocking(move || offline::clean(&obsolete)).await?;
-                    state = self.examine(directory, scratch).await?;
-                    if !matches!(state, State::Empty) {
-                        return Err(message(format!(
-                            "{} could not be emptied",
-                            directory.path.display()
-                        )));
-                    }
+                    state = self.set_aside(&state, reason, directory, scratch).await?;
                     continue;
                 }
                 Decision::Wait(obstacle)
@@ -308,24 +304,72 @@ impl Startup {
                         || started_at.elapsed() < wait_for_leader + READY_MARGIN =>
                 {
                     if has_founding_delay_passed && logged.as_ref() != Some(&obstacle) {
-                        warn!(target: "raft", "waiting for other peers: {}", self.explain(&obstacle));
+                        let explanation = self.explain(&obstacle);
+                        warn!(target: "raft", "waiting for other peers: {explanation}");
                         logged = Some(obstacle);
                     }
                 }
+
                 Decision::Wait(obstacle) | Decision::Refuse(obstacle) => {
                     return Err(message(self.explain(&obstacle)));
                 }
                 Decision::Found if !has_founding_delay_passed => {}
                 decision => {
                     if matches!(state, State::Log(_)) && self.surveyor.intent.has_bootstrap {
-                        info!(target: "service", "this peer is a member of a cluster already: its \
-                            Raft data folder stays");
+                        info!(
+                            target: "service",
+                            "this peer is a member of a cluster already: its Raft data folder stays"
+                        );
                     }
                     return Ok(decision);
                 }
             }
+
             sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// Founds a cluster from the log of the Go peer, and returns the new state.
+    async fn take_over(&self, directory: &RaftDirectory, scratch: &Path) -> Result<State, Error> {
+        info!(
+            target: "raft",
+            "this peer has the latest log of a majority of the Go members, and founds their new \
+             cluster"
+        );
+        let taken = directory.clone();
+        let n_pins = blocking(move || offline::take_over(&taken)).await?;
+        info!(target: "raft", n_pins, "took over the pins of the Go peer");
+
+        self.examine(directory, scratch).await
+    }
+
+    /// Moves an obsolete state to a backup with a warning, and returns the new, empty state.
+    async fn set_aside(
+        &self,
+        state: &State,
+        reason: Obsolete,
+        directory: &RaftDirectory,
+        scratch: &Path,
+    ) -> Result<State, Error> {
+        let pins = match state {
+            State::Log(log) => format!(" with its {} pins", log.n_pins),
+            _ => String::new(),
+        };
+        warn!(target: "raft", "setting the Raft state aside{pins}: {}", advice::describe(reason));
+
+        let state = self.clean(directory, scratch).await?;
+        if !matches!(state, State::Empty) {
+            let path = directory.path.display();
+            return Err(message(format!("{path} could not be emptied")));
+        }
+        Ok(state)
+    }
+
+    /// Moves the stored state to a backup, and examines the data directory again.
+    async fn clean(&self, directory: &RaftDirectory, scratch: &Path) -> Result<State, Error> {
+        let obsolete = directory.clone();
+        blocking(move || offline::clean(&obsolete)).await?;
+        self.examine(directory, scratch).await
     }
 
     /// Examines the data directory, and reports the result in later responses to status requests.
@@ -334,6 +378,7 @@ impl Startup {
         let directory = directory.clone();
         let peer = self.surveyor.intent.peer;
         let record = self.record.clone();
+
         let (state, summary) = blocking(move || {
             Ok(stored::examine(
                 &directory,
@@ -343,6 +388,7 @@ impl Startup {
             )?)
         })
         .await?;
+
         *self.responder.source.lock() = match &state {
             State::GoLog(log) => Source::Offer(log.offer.clone()),
             State::Empty | State::Log(_) => Source::Stored(summary.map(Arc::new)),
@@ -376,6 +422,7 @@ impl Startup {
                 };
                 gate.bind(cluster).await?;
             }
+
             Decision::Join { cluster, via } => {
                 info!(target: "raft", "joining {cluster} through {via}");
                 gate.bind(cluster).await?;
@@ -384,7 +431,10 @@ impl Startup {
                 min_log_id: Some(min_log_id),
                 ..
             } => {
-                warn!(target: "raft", "the Raft directory is an older copy; this peer catches up before it can lead");
+                warn!(
+                    target: "raft",
+                    "the Raft directory is an older copy; this peer catches up before it can lead"
+                );
                 let raised = writes.commit(move |t| {
                     let min_log_id = schema::min_log_id(t.as_read())?
                         .unwrap_or(min_log_id)
@@ -393,19 +443,16 @@ impl Startup {
                 });
                 raised.await?;
             }
+
             _ => {}
         }
+
         let Some(advisor) = &self.advisor else {
             return Ok(None);
         };
-        Ok(Some(
-            Recorder::start(
-                advisor.member_file.clone(),
-                self.record.clone(),
-                writes.clone(),
-            )
-            .await,
-        ))
+        let path = advisor.member_file.clone();
+        let recorder = Recorder::start(path, self.record.clone(), writes.clone()).await;
+        Ok(Some(recorder))
     }
 
     /// Serves later status requests from the running node instead of from the stored summary.
@@ -436,6 +483,7 @@ impl Startup {
             }
             _ => self.recheck_founding(local).await,
         };
+
         match outcome {
             Ok(()) => std::future::pending().await,
             Err(reason) => reason.to_string(),
@@ -449,6 +497,7 @@ impl Startup {
     ) -> Result<(), StopReason> {
         while local.gate.cluster().is_none() {
             sleep(RETRY_PAUSE).await;
+
             let survey = self.surveyor.survey(&State::Empty, STARTING).await;
             match decide(survey.facts()) {
                 Decision::Join { cluster, via } => {
@@ -477,12 +526,13 @@ impl Startup {
             sleep(RECHECK_PAUSE).await;
             let state = running_state(local);
             let State::Log(log) = &state else { continue };
-            if !log.members.contains(&local.peer)
-                || (log.cluster.id.is_some() && log.members.len() > 1)
-            {
+            let is_established = log.cluster.id.is_some() && log.members.len() > 1;
+            if is_established || !log.members.contains(&local.peer) {
                 return Ok(());
             }
+
             let survey = self.surveyor.survey(&state, b"").await;
+
             // Read the local state again, because this peer may have added a member while it waited
             // for the status responses.
             match decide(Facts {
@@ -507,22 +557,24 @@ impl Startup {
             always_joins: false,
             ..survey.intent
         };
+
         match decide(survey.facts()) {
             Decision::Refuse(obstacle) => Some(self.explain(&obstacle)),
             Decision::SetAside(reason) => {
                 Some(format!("{}. Start it again", advice::describe(reason)))
             }
             _ => {
-                let led = survey
-                    .facts()
-                    .witnesses()
-                    .find(|(_, view)| view.leader.is_some() && view.members.contains(&local.peer));
-                led.filter(|_| local.leader().is_none()).map(|(witness, _)| {
-                    format!(
-                        "{witness} has a leader, but that leader does not reach this peer. Check \
-                         the network, and that no second peer runs with the same identity.json"
-                    )
-                })
+                let (witness, _) = survey.facts().witnesses().find(|(_, view)| {
+                    view.leader.is_some() && view.members.contains(&local.peer)
+                })?;
+                if local.leader().is_some() {
+                    return None;
+                }
+
+                Some(format!(
+                    "{witness} has a leader, but that leader does not reach this peer. Check the \
+                     network, and that no second peer runs with the same identity.json"
+                ))
             }
         }
     }
@@ -535,25 +587,25 @@ impl Startup {
                 let State::Log(log) = &state else {
                     return false;
                 };
-                let applied = kv::read(local.disk.kv(), schema::members)
-                    .ok()
-                    .filter(|members| members.log_id() >= &Some(log.members_at));
-                if applied.is_some_and(|members| {
-                    members.membership().get_node(&Member(local.peer)).is_none()
-                }) {
+
+                let has_applied_removal =
+                    kv::read(local.disk.kv(), schema::members).is_ok_and(|applied| {
+                        let is_latest = *applied.log_id() >= Some(log.members_at);
+                        is_latest && applied.membership().get_node(&Member(local.peer)).is_none()
+                    });
+                if has_applied_removal {
                     return true;
                 }
-                if decision::witness_of_removal(
-                    self.surveyor.survey(&state, b"").await.facts(),
-                    log,
-                )
-                .is_some()
-                {
+
+                let survey = self.surveyor.survey(&state, b"").await;
+                if decision::witness_of_removal(survey.facts(), log).is_some() {
                     return true;
                 }
+
                 sleep(RETRY_PAUSE).await;
             }
         };
+
         timeout(CONFIRMATION_TIMEOUT, confirmed)
             .await
             .unwrap_or(false)

@@ -71,6 +71,7 @@ impl Responder {
                 }
             }
         };
+
         let admission = (network.clone(), Admission::new(STREAMS, Quota::each(0)));
         tasks.spawn(
             "raft status",
@@ -89,6 +90,7 @@ impl Responder {
         let request = framing::read(&mut stream, STARTING.len())
             .await?
             .unwrap_or_default();
+
         let source = self.source.lock().clone();
         let from_view = |view: Option<ClusterView>| {
             view.map_or_else(
@@ -125,6 +127,7 @@ async fn live_view(
     let Some(mut view) = summary.map(|summary| summary.view_for(&requester, bootstrap)) else {
         return Ok(None);
     };
+
     view.leader = local.leader();
     if is_starting && view.members.contains(&requester) {
         // A starting peer serves no Raft requests, so a reply can only come from another process

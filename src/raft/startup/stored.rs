@@ -32,6 +32,7 @@ impl Summary {
         let Some(last) = schema::last(tables)? else {
             return Ok(None);
         };
+
         let cluster = schema::cluster(tables)?;
         let mut committed = schema::members(tables)?;
         // The first entry is identical on all founders, so its membership counts even before it is
@@ -42,8 +43,10 @@ impl Summary {
         {
             committed = StoredMembership::new(Some(LogId::default()), first);
         }
+
         let n_pins = tables.len(Table::Values)?;
         let (members, members_at) = unpack(&committed);
+
         let mut incarnations = BTreeMap::new();
         for member in &members {
             if let Some(incarnation) = schema::incarnation_of(tables, &member.to_bytes())? {
@@ -64,6 +67,7 @@ impl Summary {
             is_imported,
             ..ClusterView::default()
         };
+
         let own_incarnation = schema::incarnation(tables)?;
         let is_taken_over = schema::is_taken_over(tables)?;
         Ok(Some(Self {
@@ -95,6 +99,7 @@ impl Summary {
             .map(unpack)
             .filter(|(_, at)| *at > committed.1)
             .unwrap_or(committed);
+
         OwnLog {
             cluster: self.view.cluster,
             incarnation: self.own_incarnation.clone(),
@@ -123,48 +128,54 @@ pub(super) fn examine(
         };
         return Ok((state, None));
     }
+
     if !store::exists(&directory.path) {
         return Ok((State::Empty, None));
     }
     if directory.is_unreadable() {
         return Ok((State::Unusable, None));
     }
+
     let db = RaftDirectory::open(&directory.path, directory.map_size_bytes)?;
-    let examined = kv::read(&db, |tables| {
-        let is_own = schema::owner(tables)?.is_none_or(|owner| owner == peer.to_bytes());
-        let Some(summary) = Summary::read(tables)? else {
-            return Ok((
-                if is_own {
-                    State::Empty
-                } else {
-                    State::Unusable
-                },
-                None,
-            ));
-        };
-        let (latest, has_unapplied_writes) = scan_log(tables)?;
-        let mut log = summary.own_log(latest.as_ref());
-        if !is_own {
-            let was_always_alone = log.members.len() == 1 && log.members_at.index == 0;
-            return Ok((
-                if was_always_alone {
-                    State::Unusable
-                } else {
-                    State::OfAnotherMember
-                },
-                None,
-            ));
-        }
-        let generation = schema::generation(tables)?;
-        log.n_pins = log.n_pins.max(has_unapplied_writes.into());
-        log.is_restored =
-            record.is_some_and(|record| record.is_newer_than(&log.cluster, generation));
-        Ok((State::Log(Box::new(log)), Some(summary)))
-    });
+    let examined = kv::read(&db, |tables| examine_database(tables, peer, record));
+
     match examined {
         Err(store::Error::Damaged { .. }) => Ok((State::Unusable, None)),
         examined => examined,
     }
+}
+
+fn examine_database(
+    tables: &dyn KvRead,
+    peer: PeerId,
+    record: Option<&MemberRecord>,
+) -> Result<(State, Option<Summary>), store::Error> {
+    let is_own = schema::owner(tables)?.is_none_or(|owner| owner == peer.to_bytes());
+    let Some(summary) = Summary::read(tables)? else {
+        let state = if is_own {
+            State::Empty
+        } else {
+            State::Unusable
+        };
+        return Ok((state, None));
+    };
+
+    let (latest, has_unapplied_writes) = scan_log(tables)?;
+    let mut log = summary.own_log(latest.as_ref());
+    if !is_own {
+        let was_always_alone = log.members.len() == 1 && log.members_at.index == 0;
+        let state = if was_always_alone {
+            State::Unusable
+        } else {
+            State::OfAnotherMember
+        };
+        return Ok((state, None));
+    }
+
+    let generation = schema::generation(tables)?;
+    log.n_pins = log.n_pins.max(has_unapplied_writes.into());
+    log.is_restored = record.is_some_and(|record| record.is_newer_than(&log.cluster, generation));
+    Ok((State::Log(Box::new(log)), Some(summary)))
 }
 
 /// Why the Raft log of a Go peer cannot be taken over.
@@ -217,24 +228,28 @@ fn scan_log(tables: &dyn KvRead) -> Result<(Option<StoredMembership>, bool), sto
     let mut latest = None;
     let mut has_unapplied_writes = false;
     let mut damage = None;
+
     tables.scan(Table::RaftLog, b"", None, &mut |key, row| {
-        match schema::entry(key, row).map(|entry| (Some(entry.log_id), entry.payload)) {
-            Ok((at, Payload::Membership(members))) => {
-                latest = Some(StoredMembership::new(at, members))
+        let entry = match schema::entry(key, row) {
+            Ok(entry) => entry,
+            Err(cause) => {
+                damage = Some(cause);
+                return ControlFlow::Break(());
             }
-            Ok((at, Payload::Batch(batch))) if at > applied => {
-                has_unapplied_writes |=
-                    !batch.read().is_ok_and(|(_, _, changes)| changes.is_empty());
+        };
+
+        let at = Some(entry.log_id);
+        match entry.payload {
+            Payload::Membership(members) => latest = Some(StoredMembership::new(at, members)),
+            Payload::Batch(batch) if at > applied => {
+                let is_empty = batch.read().is_ok_and(|(_, _, changes)| changes.is_empty());
+                has_unapplied_writes |= !is_empty;
             }
-            Ok(_) => {}
-            Err(cause) => damage = Some(cause),
+            Payload::Batch(_) | Payload::Blank => {}
         }
-        if damage.is_some() {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        ControlFlow::Continue(())
     })?;
+
     damage.map_or(Ok((latest, has_unapplied_writes)), Err)
 }
 

@@ -42,6 +42,7 @@ pub(super) fn decide(facts: Facts<'_>, log: &GoLog) -> Decision {
     if members.is_empty() {
         return Decision::SetAside(Obsolete::NeverJoined);
     }
+
     let is_supporter = |(member, offer): &(PeerId, &Offer)| {
         members.contains(member) && offer.supports == Some(peer) && offer.end() <= log.offer.end()
     };
@@ -49,6 +50,7 @@ pub(super) fn decide(facts: Facts<'_>, log: &GoLog) -> Decision {
     if favourite(facts, log) == Some(peer) && n_supporters * 2 > members.len() {
         return Decision::TakeOver;
     }
+
     let mut standing = Standing::default();
     for member in members {
         match facts.responses.get(member) {
@@ -79,12 +81,14 @@ pub(super) fn favourite(facts: Facts<'_>, log: &GoLog) -> Option<PeerId> {
     let offers = facts.offers().filter(|(other, offer)| {
         offer.members.contains(&peer) || log.offer.members.contains(other)
     });
+
     let candidates = offers
         .chain([(peer, &log.offer)])
         .filter(|(other, offer)| offer.members.contains(other));
     let rank = |(other, offer): &(PeerId, &Offer)| {
         (offer.is_founding && *other != peer, offer.end(), *other)
     };
+
     candidates.max_by_key(rank).map(|(other, _)| other)
 }
 
@@ -99,6 +103,7 @@ fn defer_to_successor(facts: Facts<'_>, members: &[PeerId], n_pins: u64) -> Opti
     };
     let is_relevant =
         |other: &PeerId| members.contains(other) || facts.intent.bootstrap.contains(other);
+
     let mut obstacle = None;
     for (via, view) in facts.witnesses().filter(|(_, view)| has_pinset(view)) {
         let is_listed = view.members.contains(&peer);
@@ -107,12 +112,14 @@ fn defer_to_successor(facts: Facts<'_>, members: &[PeerId], n_pins: u64) -> Opti
         // to Go.
         let is_live = view.leader.is_some() || view.cluster.id.is_none();
         let is_complete = view.is_imported || view.n_pins >= n_pins || members == [peer];
+
         if is_live && (is_listed || (is_chosen && is_complete)) {
             return Some(Decision::Succeed {
                 cluster: view.cluster,
                 via,
             });
         }
+
         if is_relevant(&via) && !is_listed {
             let other = Obstacle::OtherCluster { via };
             obstacle = Some(if is_live {

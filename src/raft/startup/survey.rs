@@ -53,27 +53,23 @@ pub(super) struct Survey<'a> {
 impl Surveyor {
     /// Requests the status of all configured, remembered and discovered peers.
     pub(super) async fn survey<'a>(&'a self, state: &'a State, request: &[u8]) -> Survey<'a> {
+        let (members, limit) = match state {
+            State::Log(log) => (log.members.as_slice(), SURVEY_TIMEOUT),
+            State::GoLog(log) => (log.offer.members.as_slice(), SURVEY_TIMEOUT),
+            _ => ([].as_slice(), EMPTY_SURVEY_TIMEOUT),
+        };
+
         let mut intent = self.intent.clone();
-        let mut members = [].as_slice();
-        let mut limit = EMPTY_SURVEY_TIMEOUT;
-        if let State::Log(log) = state {
-            members = &log.members;
-            limit = SURVEY_TIMEOUT;
-        } else if let State::GoLog(log) = state {
-            members = &log.offer.members;
-            limit = SURVEY_TIMEOUT;
-        }
         for addr in &self.bootstrap {
             // An unusable bootstrap address is ignored here, because the later attempt to join
             // reports it.
-            let resolved = timeout(limit, self.network.import_addr(addr))
-                .await
-                .ok()
-                .and_then(Result::ok);
-            intent
-                .bootstrap
-                .extend(resolved.filter(|peer| *peer != intent.peer));
+            if let Ok(Ok(peer)) = timeout(limit, self.network.import_addr(addr)).await
+                && peer != intent.peer
+            {
+                intent.bootstrap.push(peer);
+            }
         }
+
         let mut discovered = self.network.connected_peers();
         discovered.extend(
             self.network
@@ -86,44 +82,44 @@ impl Surveyor {
             // cluster. So discovered peers are treated as configured.
             intent.configured.clone_from(&discovered);
         }
-        let Intent {
-            bootstrap,
-            cofounders,
-            configured,
-            peerstore,
-            ..
-        } = &intent;
-        let lists: [&[PeerId]; 7] = [
-            bootstrap,
-            members,
-            &self.former_members,
-            cofounders,
-            configured,
-            peerstore,
-            &discovered,
-        ];
-        let mut seen = BTreeSet::from([intent.peer]);
-        let peers: Vec<PeerId> = lists
-            .into_iter()
-            .flatten()
-            .copied()
-            .filter(|peer| seen.insert(*peer))
-            .take(MAX_ASKED)
-            .collect();
-        // Stop waiting once the leader of a cluster that lists this peer has responded. But still
-        // wait for all bootstrap peers, which may belong to another cluster.
-        let is_enough = |responses: &Responses| {
-            let is_own_leader = |(peer, response): (&PeerId, &Response)| matches!(response, Response::Status(Status::Member(view)) if view.leader == Some(*peer) && view.members.contains(&intent.peer));
-            responses.iter().any(is_own_leader)
-                && bootstrap.iter().all(|peer| responses.contains_key(peer))
-        };
+
+        let peers = self.peers_to_ask(&intent, members, &discovered);
+        let is_enough = |responses: &Responses| has_enough_responses(&intent, responses);
         let responses = query_all(&self.network, &peers, request, limit, is_enough).await;
+
         Survey {
             intent,
             state,
             former_members: &self.former_members,
             responses,
         }
+    }
+
+    /// Returns the other peers to ask for their status, the most relevant first.
+    fn peers_to_ask(
+        &self,
+        intent: &Intent,
+        members: &[PeerId],
+        discovered: &[PeerId],
+    ) -> Vec<PeerId> {
+        let lists: [&[PeerId]; 7] = [
+            &intent.bootstrap,
+            members,
+            &self.former_members,
+            &intent.cofounders,
+            &intent.configured,
+            &intent.peerstore,
+            discovered,
+        ];
+
+        let mut seen = BTreeSet::from([intent.peer]);
+        lists
+            .into_iter()
+            .flatten()
+            .copied()
+            .filter(|peer| seen.insert(*peer))
+            .take(MAX_ASKED)
+            .collect()
     }
 
     /// Returns the addresses through which this peer asks to join the cluster of `via`.
@@ -135,6 +131,7 @@ impl Surveyor {
         {
             return self.bootstrap.clone();
         }
+
         let known = self.network.addrs_of(&[via]).into_iter().next();
         vec![
             known.unwrap_or_else(|| Multiaddr::empty().with(libp2p::multiaddr::Protocol::P2p(via))),
@@ -153,6 +150,23 @@ impl Survey<'_> {
     }
 }
 
+/// Whether the leader of a cluster that lists this peer has responded, and so have all bootstrap
+/// peers, which may belong to another cluster.
+fn has_enough_responses(intent: &Intent, responses: &Responses) -> bool {
+    let has_own_leader = responses.iter().any(|(peer, response)| {
+        let Response::Status(Status::Member(view)) = response else {
+            return false;
+        };
+        view.leader == Some(*peer) && view.members.contains(&intent.peer)
+    });
+
+    has_own_leader
+        && intent
+            .bootstrap
+            .iter()
+            .all(|peer| responses.contains_key(peer))
+}
+
 /// Queries all `peers` concurrently. Returns when all have responded or failed, when `is_enough`
 /// holds, or after `limit`.
 async fn query_all(
@@ -167,6 +181,7 @@ async fn query_all(
         .iter()
         .map(|peer| async move { (*peer, query(network, *peer, request).await) })
         .collect();
+
     let mut responses = Responses::new();
     while !is_enough(&responses)
         && let Ok(Some((peer, response))) = timeout_at(deadline, pending.next()).await
@@ -184,9 +199,11 @@ async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Re
         .open(peer, &[STATUS_PROTOCOL, PROTOCOL, GO_PROTOCOL])
         .await;
     let (mut stream, protocol) = opened.map_err(io::Error::other)?;
+
     if protocol == GO_PROTOCOL {
         return Ok(Response::GoPeer);
     }
+
     // An older peer lacks the status protocol, so it gets an empty Raft handshake instead. It
     // responds with its own handshake and closes the stream.
     let is_current = protocol == STATUS_PROTOCOL;
@@ -195,6 +212,7 @@ async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Re
     let response = framing::read(&mut stream, MAX_STATUS_BYTES)
         .await?
         .ok_or(io::ErrorKind::UnexpectedEof)?;
+
     let status = if is_current {
         Status::decode(&response).map_err(io::Error::other)?
     } else {
@@ -219,12 +237,14 @@ async fn status_of_older_peer(
         .map_err(io::Error::other)?
         .cluster_peers
         .unwrap_or_default();
+
     if members.is_empty() {
         return Ok(Status::Empty {
             former_members: Vec::new(),
             would_found: None,
         });
     }
+
     let (id, members_at) = incarnation::parse_handshake(handshake)
         .and_then(|handshake| handshake.membership)
         .unzip();
