@@ -83,13 +83,13 @@ impl Announcer {
                 () = stop.cancelled() => break,
                 // While an announcement is scheduled, further writes need not wake this task: the
                 // announcement will include them.
-                changed = self.n_created.changed(), if schedule.changed_at.is_none() => match changed {
-                    Ok(()) => {
-                        has_write = true;
-                        schedule.announce_soon(Instant::now());
+                changed = self.n_created.changed(), if schedule.changed_at.is_none() => {
+                    if changed.is_err() {
+                        break;
                     }
-                    Err(_) => break,
-                },
+                    has_write = true;
+                    schedule.announce_soon(Instant::now());
+                }
                 () = tokio::time::sleep_until(schedule.next()) => {
                     if schedule.changed_at.is_some() {
                         // The CRDT's worker thread updates the heads before it increments its
@@ -354,7 +354,7 @@ mod tests {
         let announcer = Announcer {
             publish: Arc::new(move |data| {
                 sink.try_send(crdt_pb::decode_heads(&data).unwrap())
-                    .unwrap()
+                    .unwrap();
             }),
             heads: heads_rx,
             n_created: n_created_rx,

@@ -432,7 +432,9 @@ mod tests {
             };
             kv::write(&db, |t| members::put(t, &member)).unwrap();
         };
-        [me, rust_peers, unknown].into_iter().for_each(remember);
+        for peer in [me, rust_peers, unknown] {
+            remember(peer);
+        }
         let update_rust_members = |rust_peers: &[PeerId], live: &[PeerId]| {
             update_rust_members(&db, &me, rust_peers, live).unwrap()
         };

@@ -191,25 +191,14 @@ impl Crdt {
         } = args;
 
         store::sync_state::init(&db)?;
-        let trust = Arc::new(Trust::new(
-            peer,
-            config.trust_all,
-            config.trusted_peers.iter().copied().chain(trusted),
-        ));
+        let trusted = config.trusted_peers.iter().copied().chain(trusted);
+        let trust = Arc::new(Trust::new(peer, config.trust_all, trusted));
         if let Some(network) = &network {
-            let allowlist = trust.allowlist().unwrap_or_default();
-            let trust = Arc::clone(&trust);
-            network.reserve_for(Arc::new(move |peer| trust.is_trusted(peer)), allowlist);
+            reserve_for_trusted(network, Arc::clone(&trust));
         }
 
         let batching = batching(&config);
-        let capacity = match batching {
-            Some(_) => usize::try_from(config.batching.max_queue_size)
-                .unwrap_or(1)
-                .max(1),
-            None => MAX_QUEUED_WRITES,
-        };
-        let (commands, receiver) = mpsc::channel(capacity);
+        let (commands, receiver) = mpsc::channel(queue_capacity(&config, batching));
         let (arrivals_tx, arrivals) = mpsc::channel(MAX_QUEUED_NODES);
         let (parts_tx, parts) = mpsc::channel(1);
         let inbox = Arc::new(Inbox::default());
@@ -374,8 +363,8 @@ impl Crdt {
         Ok(())
     }
 
-    /// Starts the snapshot server and client. A transfer that is interrupted by shutdown starts from
-    /// scratch in the next run.
+    /// Starts the snapshot server and client. A transfer that is interrupted by shutdown starts
+    /// from scratch in the next run.
     fn start_snapshots(
         &self,
         network: &Network,
@@ -687,6 +676,22 @@ fn log_loaded(state: &core::State, db: &Db, trusts_all: bool) -> Result<(), stor
 
 fn check_size(value: &[u8]) -> Result<(), Error> {
     crdt_pb::check_value_size(value.len()).map_err(Error::Message)
+}
+
+/// Tells the network which peers get the resources that it reserves for trusted peers.
+fn reserve_for_trusted(network: &Network, trust: Arc<Trust>) {
+    let allowlist = trust.allowlist().unwrap_or_default();
+    network.reserve_for(Arc::new(move |peer| trust.is_trusted(peer)), allowlist);
+}
+
+/// Returns the capacity of the worker thread's command queue.
+fn queue_capacity(config: &config::Crdt, batching: Option<Batching>) -> usize {
+    match batching {
+        Some(_) => usize::try_from(config.batching.max_queue_size)
+            .unwrap_or(1)
+            .max(1),
+        None => MAX_QUEUED_WRITES,
+    }
 }
 
 fn batching(config: &config::Crdt) -> Option<Batching> {

@@ -120,7 +120,8 @@ impl Merged {
             }
 
             for (key, version) in versions.unwrap_or_default() {
-                merged.merge_claim(version, claims.remove(&key), key);
+                let claim = claims.remove(&key);
+                merged.merge_claim(key, version, claim);
             }
         }
 
@@ -129,7 +130,7 @@ impl Merged {
 
     /// Merges one version of a party's claim, which is `None` for a release. The higher version
     /// wins, and a release wins over a claim of the same version.
-    fn merge_claim(&mut self, version: u64, claim: Option<Claim>, key: String) {
+    fn merge_claim(&mut self, key: String, version: u64, claim: Option<Claim>) {
         let entry = self.by_key.entry(key).or_insert_with(|| Entry {
             version,
             claim: claim.clone(),

@@ -302,6 +302,7 @@ impl State {
                     self.on_commit(view, &mut effects)?;
                 }
             }
+
             Event::Replace(items) => self.on_replace(items, Some(0), view, &mut effects)?,
             Event::Edit {
                 item,
@@ -310,6 +311,7 @@ impl State {
                 let n_edits = if survives_deletes { None } else { Some(1) };
                 self.on_replace(&[item], n_edits, view, &mut effects)?;
             }
+
             Event::Settle { key } => self.resolve_conflict(key, view, &mut effects)?,
             Event::Commit => self.on_commit(view, &mut effects)?,
             Event::Announced(cids) => {
@@ -324,6 +326,7 @@ impl State {
                 self.walk.on_block(cid, data);
                 self.walk_step(view, &mut effects)?;
             }
+
             Event::Unavailable(cid) => {
                 if self.is_backfilling(&cid) {
                     self.on_backfill_unavailable(&cid, view, &mut effects)?;
@@ -331,6 +334,7 @@ impl State {
                 self.reconcile_unavailable(cid);
                 self.on_unavailable(cid, &mut effects);
             }
+
             Event::Continue => self.step(view, &mut effects)?,
             Event::Repair => {
                 self.retry_reconciling();

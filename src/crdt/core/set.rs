@@ -270,7 +270,6 @@ fn merge_elements(
         }
 
         let wins = !is_dead && beats(priority, element.value, stored);
-
         if !is_dead {
             conditional_add::on_element(&key, element, wins, view, effects)?;
             let may_hide_claims = stored

@@ -175,6 +175,7 @@ impl State {
                 self.split = SplitEntry::default();
                 Ok(())
             }
+
             Step::Abort if self.is_merging_snapshot() => {
                 self.snapshot = SnapshotState::Sweeping(Vec::new());
                 self.split = SplitEntry::default();
@@ -194,6 +195,7 @@ impl State {
                     .collect();
                 set::merge_tombstones(&tombstones, self.is_compacted, view, effects).map(drop)
             }
+
             Step::Adds(entry) => self.split.add(entry, view, effects),
             Step::Rows {
                 range,

@@ -288,13 +288,18 @@ impl Frame {
             return Err(malformed("a frame of several kinds".into()));
         }
 
-        // An empty frame counts as one of rows, where it marks the end of a range.
-        match counts {
-            [1.., ..] => Ok(Self::Nodes(nodes)),
-            [_, 1.., ..] => Ok(Self::Deletes(deletes)),
-            [_, _, 1.., _] => Ok(Self::Digests(digests)),
-            _ => Ok(Self::Rows(rows)),
+        if !nodes.is_empty() {
+            return Ok(Self::Nodes(nodes));
         }
+        if !deletes.is_empty() {
+            return Ok(Self::Deletes(deletes));
+        }
+        if !digests.is_empty() {
+            return Ok(Self::Digests(digests));
+        }
+
+        // An empty frame counts as one of rows, where it marks the end of a range.
+        Ok(Self::Rows(rows))
     }
 }
 
@@ -358,6 +363,7 @@ impl SnapshotHeader {
                 _ => {}
             }
         }
+
         Ok(header)
     }
 }

@@ -120,7 +120,8 @@ impl SnapshotClient {
 
                 self.transfer_from_any(since).await;
 
-                // The pause counts from `since`, so it must also outlast the attempt that has just ended.
+                // The pause counts from `since`, so it must also outlast the attempt that has just
+                // ended.
                 pause = (pause * 2)
                     .min(MAX_BACKOFF)
                     .max(since.elapsed() + INITIAL_BACKOFF);
@@ -128,8 +129,8 @@ impl SnapshotClient {
         }
     }
 
-    /// Tries the peers that serve snapshots until one transfer succeeds. DAG nodes have been missing
-    /// from the time `since` on.
+    /// Tries the peers that serve snapshots until one transfer succeeds. DAG nodes have been
+    /// missing from the time `since` on.
     async fn transfer_from_any(&self, since: Instant) {
         for peer in self.snapshot_sources() {
             let is_overdue = since.elapsed() >= OVERDUE_AFTER;

@@ -67,7 +67,7 @@ impl Peer {
         let mut cursor = None;
         loop {
             let (page, next) = self.crdt.pinset().page(cursor, 10_000).unwrap();
-            n_pins = n_pins + page.len();
+            n_pins += page.len();
             cursor = next;
             if cursor.is_none() {
                 return n_pins;

@@ -388,7 +388,7 @@ async fn older_release_gets_unsplit_entries_or_refusal() {
         match set_pb::Frame::decode(&frames[0]).unwrap() {
             set_pb::Frame::Rows(rows) => assert!(fits && rows[0].adds.len() == n_versions),
             set_pb::Frame::Refused(cause) => {
-                assert!(!fits && cause.ends_with("upgrade it"), "{cause}")
+                assert!(!fits && cause.ends_with("upgrade it"), "{cause}");
             }
             other => panic!("{other:?}"),
         }

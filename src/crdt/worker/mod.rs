@@ -295,6 +295,7 @@ impl Worker {
                     respond(command, Ok(()), Some(&mut replaced));
                 }
             }
+
             Err(_) if group.len() > 1 => {
                 for command in group {
                     self.on_group(vec![command]);
@@ -488,10 +489,10 @@ impl<'a> GroupWriter<'a> {
         match command {
             Cmd::Write { key, value, .. } => self.write(key, value.as_deref())?,
             Cmd::BatchAge(at) if self.due == Some(*at) && *self.n_batched > 0 => {
-                self.commit_batch("max age")?
+                self.commit_batch("max age")?;
             }
             Cmd::Flush { .. } if self.must_flush && *self.n_batched > 0 => {
-                self.commit_batch("read")?
+                self.commit_batch("read")?;
             }
             Cmd::Replace { items, .. } => {
                 let items: Vec<_> = items.iter().map(OwnedReplacement::borrowed).collect();

@@ -137,9 +137,9 @@ fn each_party_ends_with_its_own_last_write_after_random_partitions() {
     for seed in 0..300 {
         let mut chance = Chance::new(seed);
         let mut replicas = [Replica::new(), Replica::new()];
-        replicas
-            .iter_mut()
-            .for_each(|replica| replica.feed(Event::Lean(seed % 2 == 0)));
+        for replica in &mut replicas {
+            replica.feed(Event::Lean(seed % 2 == 0));
+        }
         let mut expected: BTreeMap<Party, String> = [(party(3), "first".to_owned())].into();
         write(&mut replicas[0], 3, Some("first"));
         for round in 0..4 {

@@ -208,9 +208,9 @@ impl World {
         if self.kind != Kind::Nodes && self.chance.one_in(3) {
             let from = self.chance.below(self.replicas.len());
             return if self.transfers.contains_key(&at) {
-                self.transfer_step(at)
+                self.transfer_step(at);
             } else {
-                self.begin_transfer(at, from)
+                self.begin_transfer(at, from);
             };
         }
         if self.kind == Kind::Compacted && !self.has_go_peer() && self.chance.one_in(8) {
