@@ -8,6 +8,7 @@
 use std::error::Error as StdError;
 use std::time::Duration;
 
+use cluster_types::backoff::Policy;
 use object_store::client::{HttpError, HttpErrorKind};
 
 use crate::transport::Unavailable;
@@ -24,8 +25,8 @@ const UNREADABLE_AFTER: Duration = Duration::from_secs(30);
 /// How often it must fail right after another file was read.
 const MIN_STRIKES: u32 = 2;
 
-/// The first and the longest pause of the exponential backoff.
-const PAUSE_BOUNDS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(8)];
+/// The pauses between the attempts of a request.
+const BACKOFF: Policy = Policy::new(Duration::from_millis(100), Duration::from_secs(8));
 
 /// The error codes that S3 sends with the status 400 or 200, although a retry can succeed.
 const TRANSIENT_CODES: [&str; 4] = [
@@ -58,6 +59,7 @@ impl Fault {
                 cause.source()
             })
         };
+
         if let Some(response) = causes().find_map(|cause| cause.downcast_ref::<Unavailable>()) {
             let fault = match response.status.as_u16() {
                 429 => Self::Throttled,
@@ -66,20 +68,15 @@ impl Fault {
             };
             return (fault, response.retry_after.unwrap_or_default());
         }
+
         let text = error.to_string();
-        let fault = match causes()
-            .find_map(|cause| cause.downcast_ref::<HttpError>())
-            .map(HttpError::kind)
-        {
+        let is_transient = |code: &&str| text.contains(&format!("<Code>{code}<"));
+        let http_error = causes().find_map(|cause| cause.downcast_ref::<HttpError>());
+        let fault = match http_error.map(HttpError::kind) {
             Some(HttpErrorKind::InvalidRequest) => Self::Permanent,
             Some(_) if has_begun => Self::Object,
             Some(_) => Self::Silent,
-            None if TRANSIENT_CODES
-                .iter()
-                .any(|code| text.contains(&format!("<Code>{code}<"))) =>
-            {
-                Self::Unavailable
-            }
+            None if TRANSIENT_CODES.iter().any(is_transient) => Self::Unavailable,
             None => Self::Permanent,
         };
         (fault, Duration::ZERO)
@@ -129,13 +126,15 @@ impl Retries {
             is_suspect,
             has_responded,
         } = failure;
+
         if could_read_another == Some(true) && fault != Fault::Throttled {
             self.n_strikes += 1;
         } else {
             self.n_strikes = 0;
             self.strikes_since = elapsed;
         }
-        let backoff = (PAUSE_BOUNDS[0] * (1 << self.n_failures.min(8))).min(PAUSE_BOUNDS[1]);
+
+        let backoff = BACKOFF.delay(self.n_failures);
         self.n_failures += 1;
         // MinIO asks for a minute's pause even if only one object is corrupt.
         let pause = if is_suspect && could_read_another != Some(false) {
@@ -143,6 +142,7 @@ impl Retries {
         } else {
             backoff.max(retry_after)
         };
+
         let limit = if has_responded {
             RETRY_TIMEOUT
         } else {

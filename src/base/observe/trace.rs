@@ -19,6 +19,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cluster_compat::types::Multiaddr;
+use cluster_types::backoff::Policy;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
@@ -45,9 +46,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of the final request to the collector during shutdown.
 const LAST_SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Initial backoff if a busy collector sends no `Retry-After` header. The backoff doubles after
-/// each attempt.
-const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+/// The pauses if a busy collector sends no `Retry-After` header.
+const BACKOFF: Policy = Policy::new(Duration::from_secs(1), MAX_RETRY_TIME);
 
 /// How long one batch is retried against a busy collector. New spans wait in the queue meanwhile.
 const MAX_RETRY_TIME: Duration = Duration::from_secs(60);
@@ -96,6 +96,7 @@ pub fn span(kind: Kind, name: impl Into<Cow<'static, str>>, remote: Option<Conte
     let Some(tracer) = TRACER.get() else {
         return Span(None);
     };
+
     let parent = remote.or_else(current);
     let context = match parent {
         Some(parent) => Context {
@@ -109,6 +110,7 @@ pub fn span(kind: Kind, name: impl Into<Cow<'static, str>>, remote: Option<Conte
                 || rand::random::<u64>() < tracer.sampled_below,
         },
     };
+
     let name = if context.is_sampled {
         name.into()
     } else {
@@ -180,6 +182,7 @@ impl Drop for Span {
         let (Some(mut open), Some(tracer)) = (self.0.take(), TRACER.get()) else {
             return;
         };
+
         if open.finished.context.is_sampled {
             open.finished.took_nanos = open.began.elapsed().as_nanos() as u64;
             if tracer.queue.try_send(open.finished).is_err() {
@@ -226,18 +229,20 @@ pub enum Error {
 /// `tasks` stops.
 pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
     let (key, url) = collector(args)?;
-    let parsed: reqwest::Url = url.parse().map_err(
-        |cause: <reqwest::Url as std::str::FromStr>::Err| Error::Endpoint {
-            key,
-            value: url.clone(),
-            cause: cause.to_string(),
-        },
-    )?;
-    if let Some(protocol) =
-        (args.env)("OTEL_EXPORTER_OTLP_PROTOCOL").filter(|protocol| protocol != "http/protobuf")
+    let parsed = reqwest::Url::parse(&url).map_err(|cause| Error::Endpoint {
+        key,
+        value: url.clone(),
+        cause: cause.to_string(),
+    })?;
+    if let Some(protocol) = (args.env)("OTEL_EXPORTER_OTLP_PROTOCOL")
+        && protocol != "http/protobuf"
     {
-        warn!(target: "service", "OTEL_EXPORTER_OTLP_PROTOCOL={protocol} is not spoken: traces go as http/protobuf");
+        warn!(
+            target: "service",
+            "OTEL_EXPORTER_OTLP_PROTOCOL={protocol} is not spoken: traces go as http/protobuf"
+        );
     }
+
     let client = reqwest::Client::builder()
         .default_headers(headers(args.env))
         .build()
@@ -246,6 +251,7 @@ pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
             value: url.clone(),
             cause: cause.to_string(),
         })?;
+
     let (queue, waiting) = mpsc::channel(QUEUE_CAPACITY);
     let probability = args.sampling_prob.clamp(0.0, 1.0);
     let sampled_below = if probability >= 1.0 {
@@ -260,6 +266,7 @@ pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
         })
         .map_err(|_| Error::AlreadySet)?;
     info!(target: "service", "tracing enabled: OTLP to {url}");
+
     let service = Service {
         name: args.service.clone(),
         version: env!("CARGO_PKG_VERSION"),
@@ -288,20 +295,17 @@ fn collector(args: &TraceArgs<'_>) -> Result<(&'static str, String), Error> {
             format!("{}{TRACES_PATH}", url.trim_end_matches('/')),
         ));
     }
+
     let key = "tracing.jaeger_agent_endpoint";
     let addr = args.jaeger_agent_endpoint;
-    let parts: Vec<String> = addr
-        .to_string()
-        .split('/')
-        .skip(1)
-        .map(str::to_owned)
-        .collect();
-    let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+    let text = addr.to_string();
+    let parts: Vec<&str> = text.split('/').skip(1).collect();
     let refused = || Error::Endpoint {
         key,
         value: addr.to_string(),
         cause: "neither /ip4, /ip6 or /dns with /udp nor with /tcp".into(),
     };
+
     let (host, rest) = match &parts[..] {
         // A wildcard address means that the agent runs on this machine.
         ["ip4", "0.0.0.0", rest @ ..] => ("127.0.0.1".to_owned(), rest),
@@ -331,25 +335,28 @@ fn headers(env: &dyn Fn(&str) -> Option<String>) -> http::HeaderMap {
     let Some((variable, text)) = found else {
         return http::HeaderMap::new();
     };
+
     let mut headers = http::HeaderMap::new();
     for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
-        let parsed = pair.split_once('=').and_then(|(name, value)| {
-            let value = percent_encoding::percent_decode_str(value.trim())
-                .decode_utf8()
-                .ok()?;
-            Some((
-                http::HeaderName::try_from(name.trim()).ok()?,
-                http::HeaderValue::try_from(&*value).ok()?,
-            ))
-        });
-        match parsed {
-            Some((name, value)) => drop(headers.insert(name, value)),
-            None => {
-                warn!(target: "service", "{variable} has an item that is no header: ignored")
-            }
+        if let Some((name, value)) = parse_header(pair) {
+            headers.insert(name, value);
+        } else {
+            warn!(target: "service", "{variable} has an item that is no header: ignored");
         }
     }
     headers
+}
+
+/// Parses `name=value`, whose value is percent-encoded.
+fn parse_header(pair: &str) -> Option<(http::HeaderName, http::HeaderValue)> {
+    let (name, value) = pair.split_once('=')?;
+    let value = percent_encoding::percent_decode_str(value.trim())
+        .decode_utf8()
+        .ok()?;
+
+    let name = http::HeaderName::try_from(name.trim()).ok()?;
+    let value = http::HeaderValue::try_from(&*value).ok()?;
+    Some((name, value))
 }
 
 struct Exporter {
@@ -368,6 +375,7 @@ impl Exporter {
                 () = stop.cancelled() => break,
                 n = waiting.recv_many(&mut batch, MAX_BATCH) => if n == 0 { break },
             }
+
             // Wait briefly for more spans, because the spans of one trace tend to finish together.
             let _ = tokio::time::timeout(BATCH_DELAY, async {
                 while batch.len() < MAX_BATCH && !stop.is_cancelled() {
@@ -381,11 +389,13 @@ impl Exporter {
                 }
             })
             .await;
+
             if stop.is_cancelled() {
                 break;
             }
             self.send(&mut batch, SEND_TIMEOUT, &stop).await;
         }
+
         while let Ok(span) = waiting.try_recv() {
             batch.push(span);
         }
@@ -394,9 +404,7 @@ impl Exporter {
         }
     }
 
-    /// Sends a batch of spans and clears it, even on failure. A request without a response is not
-    /// retried, because the collector may have accepted it. If the collector reports that it is
-    /// busy, the request is retried with backoff.
+    /// Sends a batch of spans and clears it, even on failure.
     async fn send(
         &mut self,
         batch: &mut Vec<FinishedSpan>,
@@ -406,39 +414,8 @@ impl Exporter {
         let n_spans = batch.len() as u64;
         let body = bytes::Bytes::from(otlp::encode(&self.service, batch));
         batch.clear();
-        let began = Instant::now();
-        let mut backoff = INITIAL_BACKOFF;
-        let sent = loop {
-            let request = self
-                .client
-                .post(self.url.clone())
-                .header("content-type", "application/x-protobuf");
-            let response = match request.body(body.clone()).timeout(limit).send().await {
-                Ok(response) => response,
-                Err(cause) => break Err(cause),
-            };
-            let wanted = retry_after(
-                response.status().as_u16(),
-                response.headers(),
-                SystemTime::now(),
-            );
-            let Some(wanted) = wanted.map(|wanted| wanted.unwrap_or(backoff)) else {
-                break response.error_for_status();
-            };
-            if began.elapsed() + wanted > MAX_RETRY_TIME {
-                break response.error_for_status();
-            }
-            debug!(target: "service", "the collector is busy: the next try is in {wanted:?}");
-            if stop
-                .run_until_cancelled(tokio::time::sleep(wanted))
-                .await
-                .is_none()
-            {
-                break response.error_for_status();
-            }
-            backoff *= 2;
-        };
-        match sent {
+
+        match self.post(body, limit, stop).await {
             Ok(_) => {
                 TRACE_SPANS_SENT.add(n_spans);
                 debug!(target: "service", n_spans, "traces sent");
@@ -455,6 +432,43 @@ impl Exporter {
             }
         }
     }
+
+    /// Posts encoded spans. A request without a response is not retried, because the collector may
+    /// have accepted it. If the collector reports that it is busy, the request is retried with
+    /// backoff.
+    async fn post(
+        &self,
+        body: bytes::Bytes,
+        limit: Duration,
+        stop: &CancellationToken,
+    ) -> reqwest::Result<reqwest::Response> {
+        let began = Instant::now();
+        let mut backoff = BACKOFF.start();
+        loop {
+            let request = self
+                .client
+                .post(self.url.clone())
+                .header("content-type", "application/x-protobuf");
+            let response = request.body(body.clone()).timeout(limit).send().await?;
+
+            let status = response.status().as_u16();
+            let Some(requested) = retry_after(status, response.headers(), SystemTime::now()) else {
+                return response.error_for_status();
+            };
+            // The backoff grows with each attempt, even if the collector names the pause.
+            let own_pause = backoff.next_delay();
+            let pause = requested.unwrap_or(own_pause);
+            if began.elapsed() + pause > MAX_RETRY_TIME {
+                return response.error_for_status();
+            }
+
+            debug!(target: "service", "the collector is busy: the next try is in {pause:?}");
+            let slept = stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+            if slept.is_none() {
+                return response.error_for_status();
+            }
+        }
+    }
 }
 
 /// Returns `None` if the HTTP status is not retryable. Otherwise returns the delay from the
@@ -467,21 +481,22 @@ fn retry_after(
     if !matches!(status, 429 | 502 | 503 | 504) {
         return None;
     }
+
     let text = headers
         .get(http::header::RETRY_AFTER)
         .and_then(|value| value.to_str().ok())
         .map(str::trim);
-    Some(text.and_then(|text| {
-        match text.parse() {
-            Ok(seconds) => Some(Duration::from_secs(seconds)),
-            Err(_) => Some(
-                httpdate::parse_http_date(text)
-                    .ok()?
-                    .duration_since(now)
-                    .unwrap_or_default(),
-            ),
-        }
-    }))
+    Some(text.and_then(|text| parse_delay(text, now)))
+}
+
+/// Parses a number of seconds or a date. A past date means no delay.
+fn parse_delay(text: &str, now: SystemTime) -> Option<Duration> {
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+
+    let date = httpdate::parse_http_date(text).ok()?;
+    Some(date.duration_since(now).unwrap_or_default())
 }
 
 #[cfg(test)]
