@@ -98,17 +98,14 @@ pub(crate) fn configure(
             .find_map(|name| env(name))
             .or_else(|| profile.get(key).cloned())
     };
+
     let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
     if let Some(path) = setting(&["AWS_CA_BUNDLE"], "ca_bundle") {
-        let unreadable =
-            |cause: &dyn std::fmt::Display| format!("cannot read the CA bundle {path}: {cause}");
-        let pem = std::fs::read(&path).map_err(|cause| unreadable(&cause))?;
-        let certificates =
-            Certificate::from_pem_bundle(&pem).map_err(|cause| unreadable(&cause))?;
-        options = certificates
-            .into_iter()
-            .fold(options, ClientOptions::with_root_certificate);
+        for certificate in read_ca_bundle(&path)? {
+            options = options.with_root_certificate(certificate);
+        }
     }
+
     // The client's own retries cannot tell a bad object from an outage, and ignore `Retry-After`.
     let retry = RetryConfig {
         max_retries: 0,
@@ -118,12 +115,14 @@ pub(crate) fn configure(
         .with_bucket_name(bucket)
         .with_retry(retry)
         .with_disable_bulk_delete(true);
+
     if let Some(region) = setting(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region") {
         if !is_plain(&region, "-_.") {
             return Err(format!("the AWS region {region:?} is invalid"));
         }
         builder = builder.with_region(region);
     }
+
     if let Some(url) = setting(
         &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"],
         "endpoint_url",
@@ -138,22 +137,41 @@ pub(crate) fn configure(
                     .into(),
             );
         }
+
         options = options.with_allow_http(url.starts_with("http://"));
-        let is_on = |value: String| {
-            ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())
-        };
-        let is_virtual = env("AWS_VIRTUAL_HOSTED_STYLE_REQUEST").is_some_and(is_on);
-        builder = builder.with_endpoint(if is_virtual {
+        let is_virtual = env("AWS_VIRTUAL_HOSTED_STYLE_REQUEST").is_some_and(|value| is_on(&value));
+        let endpoint = if is_virtual {
             with_bucket(&url, bucket)
         } else {
             url
-        });
+        };
+        builder = builder.with_endpoint(endpoint);
     }
     builder = builder.with_client_options(options);
+
     let mut secrets: Vec<String> = ["AWS_SSE_CUSTOMER_KEY_BASE64", "AWS_PROXY_URL"]
         .into_iter()
         .filter_map(env)
         .collect();
+    let builder = with_passed_on(builder, &env)?;
+    let builder = with_credentials(builder, &env, &profile, &mut secrets)?;
+    Ok((builder, secrets))
+}
+
+fn read_ca_bundle(path: &str) -> Result<Vec<Certificate>, String> {
+    let unreadable =
+        |cause: &dyn std::fmt::Display| format!("cannot read the CA bundle {path}: {cause}");
+    let pem = std::fs::read(path).map_err(|cause| unreadable(&cause))?;
+    Certificate::from_pem_bundle(&pem).map_err(|cause| unreadable(&cause))
+}
+
+/// Returns whether the client takes the value of a variable for `true`.
+fn is_on(value: &str) -> bool {
+    ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())
+}
+
+/// Adds those of the [`PASSED_ON`] variables that are set.
+fn with_passed_on(mut builder: AmazonS3Builder, env: Env<'_>) -> Result<AmazonS3Builder, String> {
     for name in PASSED_ON.map(|name| format!("AWS_{name}")) {
         let Some(value) = env(&name) else { continue };
         if name.starts_with("AWS_SSE_") && env("AWS_SERVER_SIDE_ENCRYPTION").is_none() {
@@ -162,56 +180,56 @@ pub(crate) fn configure(
                  aws:kms"
             ));
         }
+
         let key = name
             .to_ascii_lowercase()
             .parse()
             .map_err(|cause| format!("cannot use {name}: {cause}"))?;
         builder = builder.with_config(key, value);
     }
+    Ok(builder)
+}
 
+/// Adds the first credentials that are found: the keys in the variables, the keys in the profile,
+/// or a platform's. The keys are added to `secrets`.
+fn with_credentials(
+    mut builder: AmazonS3Builder,
+    env: Env<'_>,
+    profile: &HashMap<String, String>,
+    secrets: &mut Vec<String>,
+) -> Result<AmazonS3Builder, String> {
     let of_variables = STATIC_KEYS.map(|(name, _)| env(&name.to_ascii_uppercase()));
     let of_profile = STATIC_KEYS.map(|(name, _)| profile.get(name).cloned());
-    if let Some(values) = [of_variables, of_profile]
+    let static_values = [of_variables, of_profile]
         .into_iter()
-        .find(|[id, key, _]| id.is_some() || key.is_some())
-    {
-        if values[0].is_none() || values[1].is_none() {
-            return Err(
-                "AWS credentials need both an access key ID and a secret access key".into(),
-            );
-        }
-        if values
-            .iter()
-            .flatten()
-            .any(|value| value.chars().any(|c| !c.is_ascii() || c.is_ascii_control()))
-        {
-            return Err(
-                "the AWS credentials contain a line break or another invalid character".into(),
-            );
-        }
+        .find(|[id, key, _]| id.is_some() || key.is_some());
+    if let Some(values) = static_values {
+        check_static_credentials(&values)?;
         for ((_, key), value) in STATIC_KEYS.into_iter().zip(&values) {
-            builder = value
-                .iter()
-                .fold(builder, |builder, value| builder.with_config(key, value));
+            if let Some(value) = value {
+                builder = builder.with_config(key, value);
+            }
         }
         secrets.extend(values.into_iter().flatten());
-        return Ok((builder, secrets));
+        return Ok(builder);
     }
+
     for variables in PLATFORM_VARIABLES {
         let values: Option<Vec<_>> = variables
             .iter()
             .map(|(name, key)| Some((*key, env(name)?)))
             .collect();
         if let Some(values) = values {
-            let builder = values.into_iter().fold(builder, |builder, (key, value)| {
-                builder.with_config(key, value)
-            });
-            return Ok((builder, secrets));
+            for (key, value) in values {
+                builder = builder.with_config(key, value);
+            }
+            return Ok(builder);
         }
     }
+
     // Without credentials the client asks the instance metadata service, which hangs outside EC2.
     if env("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("false")) {
-        return Ok((builder, secrets));
+        return Ok(builder);
     }
     Err(
         "no AWS credentials were found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
@@ -221,16 +239,32 @@ pub(crate) fn configure(
     )
 }
 
+/// Checks the values of the [`STATIC_KEYS`].
+fn check_static_credentials(values: &[Option<String>; 3]) -> Result<(), String> {
+    let [id, key, _] = values;
+    if id.is_none() || key.is_none() {
+        return Err("AWS credentials need both an access key ID and a secret access key".into());
+    }
+
+    let mut characters = values.iter().flatten().flat_map(|value| value.chars());
+    if characters.any(|c| !c.is_ascii() || c.is_ascii_control()) {
+        return Err("the AWS credentials contain a line break or another invalid character".into());
+    }
+    Ok(())
+}
+
 /// Returns the URL of a bucket with virtual-hosted addressing. The client expects it in place of
 /// the server's.
 fn with_bucket(url: &str, bucket: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else {
         return url.to_owned();
     };
+
     let host = rest.split([':', '/']).next().unwrap_or_default();
     let is_domain = host.contains('.') && host.parse::<std::net::IpAddr>().is_err();
     let has_bucket = format!("{host}.").starts_with(&format!("{bucket}."));
     let rest = rest.trim_end_matches('/');
+
     if is_domain && !has_bucket {
         format!("{scheme}://{bucket}.{rest}")
     } else {
@@ -253,6 +287,7 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
     let name = chosen.as_deref().unwrap_or("default");
     let mut settings = HashMap::new();
     let mut is_found = false;
+
     for (variable, file) in [
         ("AWS_CONFIG_FILE", "config"),
         ("AWS_SHARED_CREDENTIALS_FILE", "credentials"),
@@ -261,6 +296,7 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
         let Some(path) = env(variable).map(PathBuf::from).or_else(in_home) else {
             continue;
         };
+
         match std::fs::read_to_string(&path) {
             Ok(text) => is_found |= parse_profile(&text, name, &mut settings),
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
@@ -269,27 +305,32 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
             Err(cause) => return Err(format!("cannot read {}: {cause}", path.display())),
         }
     }
+
     if chosen.is_some() && !is_found {
         return Err(format!(
             "the AWS profile {name:?} is neither in the credentials file nor in the config file"
         ));
     }
+
     let unsupported = [
         "role_arn",
         "credential_process",
         "sso_session",
         "sso_start_url",
     ];
-    match unsupported
+    let used = unsupported
         .into_iter()
-        .find(|key| settings.contains_key(*key) && env("AWS_ACCESS_KEY_ID").is_none())
+        .find(|key| settings.contains_key(*key));
+    if let Some(key) = used
+        && env("AWS_ACCESS_KEY_ID").is_none()
     {
-        Some(key) => Err(format!(
+        return Err(format!(
             "the AWS profile {name:?} uses {key}, which is not supported; set the variables that \
              \"aws configure export-credentials --format env\" prints"
-        )),
-        None => Ok(settings),
+        ));
     }
+
+    Ok(settings)
 }
 
 /// Adds the settings of a profile in an INI file, and returns whether the file has that profile.
@@ -298,12 +339,8 @@ fn parse_profile(text: &str, name: &str, settings: &mut HashMap<String, String>)
     let mut is_inside = false;
     for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
         if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            is_inside = section
-                .trim()
-                .strip_prefix("profile ")
-                .unwrap_or(section)
-                .trim()
-                == name;
+            let profile = section.trim().strip_prefix("profile ").unwrap_or(section);
+            is_inside = profile.trim() == name;
             is_found |= is_inside;
         } else if let Some((key, value)) = line.split_once('=')
             && is_inside
@@ -313,6 +350,7 @@ fn parse_profile(text: &str, name: &str, settings: &mut HashMap<String, String>)
             settings.insert(key.trim().to_ascii_lowercase(), value.trim().to_owned());
         }
     }
+
     is_found
 }
 

@@ -29,6 +29,7 @@ impl Block {
         if section_len(&section)? != Some(section.len()) {
             return Err("a block has the wrong length".into());
         }
+
         let (_, mut data) =
             unsigned_varint::decode::usize(&section).map_err(|cause| cause.to_string())?;
         let cid = Cid::read_bytes(&mut data)
@@ -37,18 +38,17 @@ impl Block {
             Some(_) => format!("block {cid} does not match its hash"),
             None => format!("block {cid} has an unknown hash function"),
         })?;
+
         let mut links = Vec::new();
         ipld::each_nested_link(&cid, data, &mut |link| {
             if link.is_inline() {
-                Ok(())
-            } else {
-                link.cid
-                    .write_bytes(&mut links)
-                    .map(drop)
-                    .map_err(|cause| cause.to_string())
+                return Ok(());
             }
+            let written = link.cid.write_bytes(&mut links);
+            written.map(drop).map_err(|cause| cause.to_string())
         })
         .map_err(|cause| format!("block {cid} cannot be decoded: {cause}"))?;
+
         Ok(Self {
             cid,
             section,

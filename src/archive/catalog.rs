@@ -155,20 +155,23 @@ impl Catalog {
 
     /// Records a copy of a block, unless the one that is known is as good.
     pub(crate) fn insert(&self, pack: usize, record: &Record) -> Result<()> {
-        let rank = |pack: usize, is_lost: bool| (is_lost, self.pack(pack).is_retiring());
         let Some(old) = self.get(&record.cid)? else {
             return self.replace(pack, record);
         };
+
+        let rank = |pack: usize, is_lost: bool| (is_lost, self.pack(pack).is_retiring());
         let is_better = rank(pack, record.is_lost) < rank(old.pack, old.has(LOST));
+
         let may_exist = |pack: usize, is_lost: bool| !is_lost || self.pack(pack).is_unreadable;
         if may_exist(pack, record.is_lost) && may_exist(old.pack, old.has(LOST)) {
-            self.packs.borrow_mut()[if is_better { pack } else { old.pack }].has_duplicates = true;
+            let chosen = if is_better { pack } else { old.pack };
+            self.packs.borrow_mut()[chosen].has_duplicates = true;
         }
+
         if is_better {
-            self.replace(pack, record)
-        } else {
-            Ok(())
+            self.replace(pack, record)?;
         }
+        Ok(())
     }
 
     /// Records a copy of a block in place of any other.
@@ -200,9 +203,11 @@ impl Catalog {
         if links.is_empty() {
             return Ok(None);
         }
+
         let mut bytes = [0; MAX_CID_BYTES as usize];
         let bytes = &mut bytes[..MAX_CID_BYTES.min(links.end - links.start) as usize];
         self.links.borrow().read_at(links.start, bytes)?;
+
         let mut rest = &bytes[..];
         let cid = Cid::read_bytes(&mut rest).map_err(io::Error::other)?;
         links.start += (bytes.len() - rest.len()) as u64;

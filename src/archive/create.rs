@@ -20,7 +20,7 @@ use crate::source::{Source, record};
 use crate::storage::{Archive, CAR};
 use crate::table::Table;
 use crate::walk::{Walk, find_gap, is_recursive};
-use crate::{Error, PruneOptions, Result, heal, pack, prune, writer};
+use crate::{Error, Progress, PruneOptions, Result, heal, pack, prune, writer};
 
 /// The options of [`create`].
 #[derive(Debug, Clone, Copy)]
@@ -67,6 +67,7 @@ pub(crate) async fn create_from(
         Err(Error::Unfinished(location)) => return Err(Error::NoArchive(location)),
         ids => drop(ids?),
     }
+
     let attempt = async || {
         context
             .locked(Access::Add, async |lock| {
@@ -74,29 +75,31 @@ pub(crate) async fn create_from(
             })
             .await
     };
-    match attempt().await {
-        Err(full) if options.prune_if_full.is_some() && full.is_full_storage() => {
-            progress.warn(&format!("pruning, because the storage is full: {full}"));
-            let old = PruneOptions {
-                keep_within: options.prune_if_full,
-                counts_from_now: true,
-                ..PruneOptions::default()
-            };
-            match prune(context, &old).await {
-                Ok(pruned) => pruned
-                    .removed_runs
-                    .iter()
-                    .for_each(|id| progress.warn(&format!("removed run {id}"))),
-                Err(Error::Interrupted) => return Err(Error::Interrupted),
-                Err(cause) => {
-                    progress.warn(&format!("cannot prune: {cause}"));
-                    return Err(full);
-                }
+    let full = match attempt().await {
+        Err(full) if options.prune_if_full.is_some() && full.is_full_storage() => full,
+        run => return run,
+    };
+
+    progress.warn(&format!("pruning, because the storage is full: {full}"));
+    let old = PruneOptions {
+        keep_within: options.prune_if_full,
+        counts_from_now: true,
+        ..PruneOptions::default()
+    };
+    match prune(context, &old).await {
+        Ok(pruned) => {
+            for id in &pruned.removed_runs {
+                progress.warn(&format!("removed run {id}"));
             }
-            attempt().await
         }
-        run => run,
+        Err(Error::Interrupted) => return Err(Error::Interrupted),
+        Err(cause) => {
+            progress.warn(&format!("cannot prune: {cause}"));
+            return Err(full);
+        }
     }
+
+    attempt().await
 }
 
 async fn run(
@@ -110,6 +113,7 @@ async fn run(
     } = *context;
     let catalog = load(context, Purpose::Add).await?;
     let lines = Lines::list(archive).await?;
+
     let newest = lines.runs.keys().next_back().cloned().unwrap_or_default();
     if manifest::time_of(&newest).is_some_and(|time| time > jiff::Timestamp::now()) {
         progress.warn(&format!(
@@ -117,6 +121,7 @@ async fn run(
         ));
     }
     let id = manifest::new_id(&newest);
+
     // In the other order, a peer that catches up in between would vouch for runs whose pins the
     // backup lacks.
     let state = source.state().await?;
@@ -128,6 +133,7 @@ async fn run(
     if !backup.header.warning.is_empty() {
         progress.warn(&backup.header.warning);
     }
+
     let place = lines.place(context, state.as_ref(), &backup).await?;
     if backup.n_pins == 0 && !options.allows_empty && !newest.is_empty() {
         refuse_after_pins(archive, &lines, place.parent.as_ref().unwrap_or(&newest)).await?;
@@ -139,11 +145,70 @@ async fn run(
             place.line
         ));
     }
+
     let never_stored: HashSet<Cid> = state
         .iter()
         .flat_map(|state| &state.never_stored)
         .copied()
         .collect();
+    let file_names = read_file_names(source).await?;
+
+    progress.begin("Archiving pins", backup.n_pins);
+    let failures = RefCell::new(Texts::new());
+    let ((), added_bytes) = writer::write(archive, &catalog, async |writer| {
+        let fetcher = Fetcher {
+            source,
+            catalog: &catalog,
+            writer,
+            progress,
+            requests: Semaphore::new(options.parallel),
+        };
+        fetch_pins(
+            &fetcher,
+            &backup,
+            &never_stored,
+            &failures,
+            options.parallel,
+        )
+        .await
+    })
+    .await?;
+
+    let excusable = excusable(&catalog, &backup, &never_stored).await?;
+    let findings = Findings {
+        file_names,
+        failures: failures.into_inner(),
+        never_stored: lines.never_saved(archive, excusable).await?,
+    };
+    let mut run = Run {
+        id: in_line(&id, &place.line),
+        pins: backup.n_pins,
+        added_bytes,
+        unconfirmed: !backup.header.warning.is_empty(),
+        ..Run::default()
+    };
+    let pins = annotate_pins(progress, &catalog, &backup, &findings, &mut run).await?;
+
+    heal::heal(context, lock, &catalog).await?;
+
+    // The record comes first, so that the cluster knows its run even if this process is killed
+    // after the commit.
+    let recorded = state.is_some() && record(source, progress, &run.id, false).await;
+    let mut header = backup.header;
+    header.recorded = recorded;
+    header.includes = place.includes;
+    header.settings = state.map(|state| state.settings);
+    let text = Manifest::encode(header, run.clone(), &pins)?;
+    commit(archive, lock, &catalog, &run.id, &text).await?;
+
+    if recorded && run.is_good() {
+        record(source, progress, &run.id, true).await;
+    }
+    Ok(run)
+}
+
+/// Returns the [`Notes`] of each pin that has a file name, as JSON.
+async fn read_file_names(source: &impl Source) -> Result<Texts> {
     let mut file_names = Texts::new();
     let mut files = source.file_names();
     while let Some((cid, file)) = files.try_next().await? {
@@ -156,110 +221,98 @@ async fn run(
             file_names.insert(&cid, &cluster_compat::go::json::to_string(&notes))?;
         }
     }
+    Ok(file_names)
+}
 
-    progress.begin("Archiving pins", backup.n_pins);
-    let failures = RefCell::new(Texts::new());
-    let ((), added_bytes) = writer::write(archive, &catalog, async |writer| {
-        let requests = Semaphore::new(options.parallel);
-        let fetcher = Fetcher {
-            source,
-            catalog: &catalog,
-            writer,
-            progress,
-            requests,
-        };
-        let fetch = async |pin: Pin| {
-            if find_gap(&catalog, &pin).await?.is_some()
-                && let Err(cause) = fetcher
-                    .fetch(&pin, !never_stored.contains(&pin.cid))
-                    .await?
-            {
+/// Fetches what the archive lacks of each pin. `failures` receives why a pin cannot be read.
+async fn fetch_pins(
+    fetcher: &Fetcher<'_, impl Source>,
+    backup: &Manifest,
+    never_stored: &HashSet<Cid>,
+    failures: &RefCell<Texts>,
+    parallel: usize,
+) -> Result<()> {
+    let fetch = async |pin: Pin| {
+        if find_gap(fetcher.catalog, &pin).await?.is_some() {
+            let has_arrived = !never_stored.contains(&pin.cid);
+            if let Err(cause) = fetcher.fetch(&pin, has_arrived).await? {
                 failures.borrow_mut().insert(&pin.cid, &cause)?;
             }
-            progress.advance(1, 0);
-            Ok::<_, Error>(())
-        };
-        // The shards of a sharded pin have its content, so its other pins need little once they are
-        // archived.
-        let mut sharded = Vec::new();
-        let pins = backup.lines().filter_map(|line| {
-            match line
-                .map_err(Error::from)
-                .and_then(|line| manifest::parse::<Pin>(&line))
-            {
-                Ok(pin) if matches!(pin.pin_type, PinType::Meta | PinType::ClusterDag) => {
-                    sharded.push(Ok(pin));
-                    None
-                }
-                pin => Some(pin),
-            }
-        });
-        stream::iter(pins)
-            .try_for_each_concurrent(options.parallel * 2, &fetch)
-            .await?;
-        stream::iter(sharded)
-            .try_for_each_concurrent(options.parallel, &fetch)
-            .await
-    })
-    .await?;
-
-    let never_stored = lines
-        .never_saved(archive, excusable(&catalog, &backup, &never_stored).await?)
-        .await?;
-    // Only this check decides whether a pin is complete, whatever the transfers have reported.
-    let mut lines = Scratch::new(MAX_MEMORY_BYTES);
-    let failures = failures.into_inner();
-    let id = in_line(&id, &place.line);
-    let unconfirmed = !backup.header.warning.is_empty();
-    let mut run = Run {
-        id,
-        pins: backup.n_pins,
-        added_bytes,
-        unconfirmed,
-        ..Run::default()
+        }
+        fetcher.progress.advance(1, 0);
+        Ok::<_, Error>(())
     };
+
+    // The shards of a sharded pin have its content, so its other pins need little once they are
+    // archived.
+    let mut sharded = Vec::new();
+    let pins = backup.lines().filter_map(|line| {
+        let pin = line
+            .map_err(Error::from)
+            .and_then(|line| manifest::parse::<Pin>(&line));
+        match pin {
+            Ok(pin) if matches!(pin.pin_type, PinType::Meta | PinType::ClusterDag) => {
+                sharded.push(Ok(pin));
+                None
+            }
+            pin => Some(pin),
+        }
+    });
+    stream::iter(pins)
+        .try_for_each_concurrent(parallel * 2, &fetch)
+        .await?;
+
+    stream::iter(sharded)
+        .try_for_each_concurrent(parallel, &fetch)
+        .await
+}
+
+/// What a run has learned about its pins, from which their [`Notes`] are made.
+struct Findings {
+    /// See [`read_file_names`].
+    file_names: Texts,
+    /// Why a pin could not be fetched.
+    failures: Texts,
+    /// The pins whose content neither the cluster nor an earlier run has had.
+    never_stored: HashSet<Cid>,
+}
+
+/// Returns the pins of `backup` with their [`Notes`], one in each line. Those that are incomplete
+/// are counted in `run`.
+async fn annotate_pins(
+    progress: &dyn Progress,
+    catalog: &Catalog,
+    backup: &Manifest,
+    findings: &Findings,
+    run: &mut Run,
+) -> Result<Scratch> {
+    let mut lines = Scratch::new(MAX_MEMORY_BYTES);
     for line in backup.lines() {
         let mut line = line?;
         let pin: Pin = manifest::parse(&line)?;
-        let named = file_names
-            .get(&pin.cid)?
-            .map(|text| manifest::parse(text.as_bytes()));
-        let mut notes: Notes = named.transpose()?.unwrap_or_default();
-        if let Some(gap) = find_gap(&catalog, &pin).await? {
-            notes.never_stored = never_stored.contains(&pin.cid);
+        let mut notes: Notes = match findings.file_names.get(&pin.cid)? {
+            Some(json) => manifest::parse(json.as_bytes())?,
+            None => Notes::default(),
+        };
+
+        // Only this check decides whether a pin is complete, whatever the transfers have reported.
+        if let Some(gap) = find_gap(catalog, &pin).await? {
+            notes.never_stored = findings.never_stored.contains(&pin.cid);
             if notes.never_stored {
                 notes.archive_error = "the cluster has never had its content".into();
                 run.never_stored_pins += 1;
             } else {
-                notes.archive_error = failures.get(&pin.cid)?.unwrap_or(gap);
+                notes.archive_error = findings.failures.get(&pin.cid)?.unwrap_or(gap);
                 progress.on_failed_pin(&pin, notes.label(&pin), &notes.archive_error);
                 run.failed_pins += 1;
             }
         }
+
         notes.add_to(&mut line);
         line.push(b'\n');
         lines.append(&line)?;
     }
-    heal::heal(context, lock, &catalog).await?;
-    // The record comes first, so that the cluster knows its run even if this process is killed
-    // after the commit.
-    let recorded = state.is_some() && record(source, progress, &run.id, false).await;
-    let mut header = backup.header;
-    header.recorded = recorded;
-    header.includes = place.includes;
-    header.settings = state.map(|state| state.settings);
-    commit(
-        archive,
-        lock,
-        &catalog,
-        &run.id,
-        &Manifest::encode(header, run.clone(), &lines)?,
-    )
-    .await?;
-    if recorded && run.is_good() {
-        record(source, progress, &run.id, true).await;
-    }
-    Ok(run)
+    Ok(lines)
 }
 
 /// Returns the pins that the cluster reports as never stored, and of which the archive's blocks do
@@ -270,7 +323,11 @@ async fn excusable(
     reported: &HashSet<Cid>,
 ) -> Result<HashMap<Cid, bool>> {
     let mut pins = HashMap::new();
-    for pin in backup.pins().take_while(|_| !reported.is_empty()) {
+    if reported.is_empty() {
+        return Ok(pins);
+    }
+
+    for pin in backup.pins() {
         let (pin, _) = pin?;
         if reported.contains(&pin.cid)
             && find_gap(catalog, &pin).await?.is_some()
@@ -306,13 +363,11 @@ async fn read_pinset(source: &impl Source) -> Result<Manifest> {
 
 /// Keeps a cluster that has lost its pinset from adding a run that looks like the latest.
 async fn refuse_after_pins(archive: &Archive, lines: &Lines, id: &str) -> Result<()> {
-    if lines
-        .header(archive, id)
-        .await?
-        .is_some_and(|header| header.run.pins == 0)
-    {
+    let header = lines.header(archive, id).await?;
+    if header.is_some_and(|header| header.run.pins == 0) {
         return Ok(());
     }
+
     Err(Error::Invalid(format!(
         "the pinset is empty, but run {id} has pins; restore them, or use --allow-empty"
     )))
@@ -327,9 +382,11 @@ async fn commit(
     text: &Scratch,
 ) -> Result<()> {
     lock.check().await?;
+
     for kind in COPIES {
         archive.upload(kind, id, text).await?;
     }
+
     let checked = lock.check().await.and(check_packs(archive, catalog).await);
     if matches!(checked, Err(Error::LockLost | Error::Invalid(_))) {
         for kind in COPIES {
@@ -344,18 +401,17 @@ async fn commit(
 async fn check_packs(archive: &Archive, catalog: &Catalog) -> Result<()> {
     let doomed = doomed_packs(archive).await?;
     let cars = archive.list(CAR, pack::is_name).await?;
+
     let is_gone = |name: &String| doomed.contains(name) || !cars.contains_key(name);
-    match catalog
-        .packs()
-        .into_iter()
-        .find(|pack| !pack.is_retiring() && is_gone(&pack.name))
-    {
-        Some(pack) => Err(Error::Invalid(format!(
-            "{} was removed during this run; run the command again",
-            CAR.file(&pack.name)
-        ))),
-        None => Ok(()),
+    for pack in catalog.packs() {
+        if !pack.is_retiring() && is_gone(&pack.name) {
+            return Err(Error::Invalid(format!(
+                "{} was removed during this run; run the command again",
+                CAR.file(&pack.name)
+            )));
+        }
     }
+    Ok(())
 }
 
 /// A text for some pins.
@@ -374,8 +430,8 @@ impl Texts {
 
     fn insert(&mut self, cid: &Cid, text: &str) -> Result<()> {
         if !text.is_empty() {
-            let place =
-                (u128::from(self.texts.append(text.as_bytes())?) << 64) | text.len() as u128;
+            let at = self.texts.append(text.as_bytes())?;
+            let place = (u128::from(at) << 64) | text.len() as u128;
             self.places.insert(cid, place.to_be_bytes())?;
         }
         Ok(())
@@ -385,6 +441,7 @@ impl Texts {
         let Some(place) = self.places.get(cid)?.map(u128::from_be_bytes) else {
             return Ok(None);
         };
+
         let mut text = vec![0; place as u64 as usize];
         self.texts.read_at((place >> 64) as u64, &mut text)?;
         Ok(Some(String::from_utf8_lossy(&text).into_owned()))

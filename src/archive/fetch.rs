@@ -70,9 +70,11 @@ impl<S: Source> Fetcher<'_, S> {
         if !has_arrived {
             return self.fetch_blocks(pin, no_pin()).await;
         }
+
         let Err(cause) = self.fetch_blocks(pin, pin.cid).await? else {
             return Ok(Ok(()));
         };
+
         // If only Go peers hold the pin, the peer's daemon must fetch it. It does so for the root
         // and for a whole DAG.
         if self.catalog.readable(&pin.cid)?.is_some() && self.request(pin.cid, &[]).await?.is_ok() {
@@ -95,11 +97,13 @@ impl<S: Source> Fetcher<'_, S> {
                 return Ok(fetched);
             }
         }
+
         // The links that are still to be followed. Taking the newest first keeps this list short.
         let mut links: Vec<Range<u64>> = Vec::new();
         if is_recursive(pin) {
             self.push_links(&root, &mut links)?;
         }
+
         let mut seen = Table::<0>::new(MAX_SEEN_BYTES);
         let mut batches = FuturesUnordered::new();
         loop {
@@ -115,10 +119,12 @@ impl<S: Source> Fetcher<'_, S> {
                     Some(_) => tokio::task::coop::consume_budget().await,
                 }
             }
+
             if !batch.is_empty() {
                 batches.push(self.fetch_batch(via, batch));
                 continue;
             }
+
             match batches.next().await.transpose()? {
                 None => return Ok(Ok(())),
                 Some(Err(cause)) => return Ok(Err(cause)),
@@ -149,6 +155,7 @@ impl<S: Source> Fetcher<'_, S> {
         if cids.len() > 1 && self.request(root, &cids).await?.is_ok() {
             return Ok(Ok(cids));
         }
+
         for cid in &cids {
             let mut pauses = BLOCK_PAUSES.into_iter();
             let began = Instant::now();
@@ -157,8 +164,8 @@ impl<S: Source> Fetcher<'_, S> {
             {
                 // The peer has searched for the block, so asking again would only take as long
                 // again.
-                let is_final =
-                    cause.code == 404 || cause.code == 500 && began.elapsed() > SEARCH_DURATION;
+                let has_searched = cause.code == 500 && began.elapsed() > SEARCH_DURATION;
+                let is_final = cause.code == 404 || has_searched;
                 match pauses.next() {
                     Some(pause) if !is_final => sleep(pause).await,
                     None if wait_for_peer(self.source).await? => {}
@@ -182,6 +189,7 @@ impl<S: Source> Fetcher<'_, S> {
         } else {
             ContentFormat::Blocks(cids.to_vec())
         };
+
         let opened = async {
             block::open_car(self.source.read(root, format).await?)
                 .await
@@ -191,14 +199,18 @@ impl<S: Source> Fetcher<'_, S> {
             Ok(sections) => sections,
             Err(cause) => return Ok(Err(cause)),
         };
+
         let mut wanted = cids.iter();
         loop {
             let next = async {
                 let wanted = wanted.next();
                 let Some(section) = block::next_section(&mut sections).await? else {
-                    return wanted
-                        .map_or(Ok(None), |_| Err("the response has ended early".to_owned()));
+                    return match wanted {
+                        Some(_) => Err("the response has ended early".to_owned()),
+                        None => Ok(None),
+                    };
                 };
+
                 let block = Block::verify_in_background(section).await?;
                 if wanted.is_none_or(|cid| block.is(cid)) {
                     Ok(Some(block))
@@ -206,6 +218,7 @@ impl<S: Source> Fetcher<'_, S> {
                     Err(format!("the peer sent block {} instead", block.cid))
                 }
             };
+
             match in_time(next.map_err(failure)).await {
                 Ok(Some(block)) => {
                     self.progress.advance(0, block.section.len() as u64);
@@ -222,11 +235,10 @@ const fn failure(message: String) -> client::Error {
 }
 
 pub(crate) async fn in_time<T>(work: impl Future<Output = client::Result<T>>) -> client::Result<T> {
-    let late = |_| {
+    timeout(BLOCK_TIMEOUT, work).await.unwrap_or_else(|_| {
+        let seconds = BLOCK_TIMEOUT.as_secs();
         Err(failure(format!(
-            "the peer sent nothing for {} seconds",
-            BLOCK_TIMEOUT.as_secs()
+            "the peer sent nothing for {seconds} seconds"
         )))
-    };
-    timeout(BLOCK_TIMEOUT, work).await.unwrap_or_else(late)
+    })
 }

@@ -24,30 +24,28 @@ pub(crate) async fn heal(context: &Context<'_>, lock: &Lock<'_>, catalog: &Catal
         }
         healed => healed,
     };
+
     for (n, pack) in catalog.packs().iter().enumerate() {
-        if let Some(damage) = &pack.damage {
-            let file = CAR.file(&pack.name);
-            // Without an index, nobody knows which blocks the file has lost. A failed copy ends the
-            // run, because the catalog already names the new pack.
-            if pack.has_index
-                && writer::write(archive, catalog, async |writer| {
-                    writer.copy_from(n, 0).await
-                })
-                .await?
-                .0
-            {
-                lock.check().await?;
-                progress.warn(&format!("replaced {file}, which {damage}"));
-                tolerate(delete_pack(archive, pack).await)?;
-            } else {
-                progress.warn(&format!(
-                    "{file} {damage}; it stays, because this run has not replaced all of its blocks"
-                ));
-            }
-        } else {
+        let Some(damage) = &pack.damage else {
             tolerate(heal_index_and_mark(context, catalog, pack).await)?;
+            continue;
+        };
+
+        // Without an index, nobody knows which blocks the file has lost. A failed copy ends the
+        // run, because the catalog already names the new pack.
+        let is_copied = pack.has_index && copy_pack(archive, catalog, n).await?;
+        let file = CAR.file(&pack.name);
+        if is_copied {
+            lock.check().await?;
+            progress.warn(&format!("replaced {file}, which {damage}"));
+            tolerate(delete_pack(archive, pack).await)?;
+        } else {
+            progress.warn(&format!(
+                "{file} {damage}; it stays, because this run has not replaced all of its blocks"
+            ));
         }
     }
+
     let marks = archive.list(DAMAGE_MARK, manifest::is_id).await?;
     for (id, [size, size_of_copy]) in manifest::list(archive).await? {
         if size != size_of_copy || marks.contains_key(&id) {
@@ -57,11 +55,21 @@ pub(crate) async fn heal(context: &Context<'_>, lock: &Lock<'_>, catalog: &Catal
     Ok(())
 }
 
+/// Copies the blocks of pack `n` to new packs. Returns `false` if one has no readable copy.
+async fn copy_pack(archive: &Archive, catalog: &Catalog, n: usize) -> Result<bool> {
+    let (is_copied, _) = writer::write(archive, catalog, async |writer| {
+        writer.copy_from(n, 0).await
+    })
+    .await?;
+    Ok(is_copied)
+}
+
 /// Completes a pack whose CAR file is intact or missing.
 async fn heal_index_and_mark(context: &Context<'_>, catalog: &Catalog, pack: &Pack) -> Result<()> {
     let Context {
         archive, progress, ..
     } = *context;
+
     if pack.n_bytes.is_some()
         && !pack.has_index
         && let Car {
@@ -75,6 +83,7 @@ async fn heal_index_and_mark(context: &Context<'_>, catalog: &Catalog, pack: &Pa
             .await?;
         progress.warn(&format!("rebuilt {}", INDEX.file(&pack.name)));
     }
+
     if pack.is_marked
         && (pack.n_bytes.is_some() || has_all_blocks_of(archive, catalog, &pack.name).await?)
     {
@@ -100,11 +109,11 @@ async fn heal_manifest(context: &Context<'_>, id: &str) -> Result<()> {
 
 /// Returns whether other packs have all the blocks of one whose CAR file is missing.
 async fn has_all_blocks_of(archive: &Archive, catalog: &Catalog, name: &str) -> Result<bool> {
-    for record in read_index(archive, name)
-        .await?
-        .into_iter()
-        .flat_map(|index| index.records)
-    {
+    let Some(index) = read_index(archive, name).await? else {
+        return Ok(true);
+    };
+
+    for record in index.records {
         if catalog.readable(&record.cid)?.is_none() {
             return Ok(false);
         }

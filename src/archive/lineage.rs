@@ -91,12 +91,9 @@ impl Lines {
         if run == "latest" {
             return self.latest(archive).await;
         }
-        match self
-            .runs
-            .keys()
-            .filter(|id| id.starts_with(run))
-            .collect::<Vec<_>>()[..]
-        {
+
+        let matching: Vec<&String> = self.runs.keys().filter(|id| id.starts_with(run)).collect();
+        match matching[..] {
             [id] => Ok(id.clone()),
             [] => Err(Error::Invalid(format!(
                 "the archive has no run {run:?}; see \"archive ls\""
@@ -120,10 +117,12 @@ impl Lines {
             candidates.push((id, format!("{id} ({pins})")));
             included.extend(header.into_iter().flat_map(|header| header.includes));
         }
+
         candidates.retain(|(id, _)| !included.contains(*id));
         if let [(id, _)] = candidates[..] {
             return Ok(id.clone());
         }
+
         let listed: Vec<String> = candidates.into_iter().map(|(_, text)| text).collect();
         Err(Error::Invalid(format!(
             "\"latest\" is ambiguous, because the archive has several lines, which end with \
@@ -143,10 +142,12 @@ impl Lines {
             if pins.is_empty() {
                 break;
             }
+
             let run = match Manifest::read(archive, id).await {
                 Err(Error::Invalid(_)) => continue,
                 run => run?,
             };
+
             for pin in run.pins() {
                 let (pin, notes) = pin?;
                 let is_as_deep = pins
@@ -155,11 +156,14 @@ impl Lines {
                 // A run that has excused a pin has asked the runs before it.
                 if is_as_deep && (notes.never_stored || notes.archive_error.is_empty()) {
                     pins.remove(&pin.cid);
-                    never_saved.extend(notes.never_stored.then_some(pin.cid));
+                    if notes.never_stored {
+                        never_saved.insert(pin.cid);
+                    }
                 }
                 tokio::task::coop::consume_budget().await;
             }
         }
+
         never_saved.extend(pins.into_keys());
         Ok(never_saved)
     }
@@ -180,6 +184,7 @@ impl Lines {
                 made.push(id.clone());
                 continue;
             }
+
             let last = match Manifest::read(context.archive, id).await {
                 Err(Error::Invalid(_)) => continue,
                 last => last?,
@@ -190,6 +195,7 @@ impl Lines {
                 restored.push(id.clone());
             }
         }
+
         let mut includes = [made, restored].concat();
         if includes.is_empty() {
             return Ok(Place {
@@ -198,18 +204,18 @@ impl Lines {
                 includes,
             });
         }
+
         let parent = includes.remove(0);
         // What the last run includes stays included, although its pins may have been removed since.
-        let inherited = self
-            .header(context.archive, &parent)
-            .await?
+        let parent_header = self.header(context.archive, &parent).await?;
+        let inherited: Vec<String> = parent_header
             .into_iter()
-            .flat_map(|header| header.includes);
-        let inherited: Vec<String> = inherited
+            .flat_map(|header| header.includes)
             .filter(|id| self.last_runs().contains(&id) && !includes.contains(id))
             .collect();
         includes.extend(inherited);
         includes.truncate(MAX_INCLUDED);
+
         Ok(Place {
             line: line_of(&parent).to_owned(),
             parent: Some(parent),
@@ -259,8 +265,10 @@ impl Extent {
     /// Returns whether a cluster's pin is at least as deep and as long-lived as the archived one.
     pub(crate) fn covers(self, archived: &Pin) -> bool {
         let archived = Self::of(archived);
-        self.is_recursive >= archived.is_recursive
-            && (self.kept_until >= archived.kept_until || archived.kept_until < Time::now().unix())
+        let is_as_deep = self.is_recursive >= archived.is_recursive;
+        let lasts_as_long =
+            self.kept_until >= archived.kept_until || archived.kept_until < Time::now().unix();
+        is_as_deep && lasts_as_long
     }
 
     fn encode(self) -> [u8; 9] {
@@ -286,16 +294,9 @@ async fn has_all_pins(
 ) -> Result<bool> {
     let pinset = match pinset {
         Some(pinset) => pinset,
-        None => {
-            let mut table = Table::new(MAX_MEMORY_BYTES);
-            for pin in backup.pins() {
-                let (pin, _) = pin?;
-                table.insert(&pin.cid, Extent::of(&pin).encode())?;
-                tokio::task::coop::consume_budget().await;
-            }
-            pinset.insert(table)
-        }
+        None => pinset.insert(extents(backup).await?),
     };
+
     let is_upload = |pin: &Pin| {
         pin.claims()
             .iter()
@@ -305,15 +306,26 @@ async fn has_all_pins(
     let mut has_any = false;
     for pin in run.pins() {
         let (pin, _) = pin?;
-        if pinset
-            .get(&pin.cid)?
-            .is_some_and(|own| Extent::decode(own).covers(&pin))
-        {
+        let own = pinset.get(&pin.cid)?.map(Extent::decode);
+        if own.is_some_and(|own| own.covers(&pin)) {
             has_any = true;
         } else if !pin.is_expired_at(now) && !is_upload(&pin) {
             return Ok(false);
         }
+
         tokio::task::coop::consume_budget().await;
     }
+
     Ok(has_any && !run.header.run.unconfirmed)
+}
+
+/// Returns the encoded [`Extent`] of each pin.
+async fn extents(backup: &Manifest) -> Result<Table<9>> {
+    let mut table = Table::new(MAX_MEMORY_BYTES);
+    for pin in backup.pins() {
+        let (pin, _) = pin?;
+        table.insert(&pin.cid, Extent::of(&pin).encode())?;
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(table)
 }

@@ -33,19 +33,20 @@ pub(crate) async fn load(context: &Context<'_>, purpose: Purpose) -> Result<Cata
     let mut suspects = BTreeSet::new();
     loop {
         let catalog = load_once(context, purpose, &suspects).await?;
+
         let n_before = suspects.len();
-        suspects.extend(
-            catalog
-                .packs()
-                .into_iter()
-                .filter(|pack| pack.has_duplicates)
-                .map(|pack| pack.name),
-        );
+        for pack in catalog.packs() {
+            if pack.has_duplicates {
+                suspects.insert(pack.name);
+            }
+        }
+
         // A run deletes a damaged pack once other packs have its blocks, so it must be sure of
         // those.
         let heals =
             purpose == Purpose::Add && catalog.packs().iter().any(|pack| pack.damage.is_some());
-        if !(purpose == Purpose::Read || heals) || suspects.len() == n_before {
+        let hashes_duplicates = purpose == Purpose::Read || heals;
+        if !hashes_duplicates || suspects.len() == n_before {
             return Ok(catalog);
         }
     }
@@ -59,6 +60,7 @@ async fn load_once(
     let Context {
         archive, progress, ..
     } = *context;
+
     // An index is written before its CAR file, so each CAR file that is listed first has its index
     // listed too.
     let cars = archive.list(CAR, pack::is_name).await?;
@@ -74,6 +76,7 @@ async fn load_once(
         "Reading indexes"
     };
     progress.begin(phase, names.len() as u64);
+
     let catalog = Catalog::new();
     let hashing = tokio::sync::Semaphore::new(MAX_HASHING);
     let read = async |name: &String| {
@@ -86,6 +89,7 @@ async fn load_once(
             is_doomed: doomed.contains(name),
             ..Pack::default()
         };
+
         let is_trusted = purpose != Purpose::Verify
             && !pack.is_marked
             && !suspects.contains(name)
@@ -100,6 +104,7 @@ async fn load_once(
         }
         Ok::<_, Error>((pack, index))
     };
+
     // The order is fixed, so that every command chooses the same copy of a block.
     let mut packs = stream::iter(names).map(&read).buffered(MAX_READING);
     while let Some((pack, index)) = packs.try_next().await? {
@@ -117,11 +122,8 @@ async fn load_once(
 
 /// Returns `None` if the index is missing, unreadable or damaged.
 pub(crate) async fn read_index(archive: &Archive, name: &str) -> Result<Option<Index>> {
-    Ok(archive
-        .get(INDEX, name, MAX_FILE_BYTES)
-        .await?
-        .present()
-        .and_then(|file| Index::decode(name, &file)))
+    let file = archive.get(INDEX, name, MAX_FILE_BYTES).await?.present();
+    Ok(file.and_then(|file| Index::decode(name, &file)))
 }
 
 /// A CAR file whose blocks have been hashed.
@@ -138,13 +140,12 @@ pub(crate) async fn read_car(archive: &Archive, pack: &Pack, index: Option<Index
     let (bytes, fault) = match archive.get(CAR, &pack.name, MAX_FILE_BYTES).await? {
         Found::Unreadable(fault) => {
             let n_bytes = pack.n_bytes.unwrap_or_default().min(MAX_FILE_BYTES);
-            (
-                archive.salvage(CAR, &pack.name, 0..n_bytes).await?,
-                Some(fault),
-            )
+            let salvaged = archive.salvage(CAR, &pack.name, 0..n_bytes).await?;
+            (salvaged, Some(fault))
         }
         found => (found.present().unwrap_or_default(), None),
     };
+
     let hashed = tokio::task::spawn_blocking(move || {
         let (index, damage) = match index {
             Some(mut index) => {
@@ -153,6 +154,7 @@ pub(crate) async fn read_car(archive: &Archive, pack: &Pack, index: Option<Index
             }
             None => Index::rebuild(&bytes),
         };
+
         let fault = fault.filter(|_| damage.is_some());
         Car {
             bytes,

@@ -70,13 +70,10 @@ impl Owner {
         let process_table = || {
             let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
             let namespace = std::fs::read_link("/proc/self/ns/pid").ok()?;
-            Some(format!(
-                "{} {} {}",
-                boot.trim(),
-                namespace.display(),
-                std::fs::metadata("/proc/self").ok()?.uid()
-            ))
+            let user = std::fs::metadata("/proc/self").ok()?.uid();
+            Some(format!("{} {} {user}", boot.trim(), namespace.display()))
         };
+
         let host = gethostname::gethostname().to_string_lossy().into_owned();
         Self {
             host,
@@ -118,16 +115,18 @@ impl Context<'_> {
             name,
             is_held: Cell::new(false),
         };
+
         let run = async {
-            match (lock.acquire(self.lock_timeout, access).await?, access) {
-                (Some(cause), Access::Read) => {
-                    self.progress.warn(&format!(
+            if let Some(cause) = lock.acquire(self.lock_timeout, access).await? {
+                match access {
+                    Access::Read => self.progress.warn(&format!(
                         "continuing without a lock, so do not prune meanwhile: {cause}"
-                    ));
+                    )),
+                    Access::Add => return Err(Error::Storage(cause)),
+                    Access::Delete => {}
                 }
-                (Some(cause), Access::Add) => return Err(Error::Storage(cause)),
-                (None, _) | (_, Access::Delete) => {}
             }
+
             tokio::select! {
                 result = work(&lock) => result,
                 lost = lock.keep_alive() => Err(lost),
@@ -138,6 +137,7 @@ impl Context<'_> {
             .run_until_cancelled(Box::pin(run))
             .await
             .unwrap_or(Err(Error::Interrupted));
+
         // A lock that stays behind becomes stale.
         let _ = tokio::time::timeout(RELEASE_TIMEOUT, lock.end(&lock.name)).await;
         result
@@ -151,6 +151,7 @@ impl Lock<'_> {
         if !self.is_held.get() {
             return self.acquire(Duration::ZERO, Access::Delete).await.map(drop);
         }
+
         let files = self.archive.list(LOCK, |_| true).await?;
         let is_valid =
             files.contains_key(&self.name) && !files.contains_key(&format!("{}{ENDED}", self.name));
@@ -168,21 +169,26 @@ impl Lock<'_> {
         let owner = serde_json::to_vec(&Owner::this_process()).unwrap_or_default();
         loop {
             let refusal = match self.archive.put(LOCK, &self.name, owner.clone()).await {
+                Ok(()) => None,
                 Err(Error::Storage(cause)) if !self.is_held.get() => Some(cause),
-                written => written.map(|()| None)?,
+                Err(error) => return Err(error),
             };
             self.is_held.set(refusal.is_none());
+
             let Some(holder) = self.conflict().await? else {
                 return Ok(refusal);
             };
+
             if self.is_held.get() {
                 match self.archive.delete(LOCK, &self.name).await {
+                    Ok(()) => self.is_held.set(false),
                     // A shared lock may stay while it waits, because it does not disturb a prune
                     // that is running.
                     Err(Error::Storage(_)) if access != Access::Delete => {}
-                    deleted => deleted.map(|()| self.is_held.set(false))?,
+                    Err(error) => return Err(error),
                 }
             }
+
             if began.elapsed() >= timeout {
                 return Err(Error::Locked(holder));
             }
@@ -201,18 +207,21 @@ impl Lock<'_> {
             None if self.is_held.get() => return Err(Error::LockLost),
             None => jiff::Timestamp::now().as_second(),
         };
+
         let is_exclusive = self.name.ends_with(EXCLUSIVE);
         // Only a prune clears away the locks that have ended, and it stops trying at the first
         // refusal.
         let mut clears = is_exclusive;
         for (name, file) in files.iter().filter(|(name, _)| **name != self.name) {
-            if !(name.ends_with(EXCLUSIVE) || name.ends_with(SHARED) && is_exclusive) {
+            let excludes = name.ends_with(EXCLUSIVE) || (is_exclusive && name.ends_with(SHARED));
+            if !excludes {
                 continue;
             }
             if files.contains_key(&format!("{name}{ENDED}")) {
                 clears = clears && self.delete(name, &["", HEARTBEAT, ENDED]).await.is_ok();
                 continue;
             }
+
             let heartbeat = files.get(&format!("{name}{HEARTBEAT}")).unwrap_or(file);
             // A date far in the future stems from a clock that was wrong, and a live owner's next
             // heartbeat corrects it. A prune without a lock does not know the storage's clock, so
@@ -229,16 +238,10 @@ impl Lock<'_> {
                         .and_then(|json| serde_json::from_slice::<Owner>(&json).ok()),
                 };
                 if !owner.as_ref().is_some_and(Owner::has_exited) {
-                    let owner =
-                        owner.map(|owner| format!("process {} on {}", owner.pid, owner.host));
-                    return Ok(Some(format!(
-                        "{}, whose lock {} ends {} minutes after it stops",
-                        owner.as_deref().unwrap_or("another command"),
-                        LOCK.file(name),
-                        STALE_AFTER_SECONDS / 60
-                    )));
+                    return Ok(Some(describe_holder(name, owner)));
                 }
             }
+
             match self.end(name).await {
                 // If its owner has only stalled, the last checks of `create` and `prune` still keep
                 // them apart.
@@ -259,6 +262,7 @@ impl Lock<'_> {
             if matches!(self.check().await, Err(Error::LockLost)) {
                 return Error::LockLost;
             }
+
             let _ = self
                 .archive
                 .put(LOCK, &format!("{}{HEARTBEAT}", self.name), Vec::new())
@@ -285,4 +289,17 @@ impl Lock<'_> {
         }
         Ok(())
     }
+}
+
+/// Describes the command that holds the lock `name`, for [`Error::Locked`].
+fn describe_holder(name: &str, owner: Option<Owner>) -> String {
+    let holder = match owner {
+        Some(owner) => format!("process {} on {}", owner.pid, owner.host),
+        None => "another command".to_owned(),
+    };
+    format!(
+        "{holder}, whose lock {} ends {} minutes after it stops",
+        LOCK.file(name),
+        STALE_AFTER_SECONDS / 60
+    )
 }

@@ -127,10 +127,9 @@ impl Notes {
 
     /// Adds the notes to a JSON object that is not empty.
     pub(crate) fn add_to(&self, line: &mut Vec<u8>) {
-        if let Some([b'{', rest @ ..]) = serde_json::to_vec(self)
-            .ok()
-            .as_deref()
-            .filter(|json| json.len() > 2)
+        let json = serde_json::to_vec(self).unwrap_or_default();
+        if let [b'{', rest @ ..] = json.as_slice()
+            && json.len() > "{}".len()
         {
             line.pop();
             line.push(b',');
@@ -152,6 +151,7 @@ pub(crate) fn new_id(newest: &str) -> String {
     let next = time_of(newest)
         .and_then(|time| Timestamp::from_millisecond(time.as_millisecond() + 1).ok());
     let now = Timestamp::now().max(next.unwrap_or(Timestamp::MIN));
+
     format!(
         "{}.{:03}-{:04x}",
         now.strftime(ID_TIME),
@@ -162,13 +162,15 @@ pub(crate) fn new_id(newest: &str) -> String {
 
 /// Returns when a run began, or `None` if the text is no run's ID.
 pub(crate) fn time_of(id: &str) -> Option<Timestamp> {
-    let (time, rest) = id
-        .split_once('.')
-        .filter(|(_, rest)| crate::aws::is_plain(rest, "-"))?;
-    let second = Offset::UTC
-        .to_timestamp(jiff::civil::DateTime::strptime(ID_TIME, time).ok()?)
-        .ok()?;
-    Timestamp::from_millisecond(second.as_millisecond() + rest.get(..3)?.parse::<i64>().ok()?).ok()
+    let (time, rest) = id.split_once('.')?;
+    if !crate::aws::is_plain(rest, "-") {
+        return None;
+    }
+
+    let civil = jiff::civil::DateTime::strptime(ID_TIME, time).ok()?;
+    let second = Offset::UTC.to_timestamp(civil).ok()?;
+    let millis: i64 = rest.get(..3)?.parse().ok()?;
+    Timestamp::from_millisecond(second.as_millisecond() + millis).ok()
 }
 
 pub(crate) fn is_id(text: &str) -> bool {
@@ -219,14 +221,13 @@ pub async fn ls(archive: &Archive) -> Result<Vec<Result<Run, String>>> {
         for kind in COPIES {
             is_intact = is_intact || Manifest::read_copy(archive, kind, &id).await?.is_ok();
         }
-        runs.push(
-            read_header(archive, &id, sizes)
-                .await?
-                .filter(|_| is_intact)
-                .map(|header| header.run)
-                .ok_or(id),
-        );
+
+        match read_header(archive, &id, sizes).await? {
+            Some(header) if is_intact => runs.push(Ok(header.run)),
+            _ => runs.push(Err(id)),
+        }
     }
+
     if runs.is_empty() {
         Err(no_run(archive).await)
     } else {
@@ -244,6 +245,7 @@ pub(crate) async fn read_header(
         let Some(size) = size.filter(|size| *size > 0) else {
             continue;
         };
+
         let start = archive
             .get_range(kind, id, 0..size.min(MAX_HEADER_BYTES))
             .await?
@@ -253,9 +255,9 @@ pub(crate) async fn read_header(
             .split(|byte| *byte == b'\n')
             .next()
             .unwrap_or_default();
-        if let Some(header) = Header::parse(line)
-            .ok()
-            .filter(|header| header.run.id == id)
+
+        if let Ok(header) = Header::parse(line)
+            && header.run.id == id
         {
             return Ok(Some(header));
         }
@@ -272,6 +274,7 @@ fn shortened(mut settings: ClusterSettings) -> ClusterSettings {
             n_bytes <= MAX_SETTINGS_BYTES
         });
     }
+
     settings.partial |= n_bytes > MAX_SETTINGS_BYTES;
     settings
 }
@@ -293,6 +296,7 @@ impl Manifest {
             }
             header.get_or_insert_with(|| Header::parse(&line));
         }
+
         Ok(match (verifier.finish(), header) {
             (Ok(summary), Some(Ok(header))) => Ok(Self {
                 header,
@@ -315,6 +319,7 @@ impl Manifest {
             Found::Missing => return Ok(Err("is missing".into())),
             Found::Unreadable(fault) => return Ok(Err(fault)),
         };
+
         match Self::verify(text)? {
             Ok(Self {
                 header: Header { archive_format, .. },
@@ -336,6 +341,7 @@ impl Manifest {
                 Err(fault) => faults.push(format!("{} {fault}", kind.file(id))),
             }
         }
+
         Err(Error::Invalid(format!(
             "run {id} cannot be read: {}",
             faults.join(", and ")
@@ -368,23 +374,21 @@ impl Manifest {
             settings,
             ..header
         };
+
         let first = serde_json::to_vec(&header).map_err(io::Error::other)?;
         let mut encoder = Encoder::after_header(&first);
         let mut text = Scratch::new(MAX_MEMORY_BYTES);
         text.append(&[&first[..], b"\n"].concat())?;
+
         for line in pins.lines(MAX_LINE_BYTES) {
             encoder.count_pin(&line?);
         }
         for chunk in pins.chunks() {
             text.append(&chunk?)?;
         }
-        text.append(
-            &[
-                encoder.finish().map_err(io::Error::other)?.as_bytes(),
-                b"\n",
-            ]
-            .concat(),
-        )?;
+
+        let last = encoder.finish().map_err(io::Error::other)?;
+        text.append(&[last.as_bytes(), b"\n"].concat())?;
         Ok(text)
     }
 }

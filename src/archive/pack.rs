@@ -71,6 +71,7 @@ impl Index {
             links: block.links.clone(),
             is_lost: false,
         };
+
         self.records.push(record.clone());
         self.n_bytes += len;
         record
@@ -84,6 +85,7 @@ impl Index {
             out.extend(record.cid.to_bytes());
             out.extend_from_slice(&record.links);
         }
+
         out.extend(checksum(&out));
         out.into()
     }
@@ -95,12 +97,14 @@ impl Index {
         if checksum(body) != written {
             return None;
         }
+
         let mut index = Self::new();
         while !rest.is_empty() {
             let len = rest.try_get_u32().ok()?;
             let n_link_bytes = rest.try_get_u32().ok()?;
             let cid = Cid::read_bytes(&mut rest).ok()?;
             let (links, after) = rest.split_at_checked(n_link_bytes as usize)?;
+
             let offset = index.n_bytes;
             let links = file.slice_ref(links);
             index.records.push(Record {
@@ -113,6 +117,7 @@ impl Index {
             index.n_bytes = offset.checked_add(len)?;
             rest = after;
         }
+
         (u64::from(index.n_bytes) <= MAX_FILE_BYTES).then_some(index)
     }
 
@@ -121,12 +126,15 @@ impl Index {
     pub(crate) fn compare(&mut self, car: &Bytes) -> Option<String> {
         for record in &mut self.records {
             let range = record.offset as usize..record.offset as usize + record.len as usize;
-            let block = (range.end <= car.len())
-                .then(|| Block::verify(car.slice(range)).ok())
-                .flatten();
+            let block = if range.end <= car.len() {
+                Block::verify(car.slice(range)).ok()
+            } else {
+                None
+            };
             record.is_lost =
                 !block.is_some_and(|block| block.cid == record.cid && block.links == record.links);
         }
+
         let n_lost = self.records.iter().filter(|record| record.is_lost).count();
         let lost = format!(
             "{n_lost} of its {} blocks cannot be read",
@@ -150,22 +158,24 @@ impl Index {
     pub(crate) fn rebuild(car: &Bytes) -> (Self, Option<String>) {
         let mut index = Self::new();
         let mut is_sound = car.starts_with(&header());
-        while let Some(rest) = car
-            .get(index.n_bytes as usize..)
-            .filter(|rest| !rest.is_empty())
+        while let Some(rest) = car.get(index.n_bytes as usize..)
+            && !rest.is_empty()
         {
-            let Some(section) = section_len(rest)
-                .ok()
-                .flatten()
-                .and_then(|len| rest.get(..len))
-            else {
+            let Ok(Some(len)) = section_len(rest) else {
                 break;
             };
-            match Block::verify(car.slice_ref(section)) {
-                Ok(block) => drop(index.push(&block)),
-                Err(_) => (index.n_bytes, is_sound) = (index.n_bytes + section.len() as u32, false),
+            let Some(section) = rest.get(..len) else {
+                break;
+            };
+
+            if let Ok(block) = Block::verify(car.slice_ref(section)) {
+                index.push(&block);
+            } else {
+                index.n_bytes += section.len() as u32;
+                is_sound = false;
             }
         }
+
         is_sound &= index.n_bytes as usize == car.len();
         let damage = format!(
             "has changed, and {} blocks can still be read",

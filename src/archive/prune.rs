@@ -74,37 +74,37 @@ pub async fn prune(context: &Context<'_>, options: &PruneOptions) -> Result<Prun
 /// Returns how many runs of a line the options remove. The IDs are sorted, and the oldest are
 /// removed.
 fn n_removed(ids: &[&String], options: &PruneOptions) -> usize {
-    if options.keep_last == 0 && options.keep_within.is_none() && options.dropped_line.is_some() {
+    let has_rule = options.keep_last > 0 || options.keep_within.is_some();
+    if !has_rule && options.dropped_line.is_some() {
         return 0;
     }
-    let millis = |id: &&String| manifest::time_of(id).map_or(0, |time| time.as_millisecond());
+
+    let millis = |id: &str| manifest::time_of(id).map_or(0, |time| time.as_millisecond());
     // A run that a wrong clock has dated in the future must not make all others old.
     let now = jiff::Timestamp::now().as_millisecond();
     let newest = if options.counts_from_now {
         now
     } else {
-        ids.last().map_or(0, millis).min(now)
+        ids.last().map_or(0, |id| millis(id)).min(now)
     };
-    let is_old = |id: &&&String| {
+
+    let is_old = |id: &str| {
         let age = u128::try_from(newest - millis(id)).unwrap_or(0);
         options
             .keep_within
             .is_none_or(|span| age > span.as_millis())
     };
-    ids.iter()
-        .take_while(is_old)
-        .count()
-        .min(ids.len().saturating_sub(options.keep_last.max(1)))
+    let n_old = ids.iter().take_while(|id| is_old(id)).count();
+    let n_removable = ids.len().saturating_sub(options.keep_last.max(1));
+    n_old.min(n_removable)
 }
 
 /// Sorts the runs into those to keep and those to remove.
 async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) -> Result<Pruned> {
     let mut pruned = Pruned::default();
     let by_name = lines.by_name();
-    if let Some(name) = options
-        .dropped_line
-        .as_deref()
-        .filter(|name| !by_name.contains_key(name) || by_name.len() == 1)
+    if let Some(name) = options.dropped_line.as_deref()
+        && (!by_name.contains_key(name) || by_name.len() == 1)
     {
         let names: Vec<&str> = by_name.into_keys().collect();
         return Err(Error::Invalid(format!(
@@ -113,11 +113,13 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
             names.join(", ")
         )));
     }
+
     for (name, ids) in &by_name {
         if options.dropped_line.as_deref() == Some(*name) {
             pruned.removed_runs.extend(ids.iter().copied().cloned());
             continue;
         }
+
         // An unconfirmed run may lack pins, so it does not replace the last confirmed one.
         let n_removed = n_removed(ids, options);
         let mut has_confirmed = false;
@@ -131,14 +133,15 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
                 has_confirmed = is_confirmed == Some(true);
                 is_kept = is_kept || is_confirmed != Some(false);
             }
-            (if is_kept {
-                &mut pruned.kept_runs
+
+            if is_kept {
+                pruned.kept_runs.push(id.clone());
             } else {
-                &mut pruned.removed_runs
-            })
-            .push(id.clone());
+                pruned.removed_runs.push(id.clone());
+            }
         }
     }
+
     if by_name.len() > 1 && options.dropped_line.is_none() {
         let names: Vec<&str> = by_name.into_keys().collect();
         context.progress.warn(&format!(
@@ -147,6 +150,7 @@ async fn choose(context: &Context<'_>, lines: &Lines, options: &PruneOptions) ->
             names.join(", ")
         ));
     }
+
     pruned.kept_runs.sort();
     pruned.removed_runs.sort();
     Ok(pruned)
@@ -160,6 +164,7 @@ async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> 
     let mut pruned = choose(context, &lines, options).await?;
     let earlier_lists = archive.list(DELETION_LIST, pack::is_name).await?;
     let catalog = load(context, Purpose::Read).await?;
+
     let mut needed_bytes = vec![0; catalog.packs().len()];
     let mut lacks_blocks = false;
     progress.begin("Checking runs", pruned.kept_runs.len() as u64);
@@ -174,7 +179,7 @@ async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> 
     for (n, (pack, needed)) in packs.into_iter().zip(needed_bytes).enumerate() {
         let n_bytes = pack.n_bytes.unwrap_or_default();
         // A file that cannot be read today may still have the last copy of a block.
-        if pack.is_missed || pack.is_unreadable && lacks_blocks {
+        if pack.is_missed || (pack.is_unreadable && lacks_blocks) {
             progress.warn(&format!(
                 "{} lacks blocks that a run needs; see \"archive verify\"",
                 CAR.file(&pack.name)
@@ -182,14 +187,19 @@ async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> 
             stays_doomed |= pack.is_doomed;
             continue;
         }
+
         let unused = n_bytes.saturating_sub(needed + pack::header().len() as u64);
-        if needed == 0 || pack.is_retiring() || unused * REWRITE_RATIO >= n_bytes {
+        let is_wasteful = unused * REWRITE_RATIO >= n_bytes;
+        if needed == 0 || pack.is_retiring() || is_wasteful {
             doomed.push(Doomed { n, pack, needed });
         }
     }
     doomed.sort_by_key(|doomed| doomed.needed);
+
     if options.is_dry_run {
-        doomed.iter().for_each(|doomed| pruned.count(doomed));
+        for pack in &doomed {
+            pruned.count(pack);
+        }
         return Ok(pruned);
     }
 
@@ -206,9 +216,12 @@ async fn run(context: &Context<'_>, lock: &Lock<'_>, options: &PruneOptions) -> 
             archive.delete(kind, id).await?;
         }
     }
+
     stays_doomed |= !sweeper.sweep(&doomed, &mut pruned).await?;
-    for list in earlier_lists.keys().filter(|_| !stays_doomed) {
-        archive.delete(DELETION_LIST, list).await?;
+    if !stays_doomed {
+        for list in earlier_lists.keys() {
+            archive.delete(DELETION_LIST, list).await?;
+        }
     }
     Ok(pruned)
 }
@@ -229,6 +242,7 @@ async fn mark(
         } else {
             NEEDED
         };
+
         // A pin that was never complete must not hide a gap from a pin that shares its blocks and
         // should be.
         let mut walk = Walk::new(catalog, pin.cid, is_recursive(&pin), ALL_NEEDED);
@@ -247,6 +261,7 @@ async fn mark(
                 lacks_blocks = lacks_blocks || !notes.never_stored;
                 continue;
             };
+
             if entry.has(LOST) {
                 catalog.on_missed(&entry);
                 lacks_blocks = true;
@@ -270,11 +285,12 @@ struct Doomed {
 impl Pruned {
     fn count(&mut self, Doomed { pack, needed, .. }: &Doomed) {
         let Some(n_bytes) = pack.n_bytes else { return };
-        *(if *needed == 0 {
-            &mut self.deleted_files
+
+        if *needed == 0 {
+            self.deleted_files += 1;
         } else {
-            &mut self.rewritten_files
-        }) += 1;
+            self.rewritten_files += 1;
+        }
         self.freed_bytes += n_bytes.saturating_sub(*needed);
     }
 }
@@ -311,10 +327,12 @@ impl Sweeper<'_> {
             // store its packs again.
             archive.delete(CAR, &pack::new_name()).await?;
         }
+
         let (unneeded, mut rest) = packs.split_at(packs.partition_point(|pack| pack.needed == 0));
         progress.begin("Deleting and rewriting CAR files", packs.len() as u64);
         self.delete(&unneeded.iter().collect::<Vec<_>>(), pruned)
             .await?;
+
         let mut is_complete = true;
         while !rest.is_empty() {
             // What has been freed is the only space that is known to exist.
@@ -324,7 +342,9 @@ impl Sweeper<'_> {
                 n_bytes += pack.needed;
                 n_bytes <= budget
             };
-            let (batch, later) = rest.split_at(rest.iter().take_while(fits).count().max(1));
+            let n_fitting = rest.iter().take_while(fits).count();
+            let (batch, later) = rest.split_at(n_fitting.max(1));
+
             let copied = match self.copy_needed(batch).await {
                 Err(Error::Storage(cause)) => {
                     progress.warn(&format!(
@@ -336,6 +356,7 @@ impl Sweeper<'_> {
                 }
                 copied => copied?,
             };
+
             self.delete(&copied, pruned).await?;
             is_complete = is_complete && copied.len() == batch.len();
             rest = later;
@@ -378,9 +399,11 @@ impl Sweeper<'_> {
                 .map(|doomed| doomed.pack.name.as_str())
                 .collect();
             let is_announced = match archive.put(DELETION_LIST, &list, names.join("\n")).await {
+                Ok(()) => true,
                 Err(Error::Storage(_)) => false,
-                written => written.map(|()| true)?,
+                Err(error) => return Err(error),
             };
+
             self.check().await?;
             let (now, later) = packs.split_at(if is_announced { packs.len() } else { 1 });
             let delete = async |doomed: &&Doomed| {
@@ -392,7 +415,10 @@ impl Sweeper<'_> {
                 .map(Ok)
                 .try_for_each_concurrent(MAX_DELETING, &delete)
                 .await?;
-            now.iter().for_each(|doomed| pruned.count(doomed));
+            for doomed in now {
+                pruned.count(doomed);
+            }
+
             if is_announced {
                 archive.delete(DELETION_LIST, &list).await?;
             }

@@ -73,6 +73,7 @@ impl Requests {
         request: impl AsyncFn(&Cell<bool>) -> Result<T, Error>,
     ) -> Result<T, Failed> {
         self.pause_until(Instant::now()).await;
+
         let began = Instant::now();
         let mut retries = Retries::default();
         let mut could_read_another = None;
@@ -86,12 +87,15 @@ impl Requests {
                 Err(error @ Error::NotFound { .. }) => return Err(Failed::Missing(error)),
                 Err(error) => error,
             };
+
             let (fault, retry_after) = Fault::of(&error, has_begun.get());
-            self.has_responded
-                .set(self.has_responded.get() || fault != Fault::Silent);
+            if fault != Fault::Silent {
+                self.has_responded.set(true);
+            }
             if fault == Fault::Permanent {
                 return Err(self.blame(read, error).await);
             }
+
             let is_known = |path| self.unreadable.borrow().get(path) == Some(&fault);
             let failure = Failure {
                 fault,
@@ -105,30 +109,37 @@ impl Requests {
                 Next::Retry(pause) => pause,
                 Next::GiveUp => return Err(Failed::Outage(error)),
                 Next::Unreadable => {
-                    self.unreadable
-                        .borrow_mut()
-                        .extend(read.map(|path| (path.clone(), fault)));
+                    if let Some(path) = read {
+                        self.unreadable.borrow_mut().insert(path.clone(), fault);
+                    }
                     return Err(Failed::Unreadable(error));
                 }
             };
+
             if pause == retry_after && could_read_another != Some(true) {
                 self.not_before
                     .set(self.not_before.get().max(Instant::now() + pause));
             }
-            let is_due = self
-                .warned_at
-                .get()
-                .is_none_or(|at| at.elapsed() >= WARN_EVERY);
-            if is_due && began.elapsed() + pause >= WARN_AFTER {
-                self.warned_at.set(Some(Instant::now()));
-                (self.warn)(&error);
-            }
+            self.warn_if_due(&error, began.elapsed() + pause);
+
             // The jitter keeps concurrent requests from returning all at once.
-            self.pause_until(Instant::now() + pause.mul_f64(rand::random_range(1.0..1.1)))
-                .await;
+            let pause = pause.mul_f64(rand::random_range(1.0..1.1));
+            self.pause_until(Instant::now() + pause).await;
             if let Some(path) = read {
                 could_read_another = Some(self.probe(path).await);
             }
+        }
+    }
+
+    /// Tells the user about a long wait, unless they were told recently.
+    fn warn_if_due(&self, cause: &Error, wait: Duration) {
+        let is_due = self
+            .warned_at
+            .get()
+            .is_none_or(|at| at.elapsed() >= WARN_EVERY);
+        if is_due && wait >= WARN_AFTER {
+            self.warned_at.set(Some(Instant::now()));
+            (self.warn)(cause);
         }
     }
 
@@ -143,7 +154,9 @@ impl Requests {
     async fn blame(&self, read: Option<&Path>, error: Error) -> Failed {
         // An object in cold storage is intact. Marking it as damaged would upload all of its
         // content again.
-        if let Some(path) = read.filter(|_| !error.to_string().contains("InvalidObjectState")) {
+        if let Some(path) = read
+            && !error.to_string().contains("InvalidObjectState")
+        {
             for _ in 0..MAX_PROBES {
                 if self.probe(path).await {
                     return Failed::Unreadable(error);
@@ -159,16 +172,20 @@ impl Requests {
         let is_other =
             |path: &&Path| *path != except && !self.unreadable.borrow().contains_key(*path);
         let other = self.probes.borrow().iter().find(is_other).cloned();
+
         let Some(other) = other else {
             // No other file is known, so it must be enough that the storage responds.
             let absent = self.store.get_range(&Path::from("locks/probe"), 0..1).await;
             return matches!(absent, Ok(_) | Err(Error::NotFound { .. }));
         };
+
         let read = self.store.get_range(&other, 0..1).await;
         let mut probes = self.probes.borrow_mut();
         if read.is_err() {
             probes.retain(|path| *path != other);
-            probes.extend((!matches!(read, Err(Error::NotFound { .. }))).then_some(other));
+            if !matches!(read, Err(Error::NotFound { .. })) {
+                probes.push_back(other);
+            }
         }
         read.is_ok()
     }

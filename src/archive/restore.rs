@@ -127,11 +127,8 @@ pub async fn each_pin(
 }
 
 async fn read_run(archive: &Archive, run: &str) -> Result<Manifest> {
-    Manifest::read(
-        archive,
-        &Lines::list(archive).await?.find(archive, run).await?,
-    )
-    .await
+    let id = Lines::list(archive).await?.find(archive, run).await?;
+    Manifest::read(archive, &id).await
 }
 
 async fn run(
@@ -144,6 +141,7 @@ async fn run(
     } = *context;
     let manifest = read_run(archive, &options.run).await?;
     let header = &manifest.header;
+
     let state = target.state().await?;
     let is_recorded = state
         .as_ref()
@@ -153,6 +151,7 @@ async fn run(
         let [old, new] = [&header.settings, &own].map(|settings| settings.as_ref()?.private);
         settings::check_privacy(old, new, progress)?;
     }
+
     let catalog = load(context, Purpose::Read).await?;
     let selection = Selection::new(target, &catalog, &manifest, &options.pins).await?;
     let restorer = Restorer {
@@ -170,6 +169,7 @@ async fn run(
             ..Restored::default()
         }),
     };
+
     progress.begin("Restoring pins", restorer.selection.n_pins);
     for phase in [
         Phase::Content,
@@ -187,9 +187,11 @@ async fn run(
             .try_for_each_concurrent(options.parallel, visit)
             .await?;
     }
+
     for name in restorer.reader.damaged.take() {
         mark_as_damaged(context, &name).await;
     }
+
     let mut restored = restorer.counts.take();
     if options.pins.is_empty() {
         restored.unconfirmed = header.run.unconfirmed;
@@ -203,6 +205,7 @@ async fn run(
             record(target, progress, &restored.run, false).await;
         }
     }
+
     restored.lacking = settings::lacking(header.settings.clone(), own, progress);
     Ok(restored)
 }
@@ -233,6 +236,7 @@ impl<T: Target> Restorer<'_, T> {
             }
             Choice::Expired | Choice::Skip => return Ok(()),
         }
+
         let gap = find_gap(self.reader.catalog, &pin).await?;
         let is_current = versions.has_current(&pin);
         let first_phase = if pin.pin_type == PinType::Meta {
@@ -247,60 +251,71 @@ impl<T: Target> Restorer<'_, T> {
             _ => first_phase,
         };
         self.awaited.borrow_mut().extend([first_phase, own_phase]);
+
         // A pin that is current for one name and old for another is sent twice, and counted the
         // second time.
-        if phase != own_phase && !(is_current && phase == first_phase) {
+        let is_due = phase == own_phase || (is_current && phase == first_phase);
+        if !is_due {
             return Ok(());
         }
-        for name in versions
-            .hold_back(&mut pin)
-            .into_iter()
-            .filter(|_| phase == own_phase)
-        {
-            progress.warn(&format!(
-                "{} is restored as a plain pin, because it is an old version of {name}, whose \
-                 current one is not restored",
-                pin.cid
-            ));
+
+        let held_back = versions.hold_back(&mut pin);
+        if phase == own_phase {
+            for name in held_back {
+                progress.warn(&format!(
+                    "{} is restored as a plain pin, because it is an old version of {name}, whose \
+                     current one is not restored",
+                    pin.cid
+                ));
+            }
         }
         if notes.never_stored && gap.is_some() {
             // A cluster takes a pin that is older than itself for one that it may have lost.
             pin.timestamp = Time::now();
         }
-        let mut pauses = PAUSES.into_iter();
-        let outcome = loop {
-            match self.attempt(&pin, &notes, gap.clone()).await? {
-                Ok(outcome) => break outcome,
-                Err(error) if matches!(error.code, 401 | 403 | 404 | 405) => {
-                    return Err(cluster_error(error));
-                }
-                Err(error) => match pauses.next() {
-                    Some(pause) if error.code != 400 => tokio::time::sleep(pause).await,
-                    _ if wait_for_peer(self.target).await? => {}
-                    _ => {
-                        break Outcome::Failed(format!(
-                            "the peer has refused it: {}",
-                            error.message
-                        ));
-                    }
-                },
-            }
-        };
+
+        let outcome = self.send(&pin, &notes, gap).await?;
         if phase == own_phase {
             self.count(&pin, &notes, outcome);
         }
         Ok(())
     }
 
+    /// Sends a pin, and repeats that a few times if the peer refuses it or does not respond.
+    async fn send(&self, pin: &Pin, notes: &Notes, gap: Option<String>) -> Result<Outcome> {
+        let mut pauses = PAUSES.into_iter();
+        loop {
+            let error = match self.attempt(pin, notes, gap.clone()).await? {
+                Ok(outcome) => return Ok(outcome),
+                Err(error) => error,
+            };
+            if matches!(error.code, 401 | 403 | 404 | 405) {
+                return Err(cluster_error(error));
+            }
+
+            if let Some(pause) = pauses.next()
+                && error.code != 400
+            {
+                tokio::time::sleep(pause).await;
+                continue;
+            }
+
+            let was_offline = wait_for_peer(self.target).await?;
+            if !was_offline {
+                let cause = format!("the peer has refused it: {}", error.message);
+                return Ok(Outcome::Failed(cause));
+            }
+        }
+    }
+
     fn count(&self, pin: &Pin, notes: &Notes, outcome: Outcome) {
         let progress = self.reader.context.progress;
         let mut counts = self.counts.borrow_mut();
         if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) {
-            self.parts.borrow_mut().insert(
-                pin.cid,
-                matches!(outcome, Outcome::Restored | Outcome::Present),
-            );
+            let has_succeeded = matches!(outcome, Outcome::Restored | Outcome::Present);
+            self.parts.borrow_mut().insert(pin.cid, has_succeeded);
         }
+
         match outcome {
             Outcome::Restored => counts.restored_pins += 1,
             Outcome::Present => counts.present_pins += 1,
@@ -319,6 +334,7 @@ impl<T: Target> Restorer<'_, T> {
         let Some(index) = meta.reference else {
             return Ok(None);
         };
+
         for part in self.selection.parts_of(self.reader.catalog, index)? {
             let has_succeeded = self.parts.borrow().get(&part).copied();
             let is_stored = match has_succeeded {
@@ -348,6 +364,7 @@ impl<T: Target> Restorer<'_, T> {
             Ok(found) => found,
             Err(error) => return Ok(Err(error)),
         };
+
         let is_sharded = |pin: &Pin| pin.pin_type == PinType::Meta;
         let is_reshaped = existing.as_ref().is_some_and(|own| {
             (is_sharded(pin) || is_sharded(own)) && own.reference != pin.reference
@@ -357,6 +374,7 @@ impl<T: Target> Restorer<'_, T> {
                 all of the content; remove that pin first";
             return Ok(Ok(Outcome::Failed(cause.into())));
         }
+
         // The content goes even to peers that report it as pinned, because storing a block replaces
         // a corrupt copy.
         let catalog = self.reader.catalog;
@@ -372,6 +390,7 @@ impl<T: Target> Restorer<'_, T> {
             }
             _ => vec![Walk::new(catalog, pin.cid, pin.max_depth != 0, 0)],
         };
+
         // One chunk waits while the next is read. If reading fails, the request is dropped before
         // its body ends.
         let (chunks, mut queue) = mpsc::channel(1);
@@ -381,6 +400,7 @@ impl<T: Target> Restorer<'_, T> {
         let sending = async move { self.reader.send(pin.cid, walks, &chunks).await };
         let request = async { Ok(self.target.write(pin, car).await) };
         let (left_out, written) = futures::try_join!(sending, request)?;
+
         let finished = async {
             let written = written?;
             self.selection.versions.on_written(&written);
@@ -390,12 +410,12 @@ impl<T: Target> Restorer<'_, T> {
         if let Err(error) = finished.await {
             return Ok(Err(error));
         }
+
         if is_reshaped {
             return Ok(Ok(Outcome::Present));
         }
-        Ok(Ok(self
-            .judge(pin, notes, left_out.or(gap), is_present)
-            .await?))
+        let outcome = self.judge(pin, notes, left_out.or(gap), is_present).await?;
+        Ok(Ok(outcome))
     }
 
     /// Decides how a pin that the peer has accepted has fared. `gap` is what the archive could not
@@ -413,6 +433,7 @@ impl<T: Target> Restorer<'_, T> {
         } else {
             None
         };
+
         // A daemon may keep the corrupt copy that it has. The content of a sharded pin is read with
         // its shards.
         let is_covered =
@@ -429,6 +450,7 @@ impl<T: Target> Restorer<'_, T> {
                 }
             }
         }
+
         Ok(match gap.or(missing_part) {
             Some(_) if notes.never_stored => Outcome::NeverStored,
             Some(gap) => Outcome::Failed(format!(
@@ -445,6 +467,7 @@ impl<T: Target> Restorer<'_, T> {
         let Some(existing) = self.target.existing_pin(pin.cid).await? else {
             return Ok((None, false));
         };
+
         let is_recursive = |pin: &Pin| pin.max_depth != 0 || pin.pin_type == PinType::Meta;
         let is_present = (is_recursive(&existing) || !is_recursive(pin))
             && self.target.has_replica(&existing).await?;
@@ -465,6 +488,7 @@ impl<T: Target> Restorer<'_, T> {
             if cids.is_empty() {
                 return Ok(None);
             }
+
             let read = async {
                 let mut body =
                     in_time(self.target.read(pin.cid, ContentFormat::Blocks(cids))).await?;
@@ -491,24 +515,25 @@ impl<T: Target> Restorer<'_, T> {
                 .name_file(pin.cid, &notes.file_names(), !existed)
                 .await?;
         }
+
         if existed && !is_present {
             // Peers that have failed to find the content would wait before they try again.
             self.target.retry(pin.cid).await?;
         }
-        if written.options.expire_at.is_zero()
-            && pin.is_expired_at(Time::now())
-            && !pin.is_internal()
-        {
+
+        let has_lost_expiry = written.options.expire_at.is_zero() && pin.is_expired_at(Time::now());
+        if has_lost_expiry && !pin.is_internal() {
             self.reader.context.progress.warn(&format!(
                 "{} had expired, and now has no expiry time",
                 pin.cid
             ));
         }
+
         if !Extent::of(written).covers(pin) {
             self.counts.borrow_mut().shorter_pins += 1;
             let cid = pin.cid;
             let end = written.options.expire_at;
-            self.reader.context.progress.warn(&if end.unix() > 0 {
+            let warning = if end.unix() > 0 {
                 format!(
                     "{cid} expires at {end}, earlier than in the archive; \"pin edit \
                     --expire-in never\" keeps it"
@@ -518,8 +543,10 @@ impl<T: Target> Restorer<'_, T> {
                     "{cid} is pinned less deeply or for a shorter time than in the archive; \
                     pin it again"
                 )
-            });
+            };
+            self.reader.context.progress.warn(&warning);
         }
+
         let n_peers = written.allocations.as_ref().map_or(0, Vec::len) as i64;
         if written.pin_type != PinType::Meta && n_peers < written.options.replication_factor_min {
             self.counts.borrow_mut().under_replicated_pins += 1;

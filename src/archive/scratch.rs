@@ -34,16 +34,18 @@ impl Scratch {
     /// Appends zeros.
     pub(crate) fn grow(&mut self, n_bytes: u64) -> io::Result<()> {
         self.reserve(n_bytes)?;
-        self.file
-            .as_ref()
-            .map_or(Ok(()), |file| file.set_len(self.len))
+        if let Some(file) = &self.file {
+            file.set_len(self.len)?;
+        }
+        Ok(())
     }
 
     /// Appends bytes, and returns their position.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<u64> {
         let at = self.len;
         self.reserve(bytes.len() as u64)?;
-        self.write_at(at, bytes).map(|()| at)
+        self.write_at(at, bytes)?;
+        Ok(at)
     }
 
     fn reserve(&mut self, n_bytes: u64) -> io::Result<()> {
@@ -62,6 +64,7 @@ impl Scratch {
         if let Some(file) = &self.file {
             return file.write_all_at(bytes, at);
         }
+
         let range = at as usize..at as usize + bytes.len();
         self.memory
             .get_mut(range)
@@ -74,6 +77,7 @@ impl Scratch {
         if let Some(file) = &self.file {
             return file.read_exact_at(bytes, at);
         }
+
         let range = at as usize..at as usize + bytes.len();
         bytes.copy_from_slice(self.memory.get(range).ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
@@ -91,13 +95,13 @@ impl Scratch {
     /// is an error of the kind `InvalidData`.
     pub(crate) fn lines(&self, max_bytes: u64) -> impl Iterator<Item = io::Result<Vec<u8>>> {
         use io::{BufRead as _, Read as _};
-        let mut reader = io::BufReader::with_capacity(
-            CHUNK_BYTES as usize,
-            Reader {
-                scratch: self,
-                at: 0,
-            },
-        );
+
+        let reader = Reader {
+            scratch: self,
+            at: 0,
+        };
+        let mut reader = io::BufReader::with_capacity(CHUNK_BYTES as usize, reader);
+
         std::iter::from_fn(move || {
             let mut line = Vec::new();
             match (&mut reader).take(max_bytes).read_until(b'\n', &mut line) {

@@ -60,6 +60,7 @@ impl Selection {
             versions: Versions::new(&[], &[]),
             n_pins: 0,
         };
+
         let mut unmatched = this.terms.clone();
         let mut sharded = Vec::new();
         let mut published = Vec::new();
@@ -78,6 +79,7 @@ impl Selection {
             }
             tokio::task::coop::consume_budget().await;
         }
+
         if let Some(term) = terms.iter().find(|term| unmatched.contains(*term)) {
             let id = &manifest.header.run.id;
             return Err(Error::Invalid(format!(
@@ -85,10 +87,12 @@ impl Selection {
                  choose another run"
             )));
         }
+
         if !published.is_empty() {
-            this.versions =
-                Versions::new(&published, &target.names().await.map_err(cluster_error)?);
+            let live = target.names().await.map_err(cluster_error)?;
+            this.versions = Versions::new(&published, &live);
         }
+
         for (root, index, choice) in sharded {
             let Some(index) = index else { continue };
             // If the cluster stores the content in another way, nothing would refer to the parts.
@@ -102,6 +106,7 @@ impl Selection {
                 *this.parts.entry(part).or_default() |= is_needed;
             }
         }
+
         for pin in manifest.pins() {
             let (pin, notes) = pin?;
             this.n_pins += u64::from(this.choice(&pin, &notes) != Choice::Skip);
@@ -116,17 +121,16 @@ impl Selection {
         if self.terms.is_empty() || is_part(pin) {
             return Vec::new();
         }
+
         let mut names = notes
             .file_names()
             .into_iter()
             .map(str::to_owned)
             .collect::<Vec<_>>();
         names.extend(pin.claims().into_iter().map(|claim| claim.options.name));
-        names.extend(
-            PublishedName::from_pins(std::slice::from_ref(pin))
-                .into_iter()
-                .map(|name| name.name),
-        );
+        let published = PublishedName::from_pins(std::slice::from_ref(pin));
+        names.extend(published.into_iter().map(|name| name.name));
+
         names.retain(|name| !name.is_empty() && self.terms.contains(name));
         names.extend(self.cids.get(&pin.cid).cloned());
         names
@@ -148,6 +152,7 @@ impl Selection {
             _ if pin.is_expired_at(self.now) => return Choice::Expired,
             _ => true,
         };
+
         if is_wanted {
             Choice::Restore
         } else {
@@ -160,11 +165,8 @@ impl Selection {
         let mut parts = vec![index];
         let nodes = self.index_nodes(catalog, index)?;
         for node in &nodes {
-            parts.extend(
-                links(catalog, node)?
-                    .into_iter()
-                    .filter(|link| !nodes.contains(link)),
-            );
+            let children = links(catalog, node)?;
+            parts.extend(children.into_iter().filter(|link| !nodes.contains(link)));
         }
         Ok(parts)
     }

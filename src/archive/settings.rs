@@ -28,6 +28,7 @@ pub(crate) fn check_privacy(
         }
         _ => return Ok(()),
     };
+
     Err(Error::Invalid(format!(
         "the content comes from a private cluster, but this one {state}; form the cluster with \
          \"up --private\", or use --allow-public"
@@ -46,6 +47,7 @@ pub(crate) fn lacking(
             its cluster; check them yourself",
         );
     }
+
     let mut old = old.unwrap_or_default();
     let mut new = new.unwrap_or_default();
     let lists = old.lists().into_iter().zip(new.lists());

@@ -107,6 +107,7 @@ impl Archive {
         let Some((scheme, rest)) = scheme else {
             return Self::open_dir(location, creates);
         };
+
         let address = rest
             .strip_prefix("//")
             .filter(|_| scheme == "s3")
@@ -122,11 +123,13 @@ impl Archive {
                     .into(),
             ));
         };
+
         let (builder, secrets) = aws::configure(bucket, env).map_err(Error::Invalid)?;
         let bucket = builder
             .with_http_connector(Transport(http))
             .build()
             .map_err(|cause| Error::Storage(redact(&cause.to_string(), &secrets)))?;
+
         Ok(Self {
             requests: Requests::new(Arc::new(PrefixStore::new(bucket, prefix))),
             location: location.to_owned(),
@@ -149,6 +152,7 @@ impl Archive {
         } else if !dir.try_exists().map_err(|cause| failed(&cause))? {
             return Err(Error::NoArchive(location.to_owned()));
         }
+
         let store = LocalFileSystem::new_with_prefix(&dir)
             .map_err(|cause| failed(&cause))?
             .with_fsync(true);
@@ -204,8 +208,9 @@ impl Archive {
                     .location
                     .filename()
                     .and_then(|name| name.strip_suffix(kind.1));
-                if let Some(name) =
-                    name.filter(|name| is_valid(name) && kind.path(name) == file.location)
+                if let Some(name) = name
+                    && is_valid(name)
+                    && kind.path(name) == file.location
                 {
                     let listed = Listed {
                         n_bytes: file.size,
@@ -216,9 +221,11 @@ impl Archive {
             }
             Ok(found)
         });
+
         let found = listing
             .await
             .map_err(|failure| self.failed("list", kind.0, failure))?;
+
         if let Some((name, _)) = found.iter().rfind(|(_, file)| file.n_bytes > 0) {
             self.requests.add_probe(kind.path(name));
         }
@@ -242,6 +249,7 @@ impl Archive {
             has_begun.set(true);
             receive(file).await
         });
+
         match read.await {
             Ok(content) => Ok(Found::Present(content)),
             Err(Failed::Missing(_)) => Ok(Found::Missing),
@@ -285,21 +293,15 @@ impl Archive {
             .step_by(step as usize)
             .map(|start| async move {
                 let end = range.end.min(start + step);
-                let mut piece = self
-                    .get_range(kind, name, start..end)
-                    .await?
-                    .present()
-                    .unwrap_or_default()
-                    .to_vec();
+                let found = self.get_range(kind, name, start..end).await?;
+                let mut piece = found.present().unwrap_or_default().to_vec();
                 piece.resize((end - start) as usize, 0);
                 Ok::<_, Error>(piece)
             });
-        Ok(
-            futures::StreamExt::buffered(futures::stream::iter(pieces), 8)
-                .try_concat()
-                .await?
-                .into(),
-        )
+
+        let pieces = futures::StreamExt::buffered(futures::stream::iter(pieces), 8);
+        let bytes: Vec<u8> = pieces.try_concat().await?;
+        Ok(bytes.into())
     }
 
     /// Reads a file of any size, of which at most `max_memory_bytes` stay in memory.
@@ -319,6 +321,7 @@ impl Archive {
             }
             Ok(Ok(out))
         });
+
         Ok(match read.await? {
             Found::Present(content) => Found::Present(content?),
             Found::Missing => Found::Missing,
@@ -354,6 +357,7 @@ impl Archive {
                     Err(cause) => return Ok(Err(cause)),
                 }
             }
+
             // The writer wraps the error of the storage.
             let unwrap = |cause: std::io::Error| {
                 cause
@@ -365,20 +369,19 @@ impl Archive {
             };
             writer.shutdown().await.map(Ok).map_err(unwrap)
         });
-        Ok(written
+
+        let scratch_result = written
             .await
-            .map_err(|failure| self.failed("write", &kind.file(name), failure))??)
+            .map_err(|failure| self.failed("write", &kind.file(name), failure))?;
+        scratch_result.map_err(Error::Scratch)
     }
 
     /// Deletes a file if it exists.
     pub(crate) async fn delete(&self, kind: Kind, name: &str) -> Result<()> {
-        match self
-            .requests
-            .run(None, async |_| {
-                self.requests.store.delete(&kind.path(name)).await
-            })
-            .await
-        {
+        let deleted = self.requests.run(None, async |_| {
+            self.requests.store.delete(&kind.path(name)).await
+        });
+        match deleted.await {
             Ok(()) | Err(Failed::Missing(_)) => Ok(()),
             Err(failure) => Err(self.failed("delete", &kind.file(name), failure)),
         }
@@ -388,17 +391,17 @@ impl Archive {
     /// directory. Listings omit them. Performs blocking I/O.
     pub(crate) fn delete_unfinished(&self) -> Result<()> {
         let Some(dir) = &self.dir else { return Ok(()) };
+
         for Kind(subdir, suffix) in [CAR, INDEX, MANIFEST, MANIFEST_COPY, DELETION_LIST] {
-            for file in std::fs::read_dir(dir.join(subdir))
-                .into_iter()
-                .flatten()
-                .flatten()
-            {
+            let Ok(files) = std::fs::read_dir(dir.join(subdir)) else {
+                continue;
+            };
+            for file in files.flatten() {
                 let name = file.file_name().to_string_lossy().into_owned();
-                if name
+                let is_unfinished = name
                     .rsplit_once('#')
-                    .is_some_and(|(name, n)| name.ends_with(suffix) && n.parse::<u64>().is_ok())
-                {
+                    .is_some_and(|(name, n)| name.ends_with(suffix) && n.parse::<u64>().is_ok());
+                if is_unfinished {
                     std::fs::remove_file(file.path())
                         .map_err(|cause| Error::Storage(self.describe("delete", &name, &cause)))?;
                 }
@@ -413,11 +416,9 @@ impl Archive {
 fn redact(text: &str, secrets: &[String]) -> String {
     let field = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
     let fields: Vec<&str> = ["Code", "Message"].into_iter().filter_map(field).collect();
-    let text = format!(
-        "{}{}",
-        text.split('<').next().unwrap_or_default(),
-        fields.join(": ")
-    );
+    let before_document = text.split('<').next().unwrap_or_default();
+    let text = format!("{before_document}{}", fields.join(": "));
+
     secrets
         .iter()
         .fold(text, |text, secret| text.replace(secret, "***"))

@@ -55,12 +55,14 @@ impl<const N: usize> Table<N> {
         if self.n_entries * 2 >= self.n_slots {
             self.grow()?;
         }
+
         let key = self.key(cid);
         let (at, old) = self.find(&key)?;
         let mut slot = [0; MAX_SLOT_BYTES];
         slot[..KEY_BYTES].copy_from_slice(&key);
         slot[KEY_BYTES..Self::SLOT_BYTES].copy_from_slice(&value);
         self.slots.write_at(at, &slot[..Self::SLOT_BYTES])?;
+
         self.n_entries += u64::from(old.is_none());
         Ok(old.is_none())
     }
@@ -99,6 +101,7 @@ impl<const N: usize> Table<N> {
         let old = std::mem::replace(&mut self.slots, Scratch::new(self.max_memory_bytes));
         self.n_slots = (self.n_slots * 2).max(16);
         self.slots.grow(self.n_slots * Self::SLOT_BYTES as u64)?;
+
         let step = SLOTS_PER_READ * Self::SLOT_BYTES as u64;
         for at in (0..old.len()).step_by(step as usize) {
             let mut slots = vec![0; step.min(old.len() - at) as usize];

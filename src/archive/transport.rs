@@ -59,12 +59,14 @@ impl HttpService for Transport<HttpClient> {
             let checksum = md5_of(request.body().clone()).await?;
             request.headers_mut().insert("content-md5", checksum);
         }
+
         let response = self.0.execute(request).await?;
         let status = response.status();
         // 501 and 507 say that a feature or free space is lacking, which no retry changes.
         if !matches!(status.as_u16(), 408 | 429 | 500 | 502..=506 | 508..) {
             return Ok(response);
         }
+
         let retry_after = response
             .headers()
             .get(RETRY_AFTER)
@@ -77,14 +79,13 @@ impl HttpService for Transport<HttpClient> {
             body.extend(chunk.iter().take(MAX_ERROR_BYTES));
         }
         let body = String::from_utf8_lossy(&body).into_owned();
-        Err(HttpError::new(
-            HttpErrorKind::Unknown,
-            Unavailable {
-                status,
-                retry_after,
-                body,
-            },
-        ))
+
+        let response = Unavailable {
+            status,
+            retry_after,
+            body,
+        };
+        Err(HttpError::new(HttpErrorKind::Unknown, response))
     }
 }
 

@@ -8,12 +8,12 @@ use cluster_compat::types::Cid;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 
+use crate::Result;
 use crate::block::{Block, car_header};
 use crate::catalog::{Catalog, Entry, LOST};
 use crate::lock::Context;
 use crate::storage::{CAR, Found};
 use crate::walk::{Walk, describe_lost};
-use crate::{Error, Result};
 
 /// Limits of the blocks that are read together, before they are sent.
 const BATCH_BYTES: u64 = 4 << 20;
@@ -52,39 +52,25 @@ impl Reader<'_> {
             let mut has_more = true;
             while has_more {
                 let mut batch = Vec::new();
-                let mut n_bytes = 0;
-                while has_more && n_bytes < BATCH_BYTES && batch.len() < BATCH_BLOCKS {
-                    match walk.next().await? {
-                        None => has_more = false,
-                        Some((cid, None)) => {
-                            _ = gap.get_or_insert_with(|| format!("the archive lacks block {cid}"))
-                        }
-                        // Every daemon has a block that is part of its CID.
-                        Some((cid, Some(entry)))
-                            if ipld::inline_block(&cid).is_some() && entry.links.is_empty() => {}
-                        Some((cid, Some(entry))) => {
-                            n_bytes += u64::from(entry.len);
-                            batch.push((cid, entry));
-                        }
-                    }
-                }
-                let mut out = Vec::with_capacity(n_bytes as usize);
+                has_more = fill_batch(&mut walk, &mut batch, &mut gap).await?;
+
+                let n_bytes = batch.iter().map(|(_, entry)| entry.len as usize).sum();
+                let mut out = Vec::with_capacity(n_bytes);
                 for ((cid, entry), section) in batch.iter().zip(self.read(&batch).await?) {
-                    match section {
-                        Some(section) => out.extend_from_slice(&section),
-                        None => {
-                            _ = gap.get_or_insert_with(|| describe_lost(self.catalog, cid, entry))
-                        }
+                    if let Some(section) = section {
+                        out.extend_from_slice(&section);
+                    } else {
+                        gap.get_or_insert_with(|| describe_lost(self.catalog, cid, entry));
                     }
                 }
                 self.context.progress.advance(0, out.len() as u64);
-                for chunk in header
-                    .take_if(|_| !out.is_empty())
-                    .into_iter()
-                    .chain([Bytes::from(out)])
-                {
+                if out.is_empty() {
+                    continue;
+                }
+
+                for chunk in header.take().into_iter().chain([Bytes::from(out)]) {
                     // If the request has ended, its error says why.
-                    if !chunk.is_empty() && to.send(chunk).await.is_err() {
+                    if to.send(chunk).await.is_err() {
                         return Ok(gap);
                     }
                 }
@@ -104,62 +90,11 @@ impl Reader<'_> {
             let b = &batch[*b].1;
             a.pack == b.pack && b.offset <= a.offset + a.len + MAX_GAP_BYTES
         };
-        let read_together = async |group: &[usize]| {
-            let entries = || group.iter().map(|n| &batch[*n].1);
-            let start = entries()
-                .map(|entry| entry.offset)
-                .min()
-                .unwrap_or_default();
-            let end = entries()
-                .map(|entry| entry.offset + entry.len)
-                .max()
-                .unwrap_or_default();
-            let name = self.catalog.pack(batch[group[0]].1.pack).name.clone();
-            let archive = self.context.archive;
-            let range = u64::from(start)..end.into();
-            let mut sections = Vec::new();
-            let (bytes, mut n_single_reads) =
-                match archive.get_range(CAR, &name, range.clone()).await? {
-                    Found::Unreadable(_) if group.len() > MAX_SINGLE_READS => {
-                        (archive.salvage(CAR, &name, range).await?, MAX_SINGLE_READS)
-                    }
-                    Found::Unreadable(_) if group.len() > 1 => (Bytes::new(), MAX_SINGLE_READS),
-                    found => (found.present().unwrap_or_default(), 0),
-                };
-            for &n in group {
-                let (cid, entry) = &batch[n];
-                let verify = async |section: Bytes| {
-                    Block::verify_in_background(section)
-                        .await
-                        .ok()
-                        .filter(|block| block.is(cid))
-                };
-                let section = bytes.get(
-                    (entry.offset - start) as usize..(entry.offset - start + entry.len) as usize,
-                );
-                let mut block = verify(Bytes::copy_from_slice(section.unwrap_or_default())).await;
-                if block.is_none() {
-                    self.damaged.borrow_mut().insert(name.clone());
-                }
-                if block.is_none() && n_single_reads > 0 {
-                    n_single_reads -= 1;
-                    let own = u64::from(entry.offset)..u64::from(entry.offset + entry.len);
-                    block = verify(
-                        archive
-                            .get_range(CAR, &name, own)
-                            .await?
-                            .present()
-                            .unwrap_or_default(),
-                    )
-                    .await;
-                }
-                sections.extend(block.map(|block| (n, block.section)));
-            }
-            Ok::<_, Error>(sections)
-        };
+
+        let read_group = async |group: &[usize]| self.read_group(batch, group).await;
         let mut sections = vec![None; batch.len()];
         let mut groups = stream::iter(order.chunk_by(are_close))
-            .map(&read_together)
+            .map(&read_group)
             .buffer_unordered(MAX_READING);
         while let Some(group) = groups.try_next().await? {
             for (n, section) in group {
@@ -168,4 +103,91 @@ impl Reader<'_> {
         }
         Ok(sections)
     }
+
+    /// Reads neighbouring blocks of one pack with one request. `group` has their positions in
+    /// `batch`. Returns the position and the section of each block that is intact.
+    async fn read_group(
+        &self,
+        batch: &[(Cid, Entry)],
+        group: &[usize],
+    ) -> Result<Vec<(usize, Bytes)>> {
+        let archive = self.context.archive;
+        let name = self.catalog.pack(batch[group[0]].1.pack).name.clone();
+        let entries = || group.iter().map(|n| &batch[*n].1);
+        let start = entries()
+            .map(|entry| entry.offset)
+            .min()
+            .unwrap_or_default();
+        let end = entries()
+            .map(|entry| entry.offset + entry.len)
+            .max()
+            .unwrap_or_default();
+
+        let range = u64::from(start)..u64::from(end);
+        let (bytes, mut n_single_reads) = match archive.get_range(CAR, &name, range.clone()).await?
+        {
+            Found::Unreadable(_) if group.len() > MAX_SINGLE_READS => {
+                (archive.salvage(CAR, &name, range).await?, MAX_SINGLE_READS)
+            }
+            Found::Unreadable(_) if group.len() > 1 => (Bytes::new(), MAX_SINGLE_READS),
+            found => (found.present().unwrap_or_default(), 0),
+        };
+
+        let mut sections = Vec::new();
+        for &n in group {
+            let (cid, entry) = &batch[n];
+            let at = (entry.offset - start) as usize;
+            let section = bytes.get(at..at + entry.len as usize).unwrap_or_default();
+            let mut block = verify_as(cid, Bytes::copy_from_slice(section)).await;
+            if block.is_none() {
+                self.damaged.borrow_mut().insert(name.clone());
+            }
+
+            if block.is_none() && n_single_reads > 0 {
+                n_single_reads -= 1;
+                let own = u64::from(entry.offset)..u64::from(entry.offset + entry.len);
+                let found = archive.get_range(CAR, &name, own).await?;
+                block = verify_as(cid, found.present().unwrap_or_default()).await;
+            }
+
+            if let Some(block) = block {
+                sections.push((n, block.section));
+            }
+        }
+        Ok(sections)
+    }
+}
+
+/// Moves the next blocks of a walk to `batch`, and returns whether the walk may have more. `gap`
+/// receives the first block that the archive lacks.
+async fn fill_batch(
+    walk: &mut Walk<'_>,
+    batch: &mut Vec<(Cid, Entry)>,
+    gap: &mut Option<String>,
+) -> Result<bool> {
+    let mut n_bytes = 0;
+    while n_bytes < BATCH_BYTES && batch.len() < BATCH_BLOCKS {
+        let Some((cid, entry)) = walk.next().await? else {
+            return Ok(false);
+        };
+        let Some(entry) = entry else {
+            gap.get_or_insert_with(|| format!("the archive lacks block {cid}"));
+            continue;
+        };
+
+        // Every daemon has a block that is part of its CID.
+        if ipld::inline_block(&cid).is_some() && entry.links.is_empty() {
+            continue;
+        }
+
+        n_bytes += u64::from(entry.len);
+        batch.push((cid, entry));
+    }
+    Ok(true)
+}
+
+/// Returns the block in a section if it is intact and is the block of `cid`.
+async fn verify_as(cid: &Cid, section: Bytes) -> Option<Block> {
+    let block = Block::verify_in_background(section).await.ok()?;
+    block.is(cid).then_some(block)
 }

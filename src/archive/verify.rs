@@ -36,6 +36,7 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
     let Context {
         archive, progress, ..
     } = *context;
+
     // A run that ends later may need packs that the catalog lacks.
     let ids = manifest::ids(archive).await?;
     let catalog = load(context, Purpose::Verify).await?;
@@ -58,6 +59,7 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
                 }
             }
         }
+
         let mut n_never_archived = 0;
         for pin in intact.iter().flat_map(Manifest::pins) {
             let (pin, notes) = pin?;
@@ -73,6 +75,7 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
                 "run {id} could not read {n_never_archived} of its pins when it was made"
             ));
         }
+
         progress.advance(1, 0);
     }
 
@@ -81,6 +84,7 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
             progress.on_damaged_file(&file, fault);
             verified.damaged_files += 1;
         };
+
         // An index without a CAR file is no damage unless a run needs its blocks: an interrupted
         // command leaves one.
         if pack.n_bytes.is_none() && pack.is_missed {
@@ -97,9 +101,11 @@ async fn run(context: &Context<'_>) -> Result<Verified> {
             report(CAR.file(&pack.name), damage);
             marks.push(pack.name);
         }
+
         verified.car_files += u64::from(pack.n_bytes.is_some());
         verified.bytes += pack.n_bytes.unwrap_or_default();
     }
+
     for name in marks {
         mark_as_damaged(context, &name).await;
     }

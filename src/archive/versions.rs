@@ -30,6 +30,7 @@ impl Versions {
             .filter_map(current)
             .map(|(name, (_, stamp))| (name, stamp))
             .collect();
+
         Self {
             archived: PublishedName::from_pins(pins)
                 .iter()
@@ -74,6 +75,7 @@ impl Versions {
         if !self.has_old(pin) {
             return Vec::new();
         }
+
         let live = self.live.borrow();
         let would_win = |claim: &VersionClaim| {
             self.is_old(pin, claim) && live.get(&claim.name) < Some(&claim.stamp)
@@ -88,12 +90,11 @@ impl Versions {
             .filter_map(version)
             .map(|claim| claim.name)
             .collect();
+
         if let Some(claim) = held.pop() {
-            claims.extend(
-                claims
-                    .is_empty()
-                    .then(|| Claim::new(Party::users(), claim.options)),
-            );
+            if claims.is_empty() {
+                claims.push(Claim::new(Party::users(), claim.options));
+            }
             pin.set_claims(claims);
         }
         names

@@ -51,6 +51,7 @@ impl<'a> Walk<'a> {
         loop {
             // A long walk must not hold up the heartbeat of the lock.
             tokio::task::coop::consume_budget().await;
+
             let (cid, place) = match self.path.last_mut() {
                 None if std::mem::replace(&mut self.has_begun, true) => return Ok(None),
                 None => (self.root, 0..0),
@@ -64,11 +65,12 @@ impl<'a> Walk<'a> {
                     (cid, start..links.start)
                 }
             };
+
             match self.catalog.get(&cid)? {
                 Some(entry) if entry.has(self.skipped) => {}
                 _ if !self.path.is_empty() && !self.seen.insert(&cid, [])? => {}
                 Some(entry) if self.is_recursive && !entry.links.is_empty() => {
-                    self.path.push((place, entry.links))
+                    self.path.push((place, entry.links));
                 }
                 entry => return Ok(Some((cid, entry))),
             }
@@ -89,10 +91,12 @@ pub(crate) async fn find_gap(catalog: &Catalog, pin: &Pin) -> Result<Option<Stri
             }
             // Children come first, so no block below this one is lacking.
             Some(entry) if gap.is_none() && is_recursive(pin) => {
-                catalog.set_flags(&cid, &entry, COMPLETE)?
+                catalog.set_flags(&cid, &entry, COMPLETE)?;
             }
             Some(_) => {}
-            None => _ = gap.get_or_insert_with(|| format!("the archive lacks block {cid}")),
+            None => {
+                gap.get_or_insert_with(|| format!("the archive lacks block {cid}"));
+            }
         }
     }
     Ok(gap)

@@ -66,6 +66,7 @@ pub(crate) async fn write<T>(
         }
         Ok::<_, Error>((value, writer.n_bytes.get()))
     };
+
     let packs = stream::poll_fn(|cx| queue.poll_recv(cx)).map(Ok);
     let writing = packs.try_for_each_concurrent(MAX_WRITING, |pack: OpenPack| async move {
         // In this order, a CAR file without an index is always damage, and never the trace of a
@@ -73,16 +74,13 @@ pub(crate) async fn write<T>(
         archive
             .put(INDEX, &pack.name, pack.index.encode(&pack.name))
             .await?;
-        archive
-            .put(
-                CAR,
-                &pack.name,
-                pack.sections.into_iter().collect::<PutPayload>(),
-            )
-            .await
+        let car: PutPayload = pack.sections.into_iter().collect();
+        archive.put(CAR, &pack.name, car).await
     });
+
     // The writes come first, so that their error is reported instead of the closed queue.
-    Ok(futures::try_join!(writing, filling)?.1)
+    let ((), filled) = futures::try_join!(writing, filling)?;
+    Ok(filled)
 }
 
 impl Writer<'_> {
@@ -96,31 +94,37 @@ impl Writer<'_> {
         if !replaces && self.catalog.readable(&block.cid)?.is_some() {
             return Ok(());
         }
-        let mut open = self.open.take().unwrap_or_else(|| {
-            let name = pack::new_name();
-            let pack = Pack {
-                name: name.clone(),
-                n_bytes: Some(0),
-                has_index: true,
-                ..Pack::default()
-            };
-            OpenPack {
-                name,
-                n: self.catalog.add_pack(pack),
-                index: Index::new(),
-                sections: vec![pack::header()],
-            }
-        });
+
+        let mut open = self.open.take().unwrap_or_else(|| self.open_pack());
         self.catalog.replace(open.n, &open.index.push(&block))?;
         self.n_bytes
             .set(self.n_bytes.get() + block.section.len() as u64);
         open.sections.push(block.section);
+
         if open.index.n_bytes >= PACK_BYTES || open.index.records.len() >= PACK_BLOCKS {
             permit.send(open);
         } else {
             self.open.replace(Some(open));
         }
         Ok(())
+    }
+
+    /// Begins a new pack, and adds it to the catalog.
+    fn open_pack(&self) -> OpenPack {
+        let name = pack::new_name();
+        let n = self.catalog.add_pack(Pack {
+            name: name.clone(),
+            n_bytes: Some(0),
+            has_index: true,
+            ..Pack::default()
+        });
+
+        OpenPack {
+            name,
+            n,
+            index: Index::new(),
+            sections: vec![pack::header()],
+        }
     }
 
     /// Copies blocks of pack `n` to new packs: those whose chosen copy it has, and that have all of
@@ -135,40 +139,36 @@ impl Writer<'_> {
             damage,
             ..
         } = read_car(self.archive, &pack, index).await?;
+
         // Without an index, nobody knows which blocks a damaged file has lost.
         let mut wanted = Vec::new();
         let mut has_loss = !has_index && damage.is_some() && damage != pack.damage;
         for record in index.records {
-            match self
-                .catalog
-                .get(&record.cid)?
-                .filter(|entry| entry.flags & flags == flags)
-            {
+            let entry = self.catalog.get(&record.cid)?;
+            match entry.filter(|entry| entry.flags & flags == flags) {
                 Some(entry) if entry.pack == n && !record.is_lost => wanted.push(record),
                 Some(entry) => has_loss |= entry.pack == n || entry.has(LOST),
                 None => {}
             }
         }
+
         if has_loss {
-            return self
-                .archive
+            self.archive
                 .put(DAMAGE_MARK, &pack.name, Vec::new())
-                .await
-                .map(|()| false);
+                .await?;
+            return Ok(false);
         }
+
         for record in wanted {
             // A slice would keep the whole file in memory.
             let section =
                 Bytes::copy_from_slice(&car[record.offset as usize..][..record.len as usize]);
-            self.put(
-                Block {
-                    cid: record.cid,
-                    section,
-                    links: record.links.to_vec().into(),
-                },
-                true,
-            )
-            .await?;
+            let block = Block {
+                cid: record.cid,
+                section,
+                links: record.links.to_vec().into(),
+            };
+            self.put(block, true).await?;
         }
         Ok(true)
     }
@@ -179,8 +179,7 @@ pub(crate) async fn delete_pack(archive: &Archive, pack: &Pack) -> Result<()> {
     archive.delete(CAR, &pack.name).await?;
     archive.delete(INDEX, &pack.name).await?;
     if pack.is_marked {
-        archive.delete(DAMAGE_MARK, &pack.name).await
-    } else {
-        Ok(())
+        archive.delete(DAMAGE_MARK, &pack.name).await?;
     }
+    Ok(())
 }

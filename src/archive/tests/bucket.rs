@@ -166,9 +166,9 @@ impl State {
     }
 
     pub(super) fn pass_an_hour(&mut self) {
-        self.objects
-            .values_mut()
-            .for_each(|object| object.modified_at -= SignedDuration::from_hours(1));
+        for object in self.objects.values_mut() {
+            object.modified_at -= SignedDuration::from_hours(1);
+        }
     }
 
     fn serve(

@@ -72,17 +72,16 @@ async fn bad_sector_costs_only_its_blocks() {
 async fn unreadable_pack_is_kept_while_the_cluster_cannot_replace_it() {
     let (bucket, world) = archived().await;
     let keys = ["cars", "index"].map(|dir| bucket.keys(dir).remove(0));
-    keys.iter()
-        .for_each(|key| make_unreadable(&bucket, key, 0..usize::MAX, READ_ERRORS[0]));
+    for key in &keys {
+        make_unreadable(&bucket, key, 0..usize::MAX, READ_ERRORS[0]);
+    }
     world.blocks.borrow_mut().clear();
     world.verify().await;
     assert_eq!(world.create().await.unwrap().failed_pins, 1);
     assert_eq!(world.prune(false).await.unwrap().kept_runs.len(), 1);
-    bucket
-        .state()
-        .objects
-        .values_mut()
-        .for_each(|object| object.unreadable = None);
+    for object in bucket.state().objects.values_mut() {
+        object.unreadable = None;
+    }
     assert_eq!(
         world
             .successor()

@@ -366,11 +366,9 @@ impl History {
 
     /// Lifts the faults that destroy nothing, and restores every run.
     async fn finish(&mut self) {
-        self.bucket
-            .state()
-            .objects
-            .values_mut()
-            .for_each(|object| object.unreadable = None);
+        for object in self.bucket.state().objects.values_mut() {
+            object.unreadable = None;
+        }
         for id in self.kept_runs() {
             let world = self
                 .check_restore(
@@ -431,7 +429,9 @@ async fn saved_pins_survive_seeded_histories() {
             owed: BTreeSet::new(),
             destroyed: BTreeSet::new(),
         };
-        (0..3).for_each(|_| history.change_pins());
+        for _ in 0..3 {
+            history.change_pins();
+        }
         for _ in 0..N_STEPS {
             Box::pin(history.step()).await;
         }

@@ -204,10 +204,9 @@ async fn new_archive_is_announced_or_refused() {
 #[tokio::test]
 async fn files_of_an_unfinished_run_are_no_archive() {
     let (world, _) = archived().await;
-    [world.files("runs"), world.files("copies")]
-        .concat()
-        .iter()
-        .for_each(|file| fs::remove_file(file).unwrap());
+    for file in [world.files("runs"), world.files("copies")].concat() {
+        fs::remove_file(file).unwrap();
+    }
     let archive = world.archive();
     let options = CreateOptions {
         requires_existing: true,
@@ -225,10 +224,9 @@ async fn files_of_an_unfinished_run_are_no_archive() {
 #[tokio::test]
 async fn pin_that_a_run_has_saved_is_never_excused() {
     let (world, _) = archived().await;
-    [world.files("cars"), world.files("index")]
-        .concat()
-        .iter()
-        .for_each(|file| fs::remove_file(file).unwrap());
+    for file in [world.files("cars"), world.files("index")].concat() {
+        fs::remove_file(file).unwrap();
+    }
     world.blocks.take();
     world.pins.borrow_mut().push(Pin::new(raw(b"nowhere").cid));
     world.state.borrow_mut().as_mut().unwrap().never_stored = world.cids();
