@@ -44,11 +44,8 @@ impl<'a> Reader<'a> {
 
     /// Takes bytes from the end.
     pub(crate) fn take_last(&mut self, n_bytes: u64) -> Decoded<&'a [u8]> {
-        let front = self.take(
-            (self.rest.len() as u64)
-                .checked_sub(n_bytes)
-                .ok_or_else(ends_early)?,
-        )?;
+        let n_front_bytes = (self.rest.len() as u64).checked_sub(n_bytes);
+        let front = self.take(n_front_bytes.ok_or_else(ends_early)?)?;
         Ok(std::mem::replace(&mut self.rest, front))
     }
 
@@ -123,6 +120,7 @@ pub(crate) fn decompress_snappy(data: &[u8]) -> Decoded<Vec<u8>> {
     let n_bytes = snap::raw::decompress_len(data).map_err(failed)?;
     let limit = MAX_BLOCK_BYTES.min(data.len().saturating_mul(MAX_SNAPPY_RATIO));
     require(n_bytes <= limit, "a compressed block is too large")?;
+
     snap::raw::Decoder::new()
         .decompress_vec(data)
         .map_err(failed)

@@ -81,6 +81,7 @@ impl History {
         let prefix = parts.fold(b"/".to_vec(), |prefix, part| {
             [&prefix, part.as_bytes(), b"/"].concat()
         });
+
         let store = Store::open(&source.path, &source.scratch)?;
         let set = Sorter::new(&source.scratch);
         let path = source.path.clone();
@@ -110,14 +111,15 @@ impl History {
                 }
                 continue;
             };
+
             match decode(name, value).in_file(&self.path)? {
                 Record::Dag(fact) => visit(fact)?,
                 Record::Schema(version) => self.schema = version,
                 Record::Set { key, kind, id } => {
                     set_key.clear();
-                    [key, &[0, kind], id]
-                        .iter()
-                        .for_each(|part| set_key.extend_from_slice(part));
+                    set_key.extend_from_slice(key);
+                    set_key.extend_from_slice(&[0, kind]);
+                    set_key.extend_from_slice(id);
                     self.set.push(&set_key, value).in_file(&self.path)?;
                     self.has_own_keys = true;
                 }
@@ -125,12 +127,16 @@ impl History {
             }
             progress(self.store.progress());
         }
-        if let Some(key) = self.foreign_key.filter(|_| !self.has_own_keys) {
+
+        if !self.has_own_keys
+            && let Some(key) = &self.foreign_key
+        {
             let text = format!(
                 "another namespace than consensus.crdt.datastore_namespace (it has the key {key:?})"
             );
             Err(unsupported(text)).in_file(&self.path)?;
         }
+
         let sorted = self.set.finish().in_file(&self.path)?;
         Ok(Set {
             sorted,
@@ -165,6 +171,7 @@ pub(crate) fn decode<'a>(name: &'a [u8], value: &'a [u8]) -> Decoded<Record<'a>>
         let cid = key::decode_key(id).and_then(|hash| crdt_pb::cid_of_multihash(&hash));
         cid.ok_or_else(|| damaged(format!("the key {:?} does not name a DAG node", text())))
     };
+
     let (parent, last) = name.split_at(memchr::memrchr(b'/', name).unwrap_or(0));
     Ok(match (parent, last) {
         (b"b", _) => Record::Dag(Dag::Merged(node(last)?)),
@@ -218,12 +225,14 @@ impl Set {
         let text = |bytes: &[u8]| {
             String::from_utf8(bytes.to_vec()).map_err(|_| damaged("a key is not text"))
         };
+
         let mut complete = None;
         while complete.is_none() {
             let Some((row, value)) = self.sorted.next()? else {
                 complete = self.next.take();
                 break;
             };
+
             let (key, rest) = row.split_at(memchr::memchr(0, row).unwrap_or(0));
             complete = self.next.take_if(|(entry, _)| entry.key.as_bytes() != key);
             let (entry, priority) = match &mut self.next {
@@ -236,18 +245,19 @@ impl Set {
                     0,
                 )),
             };
+
             match rest {
                 [0, PRIORITY] => *priority = Reader::new(value).varint()?.wrapping_sub(1),
                 [0, ADD, id @ ..] => entry.adds.push(text(id)?),
                 [0, TOMBSTONE, id @ ..] => entry.tombstones.push(text(id)?),
                 // The value is the last row of its key. Before 1.1.2 it stayed when the key was
                 // removed.
-                [0, VALUE]
-                    if entry
-                        .adds
-                        .iter()
-                        .all(|id| entry.tombstones.binary_search(id).is_ok()) => {}
-                [0, VALUE] => entry.value = Some((*priority, value.to_vec())),
+                [0, VALUE] => {
+                    let is_removed = |id: &String| entry.tombstones.binary_search(id).is_ok();
+                    if !entry.adds.iter().all(is_removed) {
+                        entry.value = Some((*priority, value.to_vec()));
+                    }
+                }
                 _ => return Err(unsupported("a key with a zero byte")),
             }
         }

@@ -27,6 +27,7 @@ impl Directory {
         let mut names: Vec<String> = names.collect::<io::Result<_>>().in_file(path)?;
         names.retain(|name| name != "lost+found" && !name.starts_with('.'));
         names.sort_unstable();
+
         Ok(Self {
             path: path.to_owned(),
             names,
@@ -95,6 +96,7 @@ impl Fingerprint {
             ));
             modified_at = modified_at.max(file.modified().in_file(&path)?);
         }
+
         Ok(Self {
             digest: digest.finalize().into(),
             modified_at,
@@ -122,6 +124,7 @@ impl Input {
             return Err(ends_early());
         }
         require(n_bytes <= MAX_BLOCK_BYTES as u64, "a block is too large")?;
+
         let mut data = vec![0; n_bytes as usize];
         self.file.read_exact_at(&mut data, offset)?;
         Ok(data)
@@ -152,6 +155,7 @@ pub(crate) fn lock(path: &Path) -> Result<Option<File>, Error> {
         Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),
         opened => opened.in_file(path)?,
     };
+
     let is_locked = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
         || matches!(
             fcntl_lock(&file, FlockOperation::NonBlockingLockShared),

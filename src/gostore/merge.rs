@@ -50,6 +50,7 @@ impl Rows {
     pub(crate) fn push(&mut self, row: Row<'_>) -> Decoded<()> {
         // Prefix compression lets a small block stand for many long keys.
         require(self.size() < MAX_BLOCK_BYTES, "a block is too large")?;
+
         let start = self.bytes.len();
         self.bytes.extend_from_slice(row.key);
         self.bytes.extend_from_slice(row.value);
@@ -112,9 +113,8 @@ impl LogSorter {
     pub(crate) fn push(&mut self, row: Row<'_>) -> Decoded<()> {
         // Keys are text, so the zero byte sorts a key before its extensions.
         let key = [row.key, &[0], &(!row.version).to_be_bytes()].concat();
-        Ok(self
-            .sorter
-            .push(&key, &[&[row.kind as u8], row.value].concat())?)
+        let value = [&[row.kind as u8], row.value].concat();
+        Ok(self.sorter.push(&key, &value)?)
     }
 
     pub(crate) fn finish(self) -> Result<Box<dyn Run>, Error> {
@@ -183,6 +183,7 @@ impl Cursor {
             self.rows.bytes.clear();
             self.rows.slots.clear();
             self.index = 0;
+
             let read = self.run.read_block(&mut self.rows);
             let Some(n_bytes) = read.in_file(self.run.path())? else {
                 return Ok(false);
@@ -219,6 +220,7 @@ impl Merge {
                 cursors.push(cursor);
             }
         }
+
         cursors.sort_by(|a, b| a.order().cmp(&b.order()));
         Ok(Self {
             cursors,
@@ -234,6 +236,7 @@ impl Merge {
         {
             let order = Some(row.key).cmp(&self.last_key.as_deref());
             require(order.is_ge(), "its keys are out of order").in_file(first.run.path())?;
+
             if order.is_gt() {
                 row.key.clone_into(self.last_key.get_or_insert_default());
                 if row.kind != Kind::Tombstone {
@@ -254,9 +257,11 @@ impl Merge {
 
     /// Moves to the first live key that is not below `key`, and returns it.
     pub(crate) fn seek(&mut self, key: &[u8]) -> Result<Option<Row<'_>>, Error> {
-        while (self.last_key.is_none() || self.current().is_some_and(|row| row.key < key))
-            && self.next()?.is_some()
-        {}
+        while self.last_key.is_none() || self.current().is_some_and(|row| row.key < key) {
+            if self.next()?.is_none() {
+                break;
+            }
+        }
         Ok(self.current())
     }
 
@@ -265,6 +270,7 @@ impl Merge {
             self.cursors.remove(0);
             return Ok(());
         }
+
         let order = self.cursors[0].order();
         let n_before = self.cursors[1..]
             .iter()
@@ -308,6 +314,7 @@ pub(crate) fn runs_of<T: Table>(tables: &[TableFile<T::Details>]) -> Vec<Box<dyn
     };
     let mut tables: Vec<&TableFile<T::Details>> = tables.iter().collect();
     tables.sort_by_key(|table| (run_of(table), &table.first));
+
     let runs = tables
         .chunk_by(|a, b| run_of(a) == run_of(b))
         .map(|tables| {
@@ -353,6 +360,7 @@ impl<T: Table> Run for Level<T> {
             {
                 return Ok(Some(n_bytes));
             }
+
             let Some((path, details)) = self.unread.pop() else {
                 return Ok(None);
             };

@@ -24,6 +24,7 @@ impl Store {
     pub fn open(path: &Path, scratch: &Path) -> Result<Self, Error> {
         let locks = [directory::lock(path)?, directory::lock(&path.join("LOCK"))?];
         let directory = Directory::list(path)?;
+
         let (merge, value_log) = if directory.has(badger::MANIFEST) {
             let (merge, value_log) = badger::open(&directory, scratch)?;
             (merge, Some(value_log))
@@ -35,6 +36,7 @@ impl Store {
             ))
             .in_file(path);
         };
+
         let tables = directory
             .names
             .iter()
@@ -42,6 +44,7 @@ impl Store {
         let n_table_bytes = tables
             .filter_map(|name| Some(path.join(name).metadata().ok()?.len()))
             .sum();
+
         Ok(Self {
             merge,
             value_log,
@@ -59,11 +62,12 @@ impl Store {
         let Some(value_log) = &mut self.value_log else {
             return Ok(self.merge.next()?.map(|row| (row.key, row.value)));
         };
-        while self
-            .merge
-            .next()?
-            .is_some_and(|row| row.key.starts_with(badger::INTERNAL_PREFIX))
-        {}
+
+        while let Some(row) = self.merge.next()? {
+            if !row.key.starts_with(badger::INTERNAL_PREFIX) {
+                break;
+            }
+        }
         Ok(match self.merge.current() {
             Some(row) if row.kind == Kind::Pointer => Some((row.key, value_log.read(row)?)),
             row => row.map(|row| (row.key, row.value)),

@@ -50,9 +50,11 @@ impl Header {
                 reader.varint()?,
             ),
         };
+
         let is_plausible =
             (1..=1 << 16).contains(&n_key_bytes) && n_value_bytes < MAX_BLOCK_BYTES as u64 / 2;
         require(is_plausible, "an entry has an impossible size")?;
+
         let n_bytes =
             (n_before - reader.rest.len()) as u64 + n_key_bytes + n_value_bytes + CHECKSUM_BYTES;
         Ok(Self {
@@ -83,11 +85,9 @@ impl<'a> Entry<'a> {
         if version == Version::One {
             header.flags &= !IS_POINTER;
         }
-        (crc32c(checked) == be(reader.take(CHECKSUM_BYTES).ok()?)).then_some(Self {
-            header,
-            key,
-            value,
-        })
+
+        let checksum = be(reader.take(CHECKSUM_BYTES).ok()?);
+        (crc32c(checked) == checksum).then_some(Self { header, key, value })
     }
 
     pub(crate) fn row(&self) -> Decoded<Row<'a>> {
@@ -147,6 +147,30 @@ impl Window {
         }
         Ok(false)
     }
+
+    /// Fails unless the log may end at `offset`, where no intact entry begins: the rest is unused,
+    /// or is the unfinished write of the last log.
+    fn check_end(&mut self, offset: u64, version: Version, is_last: bool) -> Decoded<()> {
+        let is_unused = self
+            .at(offset, MAX_HEADER_BYTES)?
+            .iter()
+            .take(MAX_HEADER_BYTES as usize)
+            .all(|byte| *byte == 0);
+
+        // Badger 1 appends to its file, so its unfinished write is cut off. Badger 3 writes into a
+        // file full of zeros.
+        let n_bytes = self.entry_size(offset, version)?;
+        let is_torn = is_last
+            && match version {
+                Version::One => n_bytes.is_none_or(|n_bytes| offset + n_bytes > self.input.len),
+                Version::Three => offset + n_bytes.unwrap_or(MAX_HEADER_BYTES) <= self.input.len,
+            };
+
+        if !(is_unused || is_torn) || self.has_commit_after(offset + MAX_HEADER_BYTES)? {
+            return Err(damaged(format!("the entry at byte {offset} is not intact")));
+        }
+        Ok(())
+    }
 }
 
 /// Visits the committed entries of a log from `start` on. Only the last log may end within an
@@ -173,6 +197,7 @@ pub(crate) fn replay(
         }
         start = FILE_HEADER_BYTES;
     }
+
     // The first pass finds the end of the last committed transaction.
     let mut offset = start;
     let mut committed_end = start;
@@ -182,22 +207,8 @@ pub(crate) fn replay(
             committed_end = offset;
         }
     }
-    let is_unused = window
-        .at(offset, MAX_HEADER_BYTES)?
-        .iter()
-        .take(MAX_HEADER_BYTES as usize)
-        .all(|byte| *byte == 0);
-    // Badger 1 appends to its file, so its unfinished write is cut off. Badger 3 writes into a file
-    // full of zeros.
-    let n_bytes = window.entry_size(offset, version)?;
-    let is_torn = is_last
-        && match version {
-            Version::One => n_bytes.is_none_or(|n_bytes| offset + n_bytes > window.input.len),
-            Version::Three => offset + n_bytes.unwrap_or(MAX_HEADER_BYTES) <= window.input.len,
-        };
-    if !(is_unused || is_torn) || window.has_commit_after(offset + MAX_HEADER_BYTES)? {
-        return Err(damaged(format!("the entry at byte {offset} is not intact")));
-    }
+    window.check_end(offset, version, is_last)?;
+
     while start < committed_end
         && let Some(entry) = window.entry(start, version)?
     {

@@ -47,6 +47,7 @@ fn row<'a>(key: &'a [u8], flags: u8, expires_at: u64, value: &'a [u8]) -> Decode
     if expires_at != 0 || flags & IS_MERGE_OPERAND != 0 {
         return Err(unsupported("keys that expire or are merged"));
     }
+
     let mut key = Reader::new(key);
     let version = !be(key.take_last(8)?);
     let kind = match flags {
@@ -68,25 +69,8 @@ pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, Valu
     let manifest_path = directory.path.join(MANIFEST);
     let manifest = fs::read(&manifest_path).in_file(&manifest_path)?;
     let (version, listed) = decode_manifest(&manifest).in_file(&manifest_path)?;
-    // Only a crash leaves a table that is not listed, and it leaves the log of a memtable too.
-    let is_unlisted = |number: &&u64| listed.keys().all(|listed| listed < number);
-    if let Some(number) = directory.numbers("sst").last().filter(is_unlisted)
-        && version == Version::Three
-        && directory.numbers("mem").is_empty()
-    {
-        return Err(damaged(format!(
-            "it does not list the table {number:06}.sst"
-        )))
-        .in_file(&manifest_path);
-    }
-    // A clean stop removes the file `LOCK` as well.
-    let has_lost_log =
-        version == Version::Three && directory.has("LOCK") && directory.numbers("mem").is_empty();
-    require(
-        !has_lost_log,
-        "it was not closed, and its write-ahead log (*.mem) is missing",
-    )
-    .in_file(&directory.path)?;
+    check_completeness(directory, version, &listed)?;
+
     let mut tables = Vec::new();
     for (number, (level, details)) in listed {
         let path = directory.numbered(number, "sst");
@@ -99,6 +83,7 @@ pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, Valu
             details,
         });
     }
+
     let (extension, logs) = match version {
         Version::One => ("vlog", unflushed_logs(directory, &tables)?),
         Version::Three => (
@@ -123,6 +108,7 @@ pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, Valu
         runs.insert(0, sorter.finish()?);
         Merge::new(runs)
     };
+
     // Garbage collection deletes log files, and leaves gaps in their numbers.
     let numbers = directory.numbers("vlog");
     let has_moves = version == Version::One
@@ -130,19 +116,43 @@ pub(crate) fn open(directory: &Directory, scratch: &Path) -> Result<(Merge, Valu
             .last()
             .is_some_and(|last| *last >= numbers.len() as u64);
     let moves = has_moves.then(merge).transpose()?;
-    let directory = directory.path.clone();
-    let files = HashMap::new();
-    Ok((
-        merge()?,
-        ValueLog {
-            directory,
-            version,
-            numbers,
-            files,
-            moves,
-            value: Vec::new(),
-        },
-    ))
+
+    let rows = merge()?;
+    let value_log = ValueLog {
+        directory: directory.path.clone(),
+        version,
+        numbers,
+        files: HashMap::new(),
+        moves,
+        value: Vec::new(),
+    };
+    Ok((rows, value_log))
+}
+
+/// Fails if a store of Badger 3 shows signs of a crash, but has no write-ahead log.
+fn check_completeness(
+    directory: &Directory,
+    version: Version,
+    listed: &ListedTables,
+) -> Result<(), Error> {
+    if version != Version::Three || !directory.numbers("mem").is_empty() {
+        return Ok(());
+    }
+
+    // Only a crash leaves a table that is not listed, and it leaves the log of a memtable too.
+    if let Some(number) = directory.numbers("sst").last()
+        && listed.keys().all(|listed| listed < number)
+    {
+        let fault = damaged(format!("it does not list the table {number:06}.sst"));
+        return Err(fault).in_file(&directory.path.join(MANIFEST));
+    }
+
+    // A clean stop removes the file `LOCK` as well.
+    require(
+        !directory.has("LOCK"),
+        "it was not closed, and its write-ahead log (*.mem) is missing",
+    )
+    .in_file(&directory.path)
 }
 
 /// Returns the files of Badger 1's value log that have entries which are not in a table, each with
@@ -162,6 +172,7 @@ fn unflushed_logs(
         offset,
         n_bytes,
     } = head.unwrap_or_default();
+
     let last = directory
         .numbers("vlog")
         .last()
@@ -171,6 +182,7 @@ fn unflushed_logs(
         "files of its value log are missing",
     )
     .in_file(&directory.path)?;
+
     Ok((file..=last)
         .map(|number| (number, if number == file { offset + n_bytes } else { 0 }))
         .collect())
@@ -188,6 +200,7 @@ pub(crate) fn decode_manifest(data: &[u8]) -> Decoded<(Version, ListedTables)> {
         8 => Version::Three,
         other => return Err(unsupported(format!("Badger's format version {other}"))),
     };
+
     while !reader.is_empty() {
         let n_bytes = reader.be(4)?;
         let checksum = reader.be(4)?;
@@ -210,6 +223,7 @@ pub(crate) fn apply_changes(
         let (1, Value::Bytes(change)) = field else {
             return Err(damaged("a record has an unknown field"));
         };
+
         let mut number = 0;
         let mut is_deletion = false;
         let mut level = 0;
@@ -227,6 +241,7 @@ pub(crate) fn apply_changes(
                 _ => {}
             }
         }
+
         if is_deletion {
             require(
                 tables.remove(&number).is_some(),
@@ -234,6 +249,7 @@ pub(crate) fn apply_changes(
             )?;
             continue;
         }
+
         let format = if version == Version::One {
             Format::One { sha256 }
         } else {
@@ -289,11 +305,9 @@ const MAX_OPEN_FILES: usize = 128;
 impl ValueLog {
     pub(crate) fn read(&mut self, row: Row<'_>) -> Result<&[u8], Error> {
         let mut pointer = Pointer::decode(row.value, self.version).in_file(&self.directory)?;
-        if let Some(moves) = self
-            .moves
-            .as_mut()
-            .filter(|_| self.numbers.binary_search(&pointer.file).is_err())
-        {
+
+        let is_collected = self.numbers.binary_search(&pointer.file).is_err();
+        if is_collected && let Some(moves) = &mut self.moves {
             let key = [MOVE_PREFIX, row.key].concat();
             match moves
                 .seek(&key)?
@@ -304,11 +318,13 @@ impl ValueLog {
                     return Ok(&self.value);
                 }
                 Some(moved) => {
-                    pointer = Pointer::decode(moved.value, self.version).in_file(&self.directory)?
+                    pointer =
+                        Pointer::decode(moved.value, self.version).in_file(&self.directory)?;
                 }
                 None => {}
             }
         }
+
         match self.load(&pointer, row.key) {
             Ok(()) => Ok(&self.value),
             Err(fault) => Err(fault).in_file(&self.path_of(&pointer)),
@@ -327,6 +343,7 @@ impl ValueLog {
             self.files
                 .insert(pointer.file, Input::open(&self.path_of(pointer))?);
         }
+
         let data = self.files[&pointer.file].read(pointer.offset, pointer.n_bytes)?;
         let entry = log::Entry::decode(&data, self.version);
         let row = entry.as_ref().map(log::Entry::row).transpose()?;
@@ -337,6 +354,7 @@ impl ValueLog {
                 pointer.offset
             ))
         })?;
+
         row.value.clone_into(&mut self.value);
         Ok(())
     }

@@ -54,11 +54,12 @@ impl Table for BadgerTable {
             let length = be(&input.read_before(&mut end, 4)?);
             input.read_before(&mut end, length * unit_bytes)
         };
+
         let blocks = match format {
             Format::One { sha256 } => {
-                sha256
-                    .iter()
-                    .try_for_each(|sha256| verify_file(&input, sha256))?;
+                if let Some(sha256) = sha256 {
+                    verify_file(&input, sha256)?;
+                }
                 let _bloom_filter = read_part(1)?;
                 let ends = read_part(4)?;
                 let mut start = 0;
@@ -74,6 +75,7 @@ impl Table for BadgerTable {
                 decode_index(&index)?
             }
         };
+
         require(!blocks.is_empty(), "it has no blocks")?;
         Ok(Self {
             input,
@@ -86,6 +88,7 @@ impl Table for BadgerTable {
         let Some(Range { start, end }) = self.blocks.next() else {
             return Ok(None);
         };
+
         let block = self
             .input
             .read(start, end.checked_sub(start).ok_or_else(ends_early)?)?;
@@ -95,6 +98,7 @@ impl Table for BadgerTable {
             Format::Three { compression: 1 } => decompress_snappy(&block)?,
             Format::Three { .. } => return Err(unsupported("zstd compression")),
         };
+
         let mut reader = Reader::new(&block);
         let n_checksum_bytes = be(reader.take_last(4)?);
         let checksum = reader.take_last(n_checksum_bytes)?;
@@ -133,6 +137,7 @@ fn verify(data: &[u8], checksum: &[u8]) -> Decoded<()> {
 pub(crate) fn decode_index(index: &[u8]) -> Decoded<Vec<Range<u64>>> {
     let number = |at: u64, n_bytes: u64| Reader::at(index, at)?.le(n_bytes);
     let follow = |at: u64| number(at, 4).map(|distance| at + distance);
+
     // A table starts with the distance back to the list of its fields' offsets. An absent field has
     // the value zero.
     let field = |table: u64, field: u64| -> Decoded<Option<u64>> {
@@ -146,6 +151,7 @@ pub(crate) fn decode_index(index: &[u8]) -> Decoded<Vec<Range<u64>>> {
         };
         Ok((offset != 0).then_some(table + offset))
     };
+
     let vector = follow(field(follow(0)?, 0)?.ok_or_else(ends_early)?)?;
     let blocks = (1..=number(vector, 4)?).map(|position| {
         let block = follow(vector + 4 * position)?;
@@ -179,6 +185,7 @@ impl Keys {
         if self.first.is_empty() {
             self.first.clone_from(&self.current);
         }
+
         let mut value = Reader::new(value);
         let flags = value.take(2)?[0];
         let expires_at = value.varint()?;
@@ -208,6 +215,7 @@ pub(crate) fn decode_block_3(block: &[u8], rows: &mut Rows) -> Decoded<()> {
     let mut keys = Keys::default();
     let n_entries = be(entries.take_last(4)?);
     let ends = entries.take_last(4 * n_entries)?.chunks(4).skip(1).map(le);
+
     let mut start = 0;
     for end in ends.chain([entries.rest.len() as u64]) {
         let mut entry = Reader::new(entries.take(end.checked_sub(start).ok_or_else(ends_early)?)?);

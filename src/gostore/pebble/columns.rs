@@ -28,12 +28,14 @@ impl<'a> Columns<'a> {
         let version = reader.byte()?;
         let n_found = reader.le(2)?;
         let n_rows = reader.le(4)?;
+
         require(
             version == 1 && n_found == n_columns,
             "a block has unexpected columns",
         )?;
         // Columns of equal numbers take no space, but every row has a key or an offset that does.
         require(n_rows <= block.len() as u64, "a block has too many rows")?;
+
         Ok(Self {
             block,
             headers: reader.take(5 * n_columns)?,
@@ -65,11 +67,13 @@ impl<'a> Columns<'a> {
         } else {
             reader.le(8)?
         };
+
         let width = encoding & !HAS_BASE;
         require(
             matches!(width, 0 | 1 | 2 | 4 | 8),
             "a column has an unknown encoding",
         )?;
+
         self.align(reader, width.into())?;
         Ok(Numbers {
             base,
@@ -99,6 +103,7 @@ impl<'a> Columns<'a> {
             .checked_shl(reader.byte()?.into())
             .ok_or_else(|| damaged("a bundle is too large"))?;
         let bundle_rows = u64::from(bundle_rows);
+
         let slices = self.read_slices(reader, self.n_rows + self.n_rows.div_ceil(bundle_rows))?;
         Ok(PrefixedSlices {
             slices,
@@ -113,6 +118,7 @@ impl<'a> Columns<'a> {
         if is_all_zero {
             return Ok(false);
         }
+
         self.align(&mut reader, 8)?;
         Ok(reader
             .take(self.n_rows.div_ceil(8))?
@@ -129,11 +135,8 @@ pub(crate) struct Numbers<'a> {
 
 impl Numbers<'_> {
     pub(crate) fn get(&self, row: u64) -> Decoded<u64> {
-        Ok(self.base.wrapping_add(le(slice(
-            self.data,
-            row * self.width,
-            (row + 1) * self.width,
-        )?)))
+        let bytes = slice(self.data, row * self.width, (row + 1) * self.width)?;
+        Ok(self.base.wrapping_add(le(bytes)))
     }
 }
 

@@ -46,6 +46,7 @@ pub(crate) fn decode_chunk(data: &[u8], number: Option<u64>) -> Chunk<'_> {
         let checksum = reader.le(4)?;
         let length = reader.le(2)?;
         let code = usize::from(reader.byte()?);
+
         let header_bytes = match (code, number) {
             (1..=4, None) | (5..=12, Some(_)) => HEADER_BYTES[(code - 1) / 4],
             _ => return Ok(Chunk::Invalid),
@@ -57,12 +58,15 @@ pub(crate) fn decode_chunk(data: &[u8], number: Option<u64>) -> Chunk<'_> {
                 _ => return Ok(Chunk::Invalid),
             }
         }
+
         let chunk = Reader::new(data).take(header_bytes as u64 + length)?;
         let data = &chunk[header_bytes..];
-        let position = (code - 1) % 4;
         if masked_crc32c(&chunk[6..]) != checksum {
             return Ok(Chunk::Altered(data));
         }
+
+        // The codes come in groups of four: a whole record, and its first, middle and last chunk.
+        let position = (code - 1) % 4;
         Ok(Chunk::Valid {
             is_first: position < 2,
             is_last: position % 3 == 0,
@@ -112,6 +116,7 @@ impl Log {
                 self.next_block()?;
                 continue;
             }
+
             let offset = self.block_offset + self.at as u64;
             match decode_chunk(rest, self.number) {
                 Chunk::Valid {
@@ -125,7 +130,7 @@ impl Log {
                         "the chunks of a record are out of order",
                     )?;
                     self.record.extend_from_slice(data);
-                    self.at = self.at + n_bytes;
+                    self.at += n_bytes;
                     is_within_record = true;
                     if is_last {
                         return Ok(Some(&self.record));
@@ -168,6 +173,7 @@ impl Log {
                 Chunk::Valid { .. } | Chunk::Trailer
             )
         };
+
         let mut is_found = (self.at + 1..self.block.len()).any(|at| is_chunk(&self.block[at..]));
         while !is_found && self.block.len() == BLOCK_BYTES {
             self.next_block()?;

@@ -51,6 +51,7 @@ impl Manifest {
             manifest.apply(edit)?;
             has_edits = true;
         }
+
         require(has_edits, "it has no complete record")?;
         Ok(manifest)
     }
@@ -81,6 +82,7 @@ impl Manifest {
                 tag => return Err(unsupported(format!("the manifest tag {tag}"))),
             }
         }
+
         self.tables.extend(added);
         Ok(())
     }
@@ -93,6 +95,7 @@ fn decode_table(tag: u64, reader: &mut Reader<'_>) -> Decoded<(u64, ListedTable)
     let mut first = Reader::new(reader.sized()?);
     let _last = reader.sized()?;
     let version = le(first.take_last(8)?) >> 8;
+
     if tag != NEW_FILE {
         let _sequence_numbers = (reader.varint()?, reader.varint()?);
     }
@@ -109,12 +112,11 @@ fn decode_table(tag: u64, reader: &mut Reader<'_>) -> Decoded<(u64, ListedTable)
             }
         }
     }
-    Ok((
-        number,
-        ListedTable {
-            level,
-            n_bytes,
-            first: (first.rest.to_vec(), Reverse(version)),
-        },
-    ))
+
+    let table = ListedTable {
+        level,
+        n_bytes,
+        first: (first.rest.to_vec(), Reverse(version)),
+    };
+    Ok((number, table))
 }

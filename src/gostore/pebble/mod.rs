@@ -58,6 +58,7 @@ pub(crate) fn manifest_path(directory: &Directory) -> Result<Option<PathBuf>, Er
     if !directory.has("CURRENT") {
         return Ok(None);
     }
+
     let path = directory.path.join("CURRENT");
     let text = fs::read_to_string(&path).in_file(&path)?;
     let number: Option<u64> = text
@@ -82,8 +83,10 @@ pub(crate) fn open(
         return Err(unsupported(format!("Pebble's format version {version}")))
             .in_file(&directory.path);
     }
+
     let manifest = Manifest::read(manifest_path).in_file(manifest_path)?;
     let logs = read_logs(directory, manifest_path, &manifest, scratch)?;
+
     let tables = manifest.tables.into_iter().map(|(number, table)| {
         let extension = if directory.has(&format!("{number:06}.ldb")) {
             "ldb"
@@ -99,6 +102,7 @@ pub(crate) fn open(
             details: table.n_bytes,
         }
     });
+
     let mut runs = merge::runs_of::<SsTable>(&tables.collect::<Vec<_>>());
     runs.insert(0, logs.finish()?);
     Merge::new(runs)
@@ -124,6 +128,7 @@ fn read_logs(
         }
         None => false,
     };
+
     let mut numbers = directory.numbers("log");
     numbers.retain(|number| *number >= manifest.first_log);
     let mut first_sequence = None;
@@ -139,6 +144,7 @@ fn read_logs(
                 ))
                 .in_file(earlier);
             }
+
             let push = |row: Row<'_>| {
                 first_sequence.get_or_insert(row.version);
                 sorter.push(row)
@@ -149,6 +155,7 @@ fn read_logs(
             unfinished = Some(path);
         }
     }
+
     // A log is deleted only after the manifest has moved on. If one is missing, it is lost, or the
     // end of the manifest is. Pebble 2.1 can name a number that no log ever had, so the next log
     // only has to continue where the tables end.
@@ -159,14 +166,12 @@ fn read_logs(
         (Some(first), _) if [0, *first].contains(&manifest.first_log) => true,
         _ if !is_pebble => false,
         (_, Some(sequence)) => {
-            sequence
-                <= manifest
-                    .last_sequence
-                    .max(RESERVED_SEQUENCES)
-                    .saturating_add(1)
+            let last_in_tables = manifest.last_sequence.max(RESERVED_SEQUENCES);
+            sequence <= last_in_tables.saturating_add(1)
         }
         (_, None) => !directory.numbers("sst").iter().any(is_unlisted),
     };
+
     if !is_complete && !has_no_logs {
         let text = format!(
             "a write-ahead log with a number of at least {:06} is missing",
@@ -200,6 +205,7 @@ pub(crate) fn decode_batch(
     let mut reader = Reader::new(record);
     let first_version = reader.le(8)?;
     let n_expected = reader.le(4)?;
+
     let mut n_rows = 0;
     while !reader.is_empty() {
         let code = reader.byte()?;
@@ -207,6 +213,7 @@ pub(crate) fn decode_batch(
         if code == LOG_DATA {
             continue;
         }
+
         let kind = kind_of(code)?;
         let value = if kind == Kind::Value || code == DELETE_SIZED {
             reader.sized()?
@@ -221,6 +228,7 @@ pub(crate) fn decode_batch(
         })?;
         n_rows += 1;
     }
+
     require(
         n_rows == n_expected,
         "a batch has another number of entries than it states",

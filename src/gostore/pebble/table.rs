@@ -87,6 +87,7 @@ impl Table for SsTable {
                 input.len
             )));
         }
+
         let (version, metaindex, index) = read_footer(&input)?;
         let mut table = Self {
             input,
@@ -125,6 +126,7 @@ impl SsTable {
                 "the block at byte {offset} has a wrong checksum"
             )));
         }
+
         block.truncate(checked.len());
         match block.pop().unwrap_or_default() {
             0 => Ok(block),
@@ -138,32 +140,34 @@ impl SsTable {
     /// all in data blocks.
     fn has_two_level_index(&self, metaindex: Handle) -> Decoded<bool> {
         let mut properties = None;
-        let mut has_two_levels = false;
+        let block = self.read(metaindex)?;
         decode_pairs(
-            &self.read(metaindex)?,
+            &block,
             self.version.has_columnar_metaindex(),
             |name, value| {
                 if name == PROPERTIES {
                     properties = Some(Handle::decode(&mut Reader::new(value))?);
                 } else if !name.starts_with(b"filter.") && !name.starts_with(b"fullfilter.") {
-                    return Err(unsupported(format!(
-                        "a block of type {:?}",
-                        String::from_utf8_lossy(name)
-                    )));
+                    let name = String::from_utf8_lossy(name);
+                    return Err(unsupported(format!("a block of type {name:?}")));
                 }
                 Ok(())
             },
         )?;
-        if let Some(properties) = properties {
-            decode_pairs(
-                &self.read(properties)?,
-                self.version.has_columnar_properties(),
-                |name, value| {
-                    has_two_levels |= name == INDEX_TYPE && value.first() == Some(&TWO_LEVEL_INDEX);
-                    Ok(())
-                },
-            )?;
-        }
+        let Some(properties) = properties else {
+            return Ok(false);
+        };
+
+        let mut has_two_levels = false;
+        let block = self.read(properties)?;
+        decode_pairs(
+            &block,
+            self.version.has_columnar_properties(),
+            |name, value| {
+                has_two_levels |= name == INDEX_TYPE && value.first() == Some(&TWO_LEVEL_INDEX);
+                Ok(())
+            },
+        )?;
         Ok(has_two_levels)
     }
 }
@@ -182,6 +186,7 @@ fn read_footer(input: &Input) -> Decoded<(Version, Handle, Handle)> {
         }
         _ => return Err(damaged("it does not end in a table footer")),
     };
+
     let mut footer = input.read_before(&mut { input.len }, n_bytes)?;
     if version >= 6 {
         let at = footer.len() - end.len() - 4;
@@ -191,15 +196,14 @@ fn read_footer(input: &Input) -> Decoded<(Version, Handle, Handle)> {
             "its footer has a wrong checksum",
         )?;
     }
+
     let mut reader = Reader::new(&footer);
     if &end[4..] != LEVELDB_MAGIC && reader.byte()? != CRC32C_CHECKSUMS {
         return Err(unsupported("checksums other than CRC-32C"));
     }
-    Ok((
-        Version(version),
-        Handle::decode(&mut reader)?,
-        Handle::decode(&mut reader)?,
-    ))
+    let metaindex = Handle::decode(&mut reader)?;
+    let index = Handle::decode(&mut reader)?;
+    Ok((Version(version), metaindex, index))
 }
 
 /// Visits the keys and values of a block of rows, or of a block with these two columns.
@@ -212,8 +216,12 @@ fn decode_pairs(
         let columns = Columns::decode(block, 0, 2)?;
         let keys = columns.slices(0)?;
         let values = columns.slices(1)?;
-        return (0..columns.n_rows).try_for_each(|row| visit(keys.get(row)?, values.get(row)?));
+        for row in 0..columns.n_rows {
+            visit(keys.get(row)?, values.get(row)?)?;
+        }
+        return Ok(());
     }
+
     let mut reader = Reader::new(block);
     let mut key = Vec::new();
     let n_restart_points = le(reader.take_last(4)?);
@@ -249,9 +257,11 @@ pub(crate) fn decode_index(block: &[u8], version: Version) -> Decoded<Vec<Handle
         }
     } else {
         decode_pairs(block, false, |_, value| {
-            Handle::decode(&mut Reader::new(value)).map(|h| handles.push(h))
+            handles.push(Handle::decode(&mut Reader::new(value))?);
+            Ok(())
         })?;
     }
+
     handles.reverse();
     Ok(handles)
 }
@@ -261,13 +271,11 @@ pub(crate) fn decode_data(block: &[u8], version: Version, rows: &mut Rows) -> De
     // A key's trailer has its sequence number and, in the lowest byte, its kind.
     let mut push = |key: &[u8], trailer: u64, mut value: &[u8]| {
         let code = trailer as u8 & !OBSOLETE;
-        if code == SET
-            && version.has_value_prefixes()
-            && value
-                .split_off_first()
-                .is_none_or(|prefix| prefix & IS_INDIRECT != 0)
-        {
-            return Err(indirect());
+        if code == SET && version.has_value_prefixes() {
+            let prefix = value.split_off_first();
+            if prefix.is_none_or(|prefix| prefix & IS_INDIRECT != 0) {
+                return Err(indirect());
+            }
         }
         rows.push(Row {
             key,
@@ -276,6 +284,7 @@ pub(crate) fn decode_data(block: &[u8], version: Version, rows: &mut Rows) -> De
             value,
         })
     };
+
     if !version.has_columnar_data() {
         return decode_pairs(block, false, |key, value| {
             let mut key = Reader::new(key);
@@ -283,6 +292,7 @@ pub(crate) fn decode_data(block: &[u8], version: Version, rows: &mut Rows) -> De
             push(key.rest, trailer, value)
         });
     }
+
     // The other columns are bitmaps that say whether the key differs from the previous one, and
     // whether it is obsolete.
     let columns = Columns::decode(block, 4, 7)?;
@@ -293,6 +303,7 @@ pub(crate) fn decode_data(block: &[u8], version: Version, rows: &mut Rows) -> De
     if columns.has_any_bit(5)? {
         return Err(indirect());
     }
+
     let mut key = Vec::new();
     for row in 0..columns.n_rows {
         if !suffixes.get(row)?.is_empty() {

@@ -34,6 +34,7 @@ impl Bolt {
         let first = Meta::decode(&input.read(PAGE_HEADER_BYTES, META_BYTES)?)?;
         // Bolt would fall back to the older meta page, and so forget an acknowledged entry.
         let second = Meta::decode(&input.read(first.page_bytes + PAGE_HEADER_BYTES, META_BYTES)?)?;
+
         let Meta {
             page_bytes, root, ..
         } = if first.transaction > second.transaction {
@@ -61,6 +62,7 @@ impl Bolt {
         let Some(bucket) = bucket else {
             return Ok(false);
         };
+
         match Reader::new(&bucket).le(8)? {
             0 => self.scan_tree(Reader::at(&bucket, BUCKET_HEADER_BYTES)?.rest, visit)?,
             root => self.scan_tree(&self.page(root)?, visit)?,
@@ -81,9 +83,11 @@ impl Bolt {
     fn scan_page(&self, page: &[u8], depth: usize, visit: &mut Visit<'_>) -> Decoded<()> {
         let children = decode_page(page, depth == 0, visit)?;
         require(depth < MAX_DEPTH, "its pages form a cycle")?;
-        children
-            .into_iter()
-            .try_for_each(|child| self.scan_page(&self.page(child)?, depth + 1, visit))
+
+        for child in children {
+            self.scan_page(&self.page(child)?, depth + 1, visit)?;
+        }
+        Ok(())
     }
 
     /// Reads a page with its overflow pages.
@@ -93,6 +97,7 @@ impl Bolt {
         if le(&header[..8]) != id {
             return Err(damaged(format!("page {id} has another number")));
         }
+
         self.input.read(
             offset,
             (1 + le(&header[12..])).saturating_mul(self.page_bytes),
@@ -109,6 +114,7 @@ pub(crate) fn decode_page(page: &[u8], is_root: bool, visit: &mut Visit<'_>) -> 
         matches!(flags, BRANCH | LEAF) && (is_root || n_elements > 0),
         "a page is empty or of a wrong type",
     )?;
+
     let mut children = Vec::new();
     for index in 0..n_elements {
         // The position of a key is relative to its element.
@@ -129,6 +135,7 @@ pub(crate) fn decode_page(page: &[u8], is_root: bool, visit: &mut Visit<'_>) -> 
                 position
             }
         };
+
         // The first key follows the last element, so a changed count cannot hide entries.
         require(
             index > 0 || position == n_elements * ELEMENT_BYTES,
@@ -156,6 +163,7 @@ impl Meta {
             field(0, 4)? == MAGIC && field(56, 8)? == checksum,
             "a meta page is not intact",
         )?;
+
         match field(4, 4)? {
             VERSION => Ok(Self {
                 page_bytes: field(8, 4)?,

@@ -55,22 +55,23 @@ pub fn read(directory: &Path, scratch: &Path) -> Result<(Position, Pins), Error>
     let log = directory::lock(&log_path)?;
     let mut sorter = Sorter::new(scratch);
     let mut position = Position::default();
+
     if let Some(snapshot) = Snapshot::newest(&directory.join("snapshots"))? {
         snapshot.scan(|key, value| Ok(sorter.push(key, value)?))?;
         position = snapshot.position;
     }
+
     // Go's `state import` writes only a snapshot.
     if let Some(file) = log {
         let len = file.metadata().in_file(&log_path)?.len();
         replay(Input { file, len }, &mut position, &mut sorter).in_file(&log_path)?;
     }
-    Ok((
-        position,
-        Pins {
-            sorted: sorter.finish().in_file(directory)?,
-            directory: directory.to_owned(),
-        },
-    ))
+
+    let pins = Pins {
+        sorted: sorter.finish().in_file(directory)?,
+        directory: directory.to_owned(),
+    };
+    Ok((position, pins))
 }
 
 fn replay(input: Input, position: &mut Position, sorter: &mut Sorter) -> Decoded<()> {
@@ -80,6 +81,7 @@ fn replay(input: Input, position: &mut Position, sorter: &mut Sorter) -> Decoded
         if be(key) <= snapshot_index {
             return Ok(());
         }
+
         if let Some((key, value)) = apply(entry, position)? {
             sorter.push(key.as_bytes(), &value)?;
         }
@@ -106,12 +108,14 @@ pub(crate) fn apply(entry: &[u8], position: &mut Position) -> Decoded<Option<(St
     let ([Some(index), Some(term), Some(kind)], Some(data)) = (numbers, data) else {
         return Err(damaged("a log entry lacks a field"));
     };
+
     if position.index.checked_add(1) != Some(index) {
         let last = position.index;
         return Err(damaged(format!(
             "entry {index} follows entry {last}, so a snapshot or a part of the log is lost"
         )));
     }
+
     position.index = index;
     position.term = term;
     match kind {
@@ -133,6 +137,7 @@ fn decode_command(data: &[u8]) -> Decoded<(String, Vec<u8>)> {
         }
         Ok(())
     })?;
+
     match (pin, operation) {
         (Some(pin), PIN) => Ok((key::of_cid(&pin.cid), pin_pb::encode(&pin))),
         (Some(pin), UNPIN) => Ok((key::of_cid(&pin.cid), Vec::new())),

@@ -57,6 +57,7 @@ impl Snapshot {
         if !directory.exists() {
             return Ok(None);
         }
+
         let numbers = |name: &str| {
             name.split('-')
                 .map(|part| part.parse().ok())
@@ -70,6 +71,7 @@ impl Snapshot {
         let Some((numbers, name)) = newest else {
             return Ok(None);
         };
+
         let meta_path = directory.join(name).join("meta.json");
         Self::decode(&meta_path, &numbers)
             .map(Some)
@@ -86,13 +88,9 @@ impl Snapshot {
             name.starts_with(&[meta.term, meta.index]),
             "its term or index differs from its name",
         )?;
-        let members = parse_members(
-            meta.configuration
-                .servers
-                .into_iter()
-                .map(|server| server.id)
-                .collect(),
-        )?;
+
+        let servers = meta.configuration.servers;
+        let members = parse_members(servers.into_iter().map(|server| server.id).collect())?;
         Ok(Self {
             position: Position {
                 term: meta.term,
@@ -116,12 +114,14 @@ impl Snapshot {
             input.len == self.n_bytes,
             "its size differs from the one in meta.json",
         )?;
+
         let mut digest = CRC64.digest();
         let mut buffer = Vec::new();
         for offset in (0..input.len).step_by(READ_BYTES as usize) {
             let data = input.read_up_to(offset, READ_BYTES)?;
             digest.update(&data);
             buffer.extend(data);
+
             let mut rest = &buffer[..];
             while let Some(n_bytes) = Scanner::new().scan(rest)? {
                 let mut pair = [Vec::new(), Vec::new()];
@@ -132,9 +132,11 @@ impl Snapshot {
                 visit(&[b"/", &pair[0][..]].concat(), &pair[1])?;
                 rest = &rest[n_bytes..];
             }
+
             require(rest.len() < MAX_BLOCK_BYTES, "a pin is too large")?;
             buffer.drain(..buffer.len() - rest.len());
         }
+
         let is_intact =
             buffer.is_empty() && STANDARD.encode(digest.finalize().to_be_bytes()) == self.checksum;
         require(is_intact, "its checksum differs from the one in meta.json")
