@@ -73,14 +73,13 @@ impl<'a> Fields<'a> {
         if self.rest.is_empty() {
             return Ok(None);
         }
+
         let tag = self.varint()?;
         let number = u32::try_from(tag >> 3)
             .ok()
             .filter(|n| (1..1 << 29).contains(n));
-        Ok(Some((
-            number.ok_or(Error::Number(tag >> 3))?,
-            (tag & 7) as u8,
-        )))
+        let number = number.ok_or(Error::Number(tag >> 3))?;
+        Ok(Some((number, (tag & 7) as u8)))
     }
 
     /// Reads the field value that follows a tag.
@@ -111,6 +110,7 @@ impl<'a> Fields<'a> {
         if depth > MAX_GROUP_DEPTH {
             return Err(Error::Nested);
         }
+
         loop {
             match self.tag()?.ok_or(Error::Cut)? {
                 (number, 4) if number == group => return Ok(Value::Group),
@@ -127,6 +127,7 @@ impl<'a> Fields<'a> {
             self.rest = rest;
             return Ok(u64::from(*first));
         }
+
         let mut number = 0u64;
         for (i, byte) in self.rest.iter().enumerate().take(10) {
             if i == 9 && *byte > 1 {
@@ -138,6 +139,7 @@ impl<'a> Fields<'a> {
                 return Ok(number);
             }
         }
+
         Err(if self.rest.len() < 10 {
             Error::Cut
         } else {

@@ -112,6 +112,7 @@ impl Tasks {
         let mut running = self.lock();
         let id = running.next;
         running.next += 1;
+
         let task_name = name.clone();
         let task = async move {
             let _deregister = Deregister {
@@ -121,6 +122,7 @@ impl Tasks {
             };
             future.await;
         };
+
         let handle = tokio::spawn(wake_order::apply(Box::pin(task)));
         // If the task has already finished, its cleanup is blocked on the lock held here and
         // removes this entry later.
@@ -166,6 +168,7 @@ impl Tasks {
                 () = tx.closed() => {}
             }
         });
+
         stream::poll_fn(move |cx| ready!(rx.poll_recv(cx)).map_or(Poll::Pending, Poll::Ready))
             .boxed()
     }
@@ -226,6 +229,7 @@ impl Tasks {
             let Some((name, mut handle)) = next else {
                 return;
             };
+
             match tokio::time::timeout_at(deadline, &mut handle).await {
                 Ok(Ok(())) => {}
                 Ok(Err(failure)) => error!(target: "cluster", task = name, %failure, "task failed"),

@@ -103,6 +103,7 @@ pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
             .or_else(|| (args.env)(alias))
             .filter(|v| !v.is_empty())
     };
+
     let mut warnings = Vec::new();
     let mut levels = Levels::from_env(
         &set("GOLOG_LOG_LEVEL", "IPFS_LOGGING").unwrap_or_default(),
@@ -110,31 +111,16 @@ pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
     );
     let notes = levels.apply(args.program, args.levels, args.debug)?;
     let output = Output::from_env(args.env, &mut warnings)?;
-    let format = match set("GOLOG_LOG_FMT", "IPFS_LOGGING_FMT").as_deref() {
-        Some("color") => Format::Colour,
-        Some("nocolor") => Format::Plain,
-        Some("json") => Format::Json,
-        other => {
-            if let Some(other) = other {
-                warnings.push(format!("ignoring unrecognized log format '{other}'"));
-            }
-            if output.is_terminal() {
-                Format::Colour
-            } else {
-                Format::Plain
-            }
-        }
-    };
-    let labels = labels(
-        (args.env)("GOLOG_LOG_LABELS")
-            .as_deref()
-            .unwrap_or_default(),
-        &mut warnings,
-    );
+    let format_name = set("GOLOG_LOG_FMT", "IPFS_LOGGING_FMT");
+    let format = Format::choose(format_name.as_deref(), &output, &mut warnings);
+    let label_list = (args.env)("GOLOG_LOG_LABELS").unwrap_or_default();
+    let labels = labels(&label_list, &mut warnings);
+
     for warning in warnings {
         // Logging is not set up yet, so write to stderr directly.
         let _ = writeln!(io::stderr(), "{warning}");
     }
+
     let (levels, handle) = reload::Layer::<Levels, Registry>::new(levels);
     let layer = tracing_subscriber::fmt::layer()
         .fmt_fields(DefaultFields::new())
@@ -161,21 +147,26 @@ impl Levels {
             default: LevelFilter::ERROR,
             facilities: HashMap::new(),
         };
-        for item in text.split(',').filter(|_| !text.is_empty()) {
+        if text.is_empty() {
+            return levels;
+        }
+
+        for item in text.split(',') {
             let (name, level) = match item.split_once('=') {
                 Some((name, level)) => (Some(name), level),
                 None => (None, item),
             };
-            match (parse_level(level), name) {
-                (None, _) => {
-                    warnings.push(format!(
-                        "error setting log level {item:?}: unrecognized level: {level:?}"
-                    ));
-                }
-                (Some(level), None) => levels.default = level,
-                (Some(level), Some(name)) => {
-                    levels.facilities.insert(name.to_owned(), level);
-                }
+            let Some(level) = parse_level(level) else {
+                warnings.push(format!(
+                    "error setting log level {item:?}: unrecognized level: {level:?}"
+                ));
+                continue;
+            };
+
+            if let Some(name) = name {
+                levels.facilities.insert(name.to_owned(), level);
+            } else {
+                levels.default = level;
             }
         }
         levels
@@ -189,6 +180,7 @@ impl Levels {
             self.facilities.clear();
             return Ok(Vec::new());
         }
+
         if program == Program::Client {
             // A level that the environment sets for the API client takes precedence.
             let level = self.default.max(LevelFilter::INFO);
@@ -197,6 +189,7 @@ impl Levels {
                 .or_insert(level);
             return Ok(Vec::new());
         }
+
         let mut notes = Vec::new();
         let mut chosen: HashMap<&str, &str> = HashMap::new();
         for item in text.split(',').filter(|item| !item.is_empty()) {
@@ -210,6 +203,7 @@ impl Levels {
                 notes.push(format!("overwriting existing {facility} log level"));
             }
         }
+
         let all = chosen.remove("all").unwrap_or("info");
         for (facility, threshold) in LIBRARY_FACILITIES {
             self.facilities.insert(facility.to_owned(), threshold);
@@ -291,10 +285,14 @@ fn facility(target: &str) -> &str {
 /// Parses the value of `GOLOG_LOG_LABELS`, which has the form `k=v,k2=v2`.
 fn labels(text: &str, warnings: &mut Vec<String>) -> Vec<(String, String)> {
     let mut labels = Vec::new();
-    for label in text.split(',').filter(|_| !text.is_empty()) {
+    if text.is_empty() {
+        return labels;
+    }
+
+    for label in text.split(',') {
         match label.split_once('=') {
             Some((key, value)) if !value.contains('=') => {
-                labels.push((key.to_owned(), value.to_owned()))
+                labels.push((key.to_owned(), value.to_owned()));
             }
             _ => warnings.push(format!("invalid label k=v: {label}")),
         }
@@ -319,6 +317,7 @@ impl Output {
         let path = env("GOLOG_FILE").filter(|path| !path.is_empty());
         let wanted = env("GOLOG_OUTPUT").unwrap_or_default();
         let wants = |name: &str| wanted.split('+').any(|part| part == name);
+
         if wants("file") && path.is_none() {
             warnings.push("please specify a GOLOG_FILE value to write to".to_owned());
         }
@@ -327,10 +326,9 @@ impl Output {
                 "GOLOG_URL is not supported: no logs are sent to {url}"
             ));
         }
-        let (is_stdout, is_stderr) = match (wants("stdout"), wants("stderr")) {
-            (false, false) => (false, path.is_none()),
-            both => both,
-        };
+
+        let is_stdout = wants("stdout");
+        let is_stderr = wants("stderr") || (!is_stdout && path.is_none());
         let file = match path {
             None => None,
             Some(path) => match File::options().append(true).create(true).open(&path) {
@@ -388,6 +386,25 @@ enum Format {
     Json,
 }
 
+impl Format {
+    /// Returns the format with this name. The default has colours if the output is a terminal.
+    fn choose(name: Option<&str>, output: &Output, warnings: &mut Vec<String>) -> Self {
+        match name {
+            Some("color") => return Self::Colour,
+            Some("nocolor") => return Self::Plain,
+            Some("json") => return Self::Json,
+            Some(other) => warnings.push(format!("ignoring unrecognized log format '{other}'")),
+            None => {}
+        }
+
+        if output.is_terminal() {
+            Self::Colour
+        } else {
+            Self::Plain
+        }
+    }
+}
+
 /// Formats `tracing` events as log lines.
 struct LineFormatter {
     format: Format,
@@ -408,6 +425,7 @@ where
         let mut parts = EventFields::default();
         event.record(&mut parts);
         control::publish(&self.labels, metadata, &parts);
+
         let mut line = String::with_capacity(160 + parts.message.len() + parts.fields.len());
         self.line(&mut line, Time::now(), metadata, &parts)?;
         out.write_str(&line)
@@ -427,6 +445,7 @@ impl LineFormatter {
             metadata.file().unwrap_or("unknown"),
             metadata.line().unwrap_or(0),
         );
+
         if self.format == Format::Json {
             let level = level_name(*metadata.level()).to_ascii_lowercase();
             write!(
@@ -439,20 +458,9 @@ impl LineFormatter {
             json_text(out, &caller)?;
             out.push_str(",\"msg\":");
             json_text(out, &parts.message)?;
-            for (key, value) in &self.labels {
-                out.push(',');
-                json_text(out, key)?;
-                out.push(':');
-                json_text(out, value)?;
-            }
-            for (key, value) in &parts.fields {
-                out.push(',');
-                json_text(out, key)?;
-                write!(out, ":{value}")?;
-            }
-            out.push_str("}\n");
-            return Ok(());
+            return self.end_json_line(out, parts);
         }
+
         let level = level_name(*metadata.level());
         let now = iso8601(now);
         match self.format {
@@ -463,12 +471,36 @@ impl LineFormatter {
             )?,
             _ => write!(out, "{now}\t{level}")?,
         }
+
         let message = if parts.is_multiline {
             multiline(&parts.message)
         } else {
             one_line(&parts.message)
         };
         write!(out, "\t{facility}\t{caller}\t{message}")?;
+        self.end_text_line(out, parts)
+    }
+
+    /// Appends the labels and the fields to a JSON object, and closes it.
+    fn end_json_line(&self, out: &mut String, parts: &EventFields) -> fmt::Result {
+        for (key, value) in &self.labels {
+            out.push(',');
+            json_text(out, key)?;
+            out.push(':');
+            json_text(out, value)?;
+        }
+        for (key, value) in &parts.fields {
+            out.push(',');
+            json_text(out, key)?;
+            write!(out, ":{value}")?;
+        }
+
+        out.push_str("}\n");
+        Ok(())
+    }
+
+    /// Appends the labels and the fields as a last column, if there are any, and ends the line.
+    fn end_text_line(&self, out: &mut String, parts: &EventFields) -> fmt::Result {
         let mut separator = "\t{";
         for (key, value) in &self.labels {
             out.push_str(separator);
@@ -483,6 +515,7 @@ impl LineFormatter {
             write!(out, ": {value}")?;
             separator = ", ";
         }
+
         out.push_str(if separator == ", " { "}\n" } else { "\n" });
         Ok(())
     }
@@ -579,6 +612,7 @@ fn iso8601(time: Time) -> String {
     let local = time.unix().saturating_add(offset);
     let days = local.div_euclid(86_400);
     let second = local.rem_euclid(86_400);
+
     // Convert the day count to a calendar date, using 400-year eras that start on 1 March.
     let shifted = days + 719_468;
     let era = shifted.div_euclid(146_097);
@@ -594,6 +628,7 @@ fn iso8601(time: Time) -> String {
         shifted_month - 9
     };
     let year = era * 400 + year_of_era + i64::from(month <= 2);
+
     let zone = if offset == 0 {
         Cow::Borrowed("Z")
     } else {
@@ -601,6 +636,7 @@ fn iso8601(time: Time) -> String {
         let minutes = offset.abs() / 60;
         Cow::Owned(format!("{sign}{:02}{:02}", minutes / 60, minutes % 60))
     };
+
     format!(
         "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}.{:03}{zone}",
         second / 3600,

@@ -118,12 +118,11 @@ impl Sizes {
 
     /// Records one size in the histogram.
     pub fn observe(&self, n_bytes: u64) {
-        if let Some(bucket) = self
-            .buckets
-            .get(BYTES.partition_point(|bound| *bound < n_bytes))
-        {
+        let index = BYTES.partition_point(|bound| *bound < n_bytes);
+        if let Some(bucket) = self.buckets.get(index) {
             bucket.fetch_add(1, Ordering::Relaxed);
         }
+
         self.sum.add(n_bytes);
         self.n.inc();
     }
@@ -154,6 +153,7 @@ impl Latencies {
         if index < LATENCIES.len() || nanos <= LAST_LATENCY * 1000 {
             self.buckets[index].fetch_add(1, Ordering::Relaxed);
         }
+
         self.sum_nanos.add(nanos);
         self.n.inc();
     }
@@ -294,11 +294,8 @@ pub struct HttpServer {
 impl HttpServer {
     /// Records the arrival of an HTTP request.
     pub fn begin(&self, method: &str) {
-        self.by_method[index_or_other(
-            METHODS.iter().position(|known| *known == method),
-            METHODS.len(),
-        )]
-        .inc();
+        let found = METHODS.iter().position(|known| *known == method);
+        self.by_method[index_or_other(found, METHODS.len())].inc();
     }
 
     /// Records that an HTTP response was completed or aborted.

@@ -31,6 +31,7 @@ pub(super) fn encode(service: &Service, spans: &[FinishedSpan]) -> Vec<u8> {
                 &Value::Text(service.version.to_owned()),
             );
         });
+
         nested(resource_spans, 2, |scope_spans| {
             nested(scope_spans, 1, |scope| bytes(scope, 1, b"ipfs_cluster"));
             for finished in spans {
@@ -47,18 +48,21 @@ fn span(out: &mut Vec<u8>, span: &FinishedSpan) {
     if let Some(parent) = span.parent {
         bytes(out, 4, &parent.to_be_bytes());
     }
+
     bytes(out, 5, span.name.as_bytes());
     let kind = match span.kind {
         Kind::Server => 2,
         Kind::Client => 3,
     };
     number(out, 6, kind);
+
     fixed(out, 7, span.began_unix_nanos);
     fixed(
         out,
         8,
         span.began_unix_nanos.saturating_add(span.took_nanos),
     );
+
     for (key, value) in &span.attributes {
         attribute(out, 9, key, value);
     }

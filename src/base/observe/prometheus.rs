@@ -35,6 +35,7 @@ impl Page {
             Kind::Gauge => "gauge",
             Kind::Histogram => "histogram",
         };
+
         self.family.clear();
         self.family.push_str(name);
         self.put(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
@@ -63,6 +64,7 @@ impl Page {
                 n_below,
             );
         }
+
         self.end_of_histogram(labels, n_below, sizes.sum.get() as f64, sizes.n.get());
     }
 
@@ -82,6 +84,7 @@ impl Page {
                 );
             }
         }
+
         self.end_of_histogram(
             labels,
             n_below,
@@ -107,6 +110,7 @@ impl Page {
     ) {
         self.text.push_str(&self.family);
         self.text.push_str(suffix);
+
         let mut separator = '{';
         for (key, value) in labels {
             self.put(format_args!("{separator}{key}=\"{}\"", Escaped(value)));
@@ -119,6 +123,7 @@ impl Page {
         if separator == ',' {
             self.text.push('}');
         }
+
         self.put(format_args!(" {value}\n"));
     }
 
@@ -219,6 +224,7 @@ impl Page {
         ] {
             self.single(name, Counter, help, counter.get());
         }
+
         for (name, help, gauge) in [
             (
                 "ipfscluster_pins_ipfs_pins",
@@ -275,6 +281,7 @@ impl Page {
     pub fn traced(&mut self, methods: &[String]) {
         self.http_client();
         self.http_server();
+
         let served: Vec<_> = methods
             .iter()
             .zip(&RPC)
@@ -284,6 +291,7 @@ impl Page {
         if served.is_empty() {
             return;
         }
+
         let name = |end: &str| format!("ipfscluster_gorpc_libp2p_io_server_{end}");
         self.family(
             &name("completed_rpcs"),
@@ -293,16 +301,19 @@ impl Page {
         for (call, counts) in &served {
             self.sample(&[(method, call)], counts.latency.n.get());
         }
+
         let help = "Distribution of received bytes per RPC, by method.";
         self.family(&name("received_bytes_per_rpc"), Kind::Histogram, help);
         for (call, counts) in &served {
             self.sizes(&[(method, call)], &counts.received);
         }
+
         let help = "Distribution of total sent bytes per RPC, by method.";
         self.family(&name("sent_bytes_per_rpc"), Kind::Histogram, help);
         for (call, counts) in &served {
             self.sizes(&[(method, call)], &counts.sent);
         }
+
         let help = "Distribution of server latency in milliseconds, by method.";
         self.family(&name("server_latency"), Kind::Histogram, help);
         for (call, counts) in &served {
@@ -319,6 +330,7 @@ impl Page {
         if completed.is_empty() {
             return;
         }
+
         let name = |end: &str| format!("ipfscluster_opencensus_io_http_client_{end}");
         let of = |status: &'static str| {
             [
@@ -326,22 +338,26 @@ impl Page {
                 ("http_client_status", status),
             ]
         };
+
         let help = "Count of completed requests, by HTTP method and response status";
         self.family(&name("completed_count"), Kind::Counter, help);
         for ((_, status), counts) in &completed {
             self.sample(&of(status), counts.latency.n.get());
         }
+
         let help = "End-to-end latency, by HTTP method and response status";
         self.family(&name("roundtrip_latency"), Kind::Histogram, help);
         for ((_, status), counts) in &completed {
             self.latencies(&of(status), &counts.latency, N_RPC_ONLY);
         }
+
         let help = "Total bytes received in response bodies (not including headers but including \
             error responses with bodies), by HTTP method and response status";
         self.family(&name("received_bytes"), Kind::Histogram, help);
         for ((_, status), counts) in &completed {
             self.sizes(&of(status), &counts.received);
         }
+
         let help = "Total bytes sent in request body (not including headers), by HTTP method and \
             response status";
         self.family(&name("sent_bytes"), Kind::Histogram, help);
@@ -356,6 +372,7 @@ impl Page {
         if n == 0 {
             return;
         }
+
         let name = |end: &str| format!("ipfscluster_opencensus_io_http_server_{end}");
         self.single(
             &name("request_count"),
@@ -363,6 +380,7 @@ impl Page {
             "Count of HTTP requests started",
             n,
         );
+
         self.family(
             &name("request_count_by_method"),
             Kind::Counter,
@@ -375,6 +393,7 @@ impl Page {
         {
             self.sample(&[("http_method", method)], counter.get());
         }
+
         let help = "Server response count by status code";
         self.family(&name("response_count_by_status_code"), Kind::Counter, help);
         for ((_, status), counter) in STATUSES
@@ -384,18 +403,21 @@ impl Page {
         {
             self.sample(&[("http_status", status)], counter.get());
         }
+
         self.family(
             &name("request_bytes"),
             Kind::Histogram,
             "Size distribution of HTTP request body",
         );
         self.sizes(&[], &server.request_bytes);
+
         self.family(
             &name("response_bytes"),
             Kind::Histogram,
             "Size distribution of HTTP response body",
         );
         self.sizes(&[], &server.response_bytes);
+
         self.family(
             &name("latency"),
             Kind::Histogram,

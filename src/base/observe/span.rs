@@ -21,19 +21,24 @@ impl Context {
         let trace = parts.next()?;
         let span = parts.next()?;
         let flags = parts.next()?;
-        let is_known = version == "00" && parts.next().is_none();
-        let is_later =
-            version.len() == 2 && version != "ff" && u8::from_str_radix(version, 16).is_ok();
-        let is_hex = |part: &str| {
-            part.bytes()
-                .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+
+        // A later version may have more parts.
+        let is_supported = match version {
+            "00" => parts.next().is_none(),
+            "ff" => false,
+            later => later.len() == 2 && u8::from_str_radix(later, 16).is_ok(),
         };
-        if !(is_known || is_later && version != "00")
-            || (trace.len(), span.len(), flags.len()) != (32, 16, 2)
-            || ![trace, span, flags].into_iter().all(is_hex)
-        {
+        let is_hex = |part: &str, n_digits: usize| {
+            part.len() == n_digits
+                && part
+                    .bytes()
+                    .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+        };
+        let is_well_formed = is_hex(trace, 32) && is_hex(span, 16) && is_hex(flags, 2);
+        if !is_supported || !is_well_formed {
             return None;
         }
+
         let context = Self {
             trace_id: u128::from_str_radix(trace, 16).ok()?,
             span_id: u64::from_str_radix(span, 16).ok()?,

@@ -96,6 +96,7 @@ impl<F: Future> Future for Ordered<F> {
         if waker.is_none() && ORDER.with_borrow(Option::is_none) {
             return future.as_mut().poll(cx);
         }
+
         let waker = waker.get_or_insert_with(|| {
             Arc::new(HeldWaker {
                 number: *number,
@@ -103,6 +104,7 @@ impl<F: Future> Future for Ordered<F> {
             })
             .into()
         });
+
         IS_POLLING.set(true);
         let _release = Release;
         future.as_mut().poll(&mut Context::from_waker(waker))
@@ -119,8 +121,13 @@ impl Drop for Release {
             if woken.len() > 1 {
                 woken.sort_unstable_by_key(|held| held.number);
                 woken.dedup_by_key(|held| held.number);
-                ORDER.with_borrow_mut(|order| order.iter_mut().for_each(|rng| woken.shuffle(rng)));
+                ORDER.with_borrow_mut(|order| {
+                    if let Some(rng) = order {
+                        woken.shuffle(rng);
+                    }
+                });
             }
+
             while let Some(held) = woken.pop() {
                 held.task.wake_by_ref();
             }

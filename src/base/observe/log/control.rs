@@ -62,10 +62,11 @@ impl Control {
             .levels
             .with_current(of_facility)
             .map_err(|cause| cause.to_string())?;
-        Ok(level.into_level().map_or_else(
-            || "fatal".to_owned(),
-            |level| level.as_str().to_ascii_lowercase(),
-        ))
+
+        match level.into_level() {
+            Some(level) => Ok(level.as_str().to_ascii_lowercase()),
+            None => Ok("fatal".to_owned()),
+        }
     }
 
     /// Sets the level of some facilities.
@@ -109,9 +110,13 @@ impl Control {
 
 /// Sends an event to the followers of the log, if there are any.
 pub(super) fn publish(labels: &[(String, String)], metadata: &Metadata<'_>, parts: &EventFields) {
-    let Some(control) = Control::get().filter(|control| control.lines.receiver_count() > 0) else {
+    let Some(control) = Control::get() else {
         return;
     };
+    if control.lines.receiver_count() == 0 {
+        return;
+    }
+
     let formatter = LineFormatter {
         format: Format::Json,
         labels: labels.to_vec(),
@@ -119,16 +124,18 @@ pub(super) fn publish(labels: &[(String, String)], metadata: &Metadata<'_>, part
     let mut json = String::new();
     if formatter
         .line(&mut json, Time::now(), metadata, parts)
-        .is_ok()
+        .is_err()
     {
-        let facility = facility(metadata.target()).to_owned();
-        // An error only means that the last follower has just left.
-        let _ = control.lines.send(Arc::new(Line {
-            facility,
-            level: *metadata.level(),
-            json: json.into(),
-        }));
+        return;
     }
+
+    let line = Line {
+        facility: facility(metadata.target()).to_owned(),
+        level: *metadata.level(),
+        json: json.into(),
+    };
+    // An error only means that the last follower has just left.
+    let _ = control.lines.send(Arc::new(line));
 }
 
 fn known_level(text: &str) -> Result<LevelFilter, String> {
