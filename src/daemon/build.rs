@@ -80,13 +80,15 @@ pub(super) struct RunningPeer {
 /// disk.
 pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     if args.follows {
-        ports::check_follower(&args.config)?
+        ports::check_follower(&args.config)?;
     } else {
-        ports::check(&args.config)?
+        ports::check(&args.config)?;
     }
+
     takeover::start::run(&args)
         .await
         .map_err(Error::step("creating datastore"))?;
+
     let metrics_addr = args
         .config
         .metrics
@@ -96,6 +98,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let trace_tasks = Tasks::new();
     let layer =
         start_tracing(&args.config, &trace_tasks).map_err(Error::step("setting up Tracing"))?;
+
     let node = super::embedded::start(&mut args).await?;
     if args.follows {
         ports::take_free("the follower", &mut args.config.cluster.listen_multiaddress);
@@ -120,16 +123,19 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     })
     .await
     .map_err(Error::step("creating libp2p host"))?;
+
     let monitor_tasks = Tasks::new();
     let consensus_tasks = Tasks::new();
     let startup = consensus::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
     let db = open_store(config).await?;
+
     let calls = network
         .accept(&[rpc::PROTOCOL], rpc::MAX_WAITING)
         .map_err(Error::step("creating RPC server"))?;
     let token_streams = network
         .accept(&[wire::tokens::PROTOCOL], TOKEN_STREAMS)
         .map_err(Error::step("setting up API tokens"))?;
+
     let rest_addrs = config
         .restapi
         .present
@@ -137,6 +143,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let rest_listeners = bind(rest_addrs, "creating REST API component").await?;
     let rest_tunnels = Tunnel::for_rest(config, &network, &network_tasks).await;
     let rest_tunnels = rest_tunnels.map_err(Error::step("creating REST API component"))?;
+
     let pinsvc_addrs = config
         .pinsvcapi
         .present
@@ -148,11 +155,13 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         &network_tasks,
     )
     .await?;
+
     let proxy_addrs = config
         .ipfsproxy
         .present
         .then_some(&config.ipfsproxy.listen_multiaddress);
     let proxy_listeners = bind(proxy_addrs, "creating IPFS Proxy component").await?;
+
     let ipfs = kubo::Client::new(&config.ipfshttp)
         .map_err(Error::step("creating IPFS Connector component"))?;
     let daemon_rules = daemon_rules(config, &ipfs, node.is_some());
@@ -202,14 +211,14 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     if informers.is_empty() {
         return Err(Error::step("starting cluster")("no informers are passed"));
     }
+
     let jobs = Tasks::new();
     let contacts = Contacts {
         bootstrap: args.bootstrap.clone(),
         rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
     };
-    let memory = Memory::new(
-        config.cluster.memory_limit - config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR,
-    );
+    let queue_bytes = config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR;
+    let memory = Memory::new(config.cluster.memory_limit - queue_bytes);
     let admission = Admission::new(memory.pool(), config.limits.value.clone());
     let peer_args = PeerArgs {
         config: config.cluster.clone(),
@@ -231,6 +240,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         tasks: jobs.clone(),
     };
     let cluster = Cluster::start_with(peer_args, contacts, config.undo.value.clone());
+
     let sources = metrics::Sources {
         db: db.clone(),
         network: network.clone(),
@@ -256,40 +266,17 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         tasks: &jobs,
     });
     cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
+
     cluster.set_admission(admission);
     cluster.set_settings(super::settings::of(config, node.is_some()));
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     if let Some(node) = &node {
-        cluster.set_public_hosts(super::settings::public_hosts(
-            config,
-            !node.gateways().is_empty(),
-        ));
-        cluster.set_embedded_content(node.stored_blocks(), node.denylist());
-        node.set_holders(Box::new(cluster.holders()));
-        node.set_cluster(super::embedded::cluster_view(&cluster));
-        let store = node.store();
-        cluster.set_store_report(move || super::embedded::store_report(store.status()));
-        let connectivity = node.connectivity();
-        cluster.set_network_fault(move || connectivity.status().fault().to_owned());
+        connect_node(config, &cluster, node);
     }
+
     super::embedded::report_denylists(config, &cluster, node.as_ref());
     super::names::start(config, &cluster, node.as_ref());
-    let mut addresses = Addresses::default();
-    for listener in &rest_listeners {
-        let has_tls = config.restapi.tls_paths(folder).is_some();
-        addresses.add("REST API", &listener.local_addr(), has_tls, "/id");
-        if config.restapi.ui {
-            addresses.add(
-                "The cluster in a browser",
-                &listener.local_addr(),
-                has_tls,
-                "/ui/",
-            );
-        }
-    }
-    for addr in node.iter().flat_map(|node| node.gateways()) {
-        addresses.add("Files in a browser", addr, false, "/ipfs/<CID>");
-    }
+    let addresses = browser_addresses(&args, &rest_listeners, node.as_ref());
 
     let apis = Tasks::new();
     let api: Arc<dyn ClusterApi> = Arc::new(cluster.clone());
@@ -306,6 +293,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         }
         apis.spawn("rest api", rest.serve(rest_listeners, apis.token()));
     }
+
     if config.pinsvcapi.present {
         let pinsvc = PinSvc::new(&config.pinsvcapi, folder, Arc::clone(&api));
         let pinsvc = pinsvc
@@ -322,6 +310,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
             pinsvc.serve(pinsvc_listeners, apis.token()),
         );
     }
+
     if config.ipfsproxy.present {
         if config.ipfsproxy.is_kubo_mode() {
             cluster.replicate_mfs();
@@ -336,17 +325,20 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         );
         apis.spawn("ipfs proxy", proxy.serve(proxy_listeners, apis.token()));
     }
+
     for listener in metrics_listeners {
         apis.spawn(
             "metrics",
             metrics::serve(listener, sources.clone(), apis.token()),
         );
     }
+
     usage::start(&network, &jobs);
     if raft.is_none() {
         cluster.join_in_background(args.bootstrap.clone());
     }
     let peerstore_writer = PeerstoreWriter::start(&cluster, &network, &args, &jobs);
+
     Ok(RunningPeer {
         cluster,
         consensus,
@@ -365,6 +357,46 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         node,
         addresses,
     })
+}
+
+/// Gives the peer and its embedded IPFS node access to each other.
+fn connect_node(config: &Config, cluster: &Cluster, node: &Node) {
+    let has_gateway = !node.gateways().is_empty();
+    cluster.set_public_hosts(super::settings::public_hosts(config, has_gateway));
+    cluster.set_embedded_content(node.stored_blocks(), node.denylist());
+
+    node.set_holders(Box::new(cluster.holders()));
+    node.set_cluster(super::embedded::cluster_view(cluster));
+
+    let store = node.store();
+    cluster.set_store_report(move || super::embedded::store_report(store.status()));
+    let connectivity = node.connectivity();
+    cluster.set_network_fault(move || connectivity.status().fault().to_owned());
+}
+
+/// Returns the URLs of the REST API, the web UI and the embedded node's gateways.
+fn browser_addresses(
+    args: &RunArgs,
+    rest_listeners: &[Listener],
+    node: Option<&Node>,
+) -> Addresses {
+    let RunArgs { config, folder, .. } = args;
+    let mut addresses = Addresses::default();
+    for listener in rest_listeners {
+        let addr = listener.local_addr();
+        let has_tls = config.restapi.tls_paths(folder).is_some();
+        addresses.add("REST API", &addr, has_tls, "/id");
+        if config.restapi.ui {
+            addresses.add("The cluster in a browser", &addr, has_tls, "/ui/");
+        }
+    }
+
+    if let Some(node) = node {
+        for addr in node.gateways() {
+            addresses.add("Files in a browser", addr, false, "/ipfs/<CID>");
+        }
+    }
+    addresses
 }
 
 impl RunningPeer {
@@ -417,6 +449,7 @@ impl RunningPeer {
             notify_ready(&waiting_message);
             self.cluster.ready().await;
         }
+
         self.addresses.log();
         notify_ready("The peer is ready");
         std::future::pending().await
@@ -448,6 +481,7 @@ fn start_tracing(config: &Config, tasks: &Tasks) -> Result<Layer, trace::Error> 
     if !config.tracing.enable_tracing {
         return Ok(|handler| handler);
     }
+
     trace::start(&trace::TraceArgs {
         jaeger_agent_endpoint: &config.tracing.jaeger_agent_endpoint,
         sampling_prob: config.tracing.sampling_prob,
@@ -488,10 +522,14 @@ async fn open_store(config: &Config) -> Result<Db, Error> {
         {
             let path = found.path();
             let advice = found.how_to_prefer_it();
-            warn!(target: "service", "the pinset is empty, and the pins of the Go peer in {path} are ignored. {advice}");
+            warn!(
+                target: "service",
+                "the pinset is empty, and the pins of the Go peer in {path} are ignored. {advice}"
+            );
         }
         Ok::<_, store::Error>(db)
     });
+
     opened
         .await
         .map_err(Error::step("opening datastore"))?

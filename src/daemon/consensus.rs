@@ -52,6 +52,7 @@ pub(super) async fn prepare(
     if config.consensus() != Some(Kind::Raft) {
         return Ok(None);
     }
+
     let startup = Startup::decide(StartupArgs {
         config: config.raft.value.clone(),
         directory: offline::raft_folder(config),
@@ -64,6 +65,7 @@ pub(super) async fn prepare(
         network: network.clone(),
         tasks: tasks.clone(),
     });
+
     // The members of a Go cluster wait for each other without a limit. `systemctl start` must not
     // wait with them.
     let has_go_state = store::backups::is_go_state(&config.raft.data_path(&config.folder));
@@ -77,6 +79,7 @@ pub(super) async fn prepare(
             startup.await
         }
     };
+
     decided
         .map(Some)
         .map_err(Error::step("setting up Consensus"))
@@ -89,6 +92,7 @@ pub(super) async fn start(
 ) -> Result<StartedConsensus, Error> {
     let config = &deps.args.config;
     let peer = deps.args.identity.id;
+
     if let Some(startup) = startup {
         let args = RaftArgs {
             config: config.raft.value.clone(),
@@ -102,6 +106,7 @@ pub(super) async fn start(
         let raft = Raft::launch(args, startup)
             .await
             .map_err(Error::step("setting up Consensus"))?;
+
         let members = Arc::clone(&raft);
         let monitor = start_monitor(&deps, peer, Some(Arc::new(move || members.members())))?;
         return Ok(StartedConsensus {
@@ -110,6 +115,7 @@ pub(super) async fn start(
             raft: Some(raft),
         });
     }
+
     let monitor = start_monitor(&deps, peer, None)?;
     let crdt = Crdt::start(CrdtArgs {
         config: config.crdt.value.clone(),
@@ -122,6 +128,7 @@ pub(super) async fn start(
         trusted: trusted(deps.args),
     })
     .map_err(Error::step("setting up Consensus"))?;
+
     Ok(StartedConsensus {
         monitor,
         consensus: crdt,
@@ -194,6 +201,7 @@ pub(super) fn wipe(config: &Config, db: Db) {
     } else {
         crdt::offline::clean(&db)
     };
+
     if let Err(cause) = wiped {
         error!(target: "cluster", "cleaning consensus: {cause}");
     }

@@ -38,6 +38,7 @@ pub(super) fn open(config: &Config) -> Result<Db, store::Error> {
         return opened
             .map_err(|cause| cause.set_by("datastore.lmdb.folder", "CLUSTER_LMDB_FOLDER"));
     }
+
     let folder = config.raft.data_path(&config.folder);
     if backups::is_go_state(&folder) {
         return Err(store::Error::Original { folder });

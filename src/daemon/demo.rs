@@ -86,6 +86,7 @@ impl Demo {
             folder,
             peers: Vec::new(),
         };
+
         let mut first: Option<Multiaddr> = None;
         for n in 0..n_peers {
             match demo.add(consensus, n, secret, first.clone()).await {
@@ -111,6 +112,7 @@ impl Demo {
         let ports = free_ports().map_err(Error::step("choosing ports"))?;
         let identity = Identity::generate().map_err(Error::step("making an identity"))?;
         let config = config(consensus, &folder, &name, secret, &ports);
+
         let [cluster, rest, proxy, pinsvc, _, gateway] = ports;
         let peer_addr = cluster.with(Protocol::P2p(identity.id));
         let id = identity.id;
@@ -126,6 +128,7 @@ impl Demo {
             embedded: true,
         })
         .await?;
+
         self.peers.push(DemoPeer {
             name,
             id,
@@ -161,6 +164,7 @@ impl Demo {
                 return Err(Error::step("listening for signals")(cause));
             }
         };
+
         let shown = async {
             loop {
                 show(self.doing().await).await;
@@ -172,12 +176,14 @@ impl Demo {
                 .map(|peer| Box::pin(peer.running.panicked()))
                 .collect::<Vec<_>>(),
         );
+
         let outcome = tokio::select! {
             biased;
             () = signals.first() => Ok(()),
             (name, ..) = panicked => Err(Error::Panicked(name)),
             () = shown => Ok(()),
         };
+
         tokio::select! {
             () = self.stop() => outcome,
             () = signals.escalate() => outcome,
@@ -189,6 +195,7 @@ impl Demo {
         while let Some(peer) = self.peers.pop() {
             peer.running.stop().await;
         }
+
         if let Err(cause) = std::fs::remove_dir_all(&self.folder)
             && cause.kind() != std::io::ErrorKind::NotFound
         {
@@ -206,11 +213,13 @@ impl DemoPeer {
             n_bytes,
             ..Doing::default()
         };
+
         let pings = cluster.metrics("ping").await.unwrap_or_default();
         doing.n_peers = pings
             .iter()
             .filter(|ping| ping.peer != Some(self.id))
             .count();
+
         let me = self.id.to_base58();
         let mut pins = cluster.status_all(TrackerStatus::UNDEFINED, true);
         while let Some(pin) = pins.next().await {
@@ -235,16 +244,19 @@ fn config(
 ) -> Config {
     let [cluster, rest, proxy, pinsvc, swarm, gateway] = ports;
     let mut config = Config::defaults(consensus, Engine::Pebble, folder);
+
     config.cluster.peername = name.to_owned();
     config.cluster.secret = secret;
     config.cluster.listen_multiaddress = vec![cluster.clone()];
     config.cluster.mdns_interval = Duration::ZERO;
     config.cluster.monitor_ping_interval = PING_INTERVAL;
     config.cluster.pubsub.heartbeat_interval = SHORT_INTERVAL;
+
     config.restapi.http_listen_multiaddress = vec![rest.clone()];
     config.ipfsproxy.listen_multiaddress = vec![proxy.clone()];
     config.pinsvcapi.http_listen_multiaddress = vec![pinsvc.clone()];
     config.ipfshttp.connect_swarms_delay = SHORT_INTERVAL;
+
     config.embedded.present = true;
     config.embedded.swarm_listen_multiaddress = vec![swarm.clone()];
     config.embedded.bootstrap = Vec::new();

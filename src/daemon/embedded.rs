@@ -21,11 +21,13 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
     if !config.embedded.present && !*embedded {
         return Ok(None);
     }
+
     if *follows {
         // The node moves its swarm and its gateway by itself.
         let addrs = &mut config.embedded.value.api_listen_multiaddress;
         super::ports::take_free("the RPC API of the embedded IPFS node", addrs);
     }
+
     let node_args = NodeArgs {
         config: config.embedded.value.clone(),
         folder: folder.clone(),
@@ -34,6 +36,7 @@ pub(super) async fn start(args: &mut RunArgs) -> Result<Option<Node>, Error> {
     };
     let node = Node::start_with(node_args, NodeOptions::from(&*config)).await;
     let node = node.map_err(Error::step("starting the embedded IPFS node"))?;
+
     warn_of_other_daemons(config);
     config.ipfshttp.node_multiaddress = node.socket().clone();
     config.ipfsproxy.node_multiaddress = node.socket().clone();
@@ -78,6 +81,7 @@ pub(super) fn report_denylists(
 ) {
     const IGNORED: &str = "ipfs_connector.network.denylists has no effect, because only the \
         embedded IPFS node applies it; give the lists to the IPFS daemon, and remove the key";
+
     match node {
         Some(node) => cluster.set_denylist_fault(node.denylist_fault()),
         None if config.network.denylists.is_empty() => {}

@@ -41,6 +41,7 @@ impl Lock {
     pub(crate) fn take_file(folder: &Path, name: &str) -> Result<Self, String> {
         make_folder(folder)?;
         let path = folder.join(name);
+
         for _ in 0..MAX_ATTEMPTS {
             let file = open(&path).map_err(|reason| go_error("lock", &path, &reason))?;
             let meta = file
@@ -52,6 +53,7 @@ impl Lock {
                     path
                 ));
             }
+
             match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => {}
                 Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => {
@@ -62,17 +64,19 @@ impl Lock {
                 }
                 Err(reason) => return Err(go_error("lock", &path, &reason.into())),
             }
+
             // The previous holder may have deleted the file between the open and the lock. A lock
             // on a deleted file excludes no other process, so the attempt is repeated.
-            if std::fs::metadata(&path)
-                .is_ok_and(|now| now.ino() == meta.ino() && now.dev() == meta.dev())
-            {
+            let is_same_file = std::fs::metadata(&path)
+                .is_ok_and(|now| now.ino() == meta.ino() && now.dev() == meta.dev());
+            if is_same_file {
                 return Ok(Self {
                     path,
                     file: Some(file),
                 });
             }
         }
+
         Err(format!(
             "lock {}: someone else has the lock",
             path.display()
@@ -108,16 +112,17 @@ impl Lock {
     }
 
     fn close(&mut self) -> Result<(), String> {
+        let Some(_file) = self.file.take() else {
+            return Ok(());
+        };
+
         // The file is deleted before it is unlocked. Otherwise this could delete a file that
         // another process has just locked.
-        match self.file.take() {
-            None => Ok(()),
-            Some(_file) => match std::fs::remove_file(&self.path) {
-                Err(reason) if reason.kind() != io::ErrorKind::NotFound => {
-                    Err(go_error("remove", &self.path, &reason))
-                }
-                _ => Ok(()),
-            },
+        match std::fs::remove_file(&self.path) {
+            Err(reason) if reason.kind() != io::ErrorKind::NotFound => {
+                Err(go_error("remove", &self.path, &reason))
+            }
+            _ => Ok(()),
         }
     }
 }

@@ -60,6 +60,7 @@ pub(super) async fn serve(listener: Listener, sources: Sources, stop: Cancellati
             async move { handle_request(request.method(), request.uri().path(), sources).await },
         )
     });
+
     let options = ConnOptions {
         write_timeout: Duration::from_secs(60),
         idle_timeout: Duration::from_secs(300),
@@ -84,26 +85,9 @@ async fn handle_request(method: &Method, path: &str, sources: Sources) -> Respon
             .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return response;
     }
+
     match path {
-        "/metrics" => {
-            let raft = sources.consensus.health(false).await;
-            // If the summary fails, the other metrics are still served, and the health is reported
-            // as unknown.
-            let (health, archived_at) = tokio::join!(
-                sources.cluster.health_summary(),
-                sources.cluster.archived_at()
-            );
-            let health = health.unwrap_or_default();
-            match tokio::task::spawn_blocking(move || {
-                page(&sources, raft.as_ref(), &health, archived_at)
-            })
-            .await
-            {
-                Ok(Ok(page)) => text(StatusCode::OK, TEXT_FORMAT, page),
-                Ok(Err(cause)) => failed(&cause),
-                Err(cause) => failed(&cause),
-            }
-        }
+        "/metrics" => scrape(sources).await,
         "/debug/vars" => {
             let json = HeaderValue::from_static("application/json; charset=utf-8");
             text(StatusCode::OK, json, vars())
@@ -113,6 +97,25 @@ async fn handle_request(method: &Method, path: &str, sources: Sources) -> Respon
             text(StatusCode::NOT_IMPLEMENTED, PLAIN, NO_PROFILER)
         }
         _ => text(StatusCode::NOT_FOUND, PLAIN, "404 page not found\n"),
+    }
+}
+
+/// Responds to a request for `/metrics`.
+async fn scrape(sources: Sources) -> Response {
+    let raft = sources.consensus.health(false).await;
+    // If the summary fails, the other metrics are still served, and the health is reported as
+    // unknown.
+    let (health, archived_at) = tokio::join!(
+        sources.cluster.health_summary(),
+        sources.cluster.archived_at()
+    );
+    let health = health.unwrap_or_default();
+
+    let render = move || page(&sources, raft.as_ref(), &health, archived_at);
+    match tokio::task::spawn_blocking(render).await {
+        Ok(Ok(page)) => text(StatusCode::OK, TEXT_FORMAT, page),
+        Ok(Err(cause)) => failed(&cause),
+        Err(cause) => failed(&cause),
     }
 }
 
@@ -172,6 +175,7 @@ fn page(
         ],
         1,
     );
+
     let operations = sources.tracker.counts();
     let mut gauge =
         |name: &str, help: &str, value: u64| page.single(name, Kind::Gauge, help, value);
@@ -213,10 +217,12 @@ fn page(
     let n_tasks = tokio::runtime::Handle::try_current()
         .map_or(0, |handle| handle.metrics().num_alive_tasks());
     gauge("ipfscluster_tasks", "Tasks of the runtime", n_tasks as u64);
+
     if let Some(health) = raft {
         add_raft_metrics(&mut page, health);
     }
     add_health_metrics(&mut page, health, &sources.cluster.peer());
+
     page.family(
         "ipfscluster_archive_age_seconds",
         Kind::Gauge,
@@ -225,12 +231,14 @@ fn page(
     if let Some(at) = archived_at {
         page.sample(&[], (Time::now().unix() - at.unix()).max(0));
     }
+
     if let Some(store) = &sources.store {
         add_store_metrics(&mut page, &store.status());
     }
     if let Some(connectivity) = &sources.connectivity {
         add_dht_metrics(&mut page, &connectivity.status());
     }
+
     page.counted();
     if sources.is_traced {
         page.traced(&rpc::method_names());
@@ -253,6 +261,7 @@ fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
             u8::from(state == health.state),
         );
     }
+
     page.family(
         "ipfscluster_health_problems",
         Kind::Gauge,
@@ -266,6 +275,7 @@ fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
             .count();
         page.sample(&[("kind", kind.as_str())], n_problems);
     }
+
     page.family(
         "ipfscluster_health_pins",
         Kind::Gauge,
@@ -274,6 +284,7 @@ fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
     for kind in ProblemKind::ALL {
         page.sample(&[("kind", kind.as_str())], health.n_pins_with(kind));
     }
+
     let help = "Whether all pins and members were checked recently";
     page.single(
         "ipfscluster_health_complete",
@@ -281,6 +292,7 @@ fn add_health_metrics(page: &mut Page, health: &HealthSummary, own: &PeerId) {
         help,
         u8::from(health.complete),
     );
+
     let own = health.peers.iter().find(|peer| peer.id == *own);
     for (name, help, bytes) in [
         (
@@ -398,6 +410,7 @@ fn add_raft_metrics(page: &mut Page, health: &RaftHealth) {
         "Whether this peer knows a leader",
         health.leader.is_some().into(),
     );
+
     let leads = health.leader == Some(health.peer);
     gauge(
         "ipfscluster_raft_is_leader",
@@ -414,6 +427,7 @@ fn add_raft_metrics(page: &mut Page, health: &RaftHealth) {
         "Last entry that the pinset includes",
         health.applied_index,
     );
+
     if leads {
         page.family(
             "ipfscluster_raft_lag",
@@ -441,6 +455,7 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
     for (dir, n) in stats.connections {
         page.sample(&[("dir", dir), ("scope", "system")], n);
     }
+
     page.family("libp2p_rcmgr_streams", Kind::Gauge, "Number of Streams");
     for (i, (dir, _)) in stats.connections.into_iter().enumerate() {
         let all: i64 = stats.streams.values().map(|n| n[i]).sum();
@@ -456,6 +471,7 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
             );
         }
     }
+
     let n_connections: i64 = stats.connections.iter().map(|(_, n)| n).sum();
     page.family(
         "libp2p_rcmgr_fds",
@@ -463,6 +479,7 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
         "Number of file descriptors reserved as reported to the Resource Manager",
     );
     page.sample(&[("scope", "system")], n_connections);
+
     page.family("libp2p_rcmgr_limit", Kind::Gauge, "Resource manager limits");
     let limits = stats.limits;
     let unlimited = |limit: Option<u32>| limit.map_or(i64::MAX, i64::from);
@@ -480,29 +497,32 @@ fn add_swarm_metrics(page: &mut Page, network: &Network) {
             unlimited(limit),
         );
     }
+
     if !stats.opened.is_empty() {
         page.family(
             "libp2p_swarm_connections_opened_total",
             Kind::Counter,
             "Connections Opened",
         );
-        stats
-            .opened
-            .iter()
-            .for_each(|(labels, n)| page.sample(labels, n));
+        for (labels, n) in &stats.opened {
+            page.sample(labels, n);
+        }
     }
+
     if !stats.key_types.is_empty() {
         page.family("libp2p_swarm_key_types_total", Kind::Counter, "key type");
         for (dir, key_type, n) in stats.key_types {
             page.sample(&[("dir", dir), ("key_type", key_type)], n);
         }
     }
+
     if stats.identified.iter().any(|(_, n)| *n > 0) {
         page.family("libp2p_identify_identify_total", Kind::Counter, "Identify");
         for (dir, n) in stats.identified {
             page.sample(&[("dir", dir)], n);
         }
     }
+
     let name = "ipfscluster_traffic_bytes";
     page.family(
         name,
@@ -536,6 +556,7 @@ fn add_process_metrics(page: &mut Page, process: &process::Process) {
             page.single(name, kind, help, value);
         }
     }
+
     let help = "Total user and system CPU time spent in seconds.";
     add(
         page,
@@ -550,6 +571,7 @@ fn add_process_metrics(page: &mut Page, process: &process::Process) {
         "Maximum number of open file descriptors.",
         process.max_files,
     );
+
     let help = "Number of bytes received by the process over the network.";
     add(
         page,
@@ -566,6 +588,7 @@ fn add_process_metrics(page: &mut Page, process: &process::Process) {
         help,
         process.sent_bytes,
     );
+
     add(
         page,
         "process_open_fds",
@@ -581,6 +604,7 @@ fn add_process_metrics(page: &mut Page, process: &process::Process) {
         help,
         process.resident_bytes,
     );
+
     let help = "Start time of the process since unix epoch in seconds.";
     add(
         page,
@@ -589,6 +613,7 @@ fn add_process_metrics(page: &mut Page, process: &process::Process) {
         help,
         process.start_unix_seconds,
     );
+
     add(
         page,
         "process_virtual_memory_bytes",

@@ -139,6 +139,7 @@ pub(crate) fn allow_open_files() {
             tracing::warn!(target: "service", "cannot raise the limit on open files: {cause}");
         }
     }
+
     let n_files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let n_connections = (n_files / 4).clamp(MIN_CLIENTS, MAX_CLIENTS);
     cluster_compat::http::conn::limit_connections(
@@ -176,6 +177,7 @@ pub(crate) async fn run_node_with(
 ) -> Result<(), Error> {
     allow_open_files();
     let mut signals = signals::Signals::listen().map_err(Error::step("listening for signals"))?;
+
     let node = Node::start_with(args, options)
         .await
         .map_err(Error::step("starting the IPFS node"))?;
@@ -183,6 +185,7 @@ pub(crate) async fn run_node_with(
     if let Err(cause) = notify::ready("The IPFS node is ready") {
         tracing::warn!(target: "service", "notifying systemd: {cause}");
     }
+
     let outcome = tokio::select! {
         biased;
         () = signals.first() => Ok(()),
@@ -193,6 +196,7 @@ pub(crate) async fn run_node_with(
             Err(Error::Panicked(name))
         }
     };
+
     tokio::select! {
         () = node.stop() => outcome,
         () = signals.escalate() => outcome,
@@ -219,11 +223,13 @@ pub async fn run_beside<F: Future<Output = ()>>(
 ) -> Result<Ended, Error> {
     tracing::info!(target: "service", "Starting {}", cluster_compat::build());
     allow_open_files();
+
     let mut running = tokio::select! {
         biased;
         () = signals.first() => return Ok(Ended::BeforeStart),
         running = build::build(args) => running?,
     };
+
     let outcome = tokio::select! {
         biased;
         () = signals.first() => Ok(Ended::Stopped),
@@ -243,6 +249,7 @@ pub async fn run_beside<F: Future<Output = ()>>(
         () = foreground(Arc::new(running.cluster.clone())) => Ok(Ended::Stopped),
         () = running.announce_and_wait() => Ok(Ended::Stopped),
     };
+
     tokio::select! {
         () = running.stop() => outcome,
         () = signals.escalate() => outcome,

@@ -18,25 +18,37 @@ impl CurrentVersions for Versions {
 /// Applies `ipfs_connector.names`, and warns about hosts that this peer cannot serve.
 pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
     cluster.publish_ipns(&config.names);
+
     let obstacle = match node {
         Some(node) => {
             node.set_versions(Versions(cluster.published_names()));
-            (node.gateways().is_empty() && config.names.listen_multiaddress.is_empty()).then_some(
-                "ipfs_connector.names.listen_multiaddress is empty, and the node has no gateway",
-            )
+            let has_listener =
+                !node.gateways().is_empty() || !config.names.listen_multiaddress.is_empty();
+            if has_listener {
+                None
+            } else {
+                Some(
+                    "ipfs_connector.names.listen_multiaddress is empty, and the node has no \
+                     gateway",
+                )
+            }
         }
         None => Some(
             "only the embedded IPFS node serves these hosts. For Kubo's gateway, set \
              ipfs_connector.names.ipns_keys and point the host's DNSLink record to the IPNS name",
         ),
     };
+
     for (host, name) in &config.names.hosts {
         match obstacle {
             None => {
-                info!(target: "service", "The gateway serves the published name {name} as {host}")
+                info!(target: "service", "The gateway serves the published name {name} as {host}");
             }
             Some(obstacle) => {
-                warn!(target: "service", "{host} of ipfs_connector.names.hosts is not served: {obstacle}");
+                warn!(
+                    target: "service",
+                    "{host} of ipfs_connector.names.hosts is not served: {obstacle}"
+                );
             }
         }
     }

@@ -45,6 +45,7 @@ fn send(name: &OsStr, message: &[u8]) -> io::Result<()> {
         }
         None => SocketAddr::from_pathname(name)?,
     };
+
     UnixDatagram::unbound()?
         .send_to_addr(message, &address)
         .map(drop)

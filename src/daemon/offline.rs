@@ -65,6 +65,7 @@ impl Offline {
         if store::exists(&path) || backups::is_go_state(&path) {
             return Self::open_checked(config);
         }
+
         Ok(Self {
             db: Arc::new(Mem::new()),
             pinset: Pinset::new(Arc::new(Mem::new())),
@@ -134,6 +135,7 @@ pub fn import(
     if config.consensus() != Some(Consensus::Raft) {
         return import_crdt(config, reader, overrides);
     }
+
     let directory = raft_folder(config);
     let members = if directory.members()?.is_some() {
         Vec::new()
@@ -150,6 +152,7 @@ fn initial_members(config: &config::Config, peer: PeerId) -> Vec<PeerId> {
     let addrs = peerstore::read(&config.peerstore_path()).unwrap_or_default();
     let mut members: BTreeSet<PeerId> = addrs.iter().filter_map(multiaddr_peer).collect();
     members.remove(&peer);
+
     if raft::recorded_members(&config.folder).is_some() {
         let named = named_peers(config);
         for stranger in members.extract_if(.., |saved| !named.contains(saved)) {
@@ -161,6 +164,7 @@ fn initial_members(config: &config::Config, peer: PeerId) -> Vec<PeerId> {
             );
         }
     }
+
     members.into_iter().chain([peer]).collect()
 }
 
@@ -233,6 +237,7 @@ fn replace<R>(
     job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,
 ) -> Result<R, consensus::Error> {
     let output = rebuild(config, old_state, job)?;
+
     if let Some(found) = GoDatastore::find(config).map_err(message)? {
         tracing::warn!(
             target: "service",
@@ -257,8 +262,12 @@ pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
     let path = data::path(config);
     let failed = |cause| consensus::Error::Message(format!("{}: {cause}", path.display()));
     let directory = DataDirectory::crdt(&path).map_err(failed)?;
-    let old = store::exists(&path)
-        .then(|| data::check(config, Scope::All).and_then(|()| data::open(config)));
+
+    let old = if store::exists(&path) {
+        Some(data::check(config, Scope::All).and_then(|()| data::open(config)))
+    } else {
+        None
+    };
     let db = match old {
         Some(Ok(db)) => db,
         Some(Err(cause)) if !cause.is_damage() => return Err(cause.into()),
@@ -272,10 +281,12 @@ pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
             return Ok(output);
         }
     };
+
     let rows = kubo::temp_pin_rows(&db)?;
     // An empty state must not push a useful backup out of the rotation.
     let needs_backup = old_state == OldState::Keep
         && !is_empty(&db, &Pinset::new(Arc::new(SetReads(db.clone())))).unwrap_or(false);
+
     let (staged, output) = db.stage_replacement(|old, next, scratch| {
         let output = job(next, scratch)?;
         orphan_candidates::carry_over(old, &SetReads(old.clone()), next)?;
@@ -285,6 +296,7 @@ pub(super) fn rebuild<R, E: From<store::Error> + From<consensus::Error>>(
         })?;
         Ok::<_, E>(output)
     })?;
+
     if needs_backup {
         directory.back_up(CRDT_BACKUPS).map_err(failed)?;
     }

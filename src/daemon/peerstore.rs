@@ -56,6 +56,7 @@ impl PeerstoreWriter {
             file,
             written: Arc::default(),
         };
+
         let saving = writer.clone();
         tasks.spawn_until_stopped("peerstore", async move {
             // The first save happens as soon as the peer is ready. If all Raft members are killed
@@ -64,6 +65,7 @@ impl PeerstoreWriter {
             if follows {
                 tokio::time::sleep(FOLLOWER_DELAY).await;
             }
+
             loop {
                 let saving = saving.clone();
                 // The join error is ignored. It occurs if the runtime is shutting down and no
@@ -82,11 +84,13 @@ impl PeerstoreWriter {
         if !self.cluster.is_ready() {
             return;
         }
+
         let lines = self.network.peerstore_lines();
         let mut written = self.written.lock();
         if lines == *written && self.file.exists() {
             return;
         }
+
         match peerstore::write(&self.file, &lines) {
             Ok(()) => *written = lines,
             Err(cause) => error!(target: "pstoremgr", "saving {}: {cause}", self.file.display()),

@@ -59,6 +59,7 @@ fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> R
     let Some((setting, addr)) = first else {
         return Ok(());
     };
+
     let cause = match check_free(addr) {
         Err(cause) if setting.key == SWARM => cause.to_string(),
         _ => HttpError::Bind {
@@ -67,30 +68,13 @@ fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> R
         }
         .to_string(),
     };
-    // Replacement ports are chosen for all addresses together, so that the error never suggests
-    // another listener's port.
-    let all: Vec<Multiaddr> = listen_settings
-        .iter()
-        .flat_map(|setting| setting.addrs)
-        .filter(|addr| is_tcp(addr))
-        .cloned()
-        .collect();
-    let mut free = moved(&all).unwrap_or(all).into_iter();
-    let mut keys = Vec::new();
-    let mut variables = Vec::new();
-    for setting in &listen_settings {
-        let old: Vec<&Multiaddr> = setting.addrs.iter().filter(|addr| is_tcp(addr)).collect();
-        let new: Vec<Multiaddr> = free.by_ref().take(old.len()).collect();
-        if !new.iter().eq(old) {
-            let new: Vec<String> = new.iter().map(Multiaddr::to_string).collect();
-            variables.push(format!("{}={}", setting.variable, new.join(",")));
-            keys.push(setting.key);
-        }
-    }
+
+    let (keys, variables) = suggest_free_ports(&listen_settings);
     if keys.is_empty() {
         // No conflict remains, because the other program released the port after the first check.
         return Ok(());
     }
+
     let file = config.folder.join("service.json");
     let cause = format!(
         "{cause}\nAnother program listens there. To use free ports once, put this before the command:\n    {}\n\
@@ -103,6 +87,33 @@ fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> R
         step: setting.step,
         cause,
     })
+}
+
+/// Returns the keys of the settings that need other ports, and for each a `VARIABLE=addresses` with
+/// free ones.
+fn suggest_free_ports(listen_settings: &[ListenSetting<'_>]) -> (Vec<&'static str>, Vec<String>) {
+    // Replacement ports are chosen for all addresses together, so that the error never suggests
+    // another listener's port.
+    let all: Vec<Multiaddr> = listen_settings
+        .iter()
+        .flat_map(|setting| setting.addrs)
+        .filter(|addr| is_tcp(addr))
+        .cloned()
+        .collect();
+    let mut free = moved(&all).unwrap_or(all).into_iter();
+
+    let mut keys = Vec::new();
+    let mut variables = Vec::new();
+    for setting in listen_settings {
+        let old: Vec<&Multiaddr> = setting.addrs.iter().filter(|addr| is_tcp(addr)).collect();
+        let new: Vec<Multiaddr> = free.by_ref().take(old.len()).collect();
+        if !new.iter().eq(old) {
+            let new: Vec<String> = new.iter().map(Multiaddr::to_string).collect();
+            variables.push(format!("{}={}", setting.variable, new.join(",")));
+            keys.push(setting.key);
+        }
+    }
+    (keys, variables)
 }
 
 fn is_tcp(addr: &Multiaddr) -> bool {
@@ -118,6 +129,7 @@ fn listen_settings(config: &Config) -> Vec<ListenSetting<'_>> {
         variable: "CLUSTER_LISTENMULTIADDRESS",
         addrs: &config.cluster.listen_multiaddress,
     }];
+
     if rest.present {
         listen_settings.push(ListenSetting {
             step: "creating REST API component",

@@ -33,6 +33,7 @@ pub(super) fn read_from(directory: &Path) -> Process {
     let file = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap_or_default();
     let status = file("self/status");
     let stat = file("self/stat");
+
     // The fields are counted from the end of the program name, which may contain spaces and
     // parentheses.
     let fields: Vec<&str> = stat
@@ -42,12 +43,14 @@ pub(super) fn read_from(directory: &Path) -> Process {
         .collect();
     let ticks = |at: usize| fields.get(at).and_then(|n| n.parse::<f64>().ok());
     let booted = line(&file("stat"), "btime").and_then(|text| text.parse::<f64>().ok());
+
     let bytes = |key: &str| {
         let text = line(&status, key).and_then(|text| text.split_whitespace().next());
         text.and_then(|n| n.parse::<u64>().ok())
             .map(|kibibytes| kibibytes * 1024)
     };
     let (received_bytes, sent_bytes) = octets(&file("self/net/netstat")).unzip();
+
     Process {
         cpu_seconds: ticks(11)
             .zip(ticks(12))
@@ -78,6 +81,7 @@ fn octets(netstat: &str) -> Option<(u64, u64)> {
     let mut lines = netstat.lines().filter(|line| line.starts_with("IpExt:"));
     let names = lines.next()?;
     let values = lines.next()?;
+
     let find = |wanted: &str| {
         let mut pairs = names.split_whitespace().zip(values.split_whitespace());
         pairs

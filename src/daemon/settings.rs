@@ -15,6 +15,7 @@ pub(super) fn of(config: &Config, is_embedded: bool) -> ClusterSettings {
             .ok()
             .map(|key| key.is_some());
     }
+
     let gateways = node
         .public_gateways
         .iter()
@@ -28,6 +29,7 @@ pub(super) fn of(config: &Config, is_embedded: bool) -> ClusterSettings {
         .chain(gateways)
         .cloned()
         .collect();
+
     settings.ipns_keys = config
         .names
         .ipns_keys
@@ -54,6 +56,7 @@ pub(super) fn of(config: &Config, is_embedded: bool) -> ClusterSettings {
         );
         add(section, "allowed_hosts", &mut api.allowed_hosts.iter());
     }
+
     add(
         "ipfsproxy",
         "basic_auth_credentials",
@@ -69,6 +72,7 @@ pub(super) fn of(config: &Config, is_embedded: bool) -> ClusterSettings {
         "allowed_hosts",
         &mut proxy.allowed_hosts.iter(),
     );
+
     add("network", "denylists", &mut config.network.denylists.iter());
     add(
         "network",
@@ -80,6 +84,7 @@ pub(super) fn of(config: &Config, is_embedded: bool) -> ClusterSettings {
         "gateway_allowed_hosts",
         &mut config.network.gateway_allowed_hosts.iter(),
     );
+
     let switches = [
         ("restapi.require_token", config.restapi.require_token),
         ("pinsvcapi.require_token", config.pinsvcapi.require_token),
@@ -91,12 +96,11 @@ pub(super) fn of(config: &Config, is_embedded: bool) -> ClusterSettings {
         ("embedded.no_fetch", node.no_fetch),
         ("embedded.api_token", !node.api_token.is_empty()),
     ];
-    settings.access_rules.extend(
-        switches
-            .into_iter()
-            .filter(|(_, is_on)| *is_on)
-            .map(|(key, _)| key.to_owned()),
-    );
+    let enabled = switches.into_iter().filter(|(_, is_on)| *is_on);
+    settings
+        .access_rules
+        .extend(enabled.map(|(key, _)| key.to_owned()));
+
     settings
 }
 
@@ -116,6 +120,7 @@ pub(super) fn public_hosts(config: &Config, has_gateway: bool) -> PublicHosts {
             });
             has_gateway && serves_files && !host.contains('*') && host.contains('.')
         });
+
     PublicHosts {
         public_gateways: serving.map(|(host, _)| host.clone()).collect(),
         sites: config.names.hosts.clone(),

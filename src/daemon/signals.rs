@@ -62,6 +62,7 @@ impl Signals {
         // Write errors are ignored, so that the process can be killed even if standard error is
         // closed.
         let _ = std::io::stderr().write_all(BANNER.as_bytes());
+
         self.first().await;
         let _ = std::io::stderr().write_all(b"exiting cluster NOW");
         std::process::exit(1);

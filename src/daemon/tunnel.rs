@@ -53,6 +53,7 @@ impl Tunnel {
         if !config.restapi.present {
             return Ok(Vec::new());
         }
+
         let swarm = &config.cluster.listen_multiaddress;
         let (shared, own): (Vec<_>, Vec<_>) = config
             .restapi
@@ -61,6 +62,7 @@ impl Tunnel {
             .cloned()
             .partition(|addr| swarm.iter().any(|listener| can_share(addr, listener)));
         let mut tunnels = Vec::from_iter(Self::open(&config.restapi, own, tasks).await?);
+
         if let Some(addr) = shared.first() {
             warn!(
                 target: "restapi",
@@ -70,7 +72,9 @@ impl Tunnel {
                 network.local_peer()
             );
         }
-        if !shared.is_empty() || tunnels.is_empty() && config.consensus() == Some(Consensus::Raft) {
+
+        let is_default = tunnels.is_empty() && config.consensus() == Some(Consensus::Raft);
+        if !shared.is_empty() || is_default {
             tunnels.push(Self::on(network)?);
         }
         Ok(tunnels)
@@ -93,9 +97,13 @@ impl Tunnel {
         listen: Vec<Multiaddr>,
         tasks: &Tasks,
     ) -> Result<Option<Self>, net::Error> {
-        let (Some(keypair), false) = (&config.private_key, listen.is_empty()) else {
+        let Some(keypair) = &config.private_key else {
             return Ok(None);
         };
+        if listen.is_empty() {
+            return Ok(None);
+        }
+
         let args = HostArgs {
             keypair: keypair.clone(),
             // The dedicated host is not part of the cluster's private network.
@@ -113,6 +121,7 @@ impl Tunnel {
     /// Serves HTTP on every incoming stream until `stop` is cancelled.
     pub(super) async fn serve(self, server: Server, stop: CancellationToken) {
         let Self { host, mut streams } = self;
+
         let mut addrs = String::new();
         let listening = match &host {
             TunnelHost::Dedicated(host) => host.listen_addrs(),
@@ -127,6 +136,7 @@ impl Tunnel {
             }
         }
         server.log_listening(&format!("(libp2p-http): ENABLED. Listening on:\n{addrs}"));
+
         let streams = stream::poll_fn(|cx| streams.poll_recv(cx));
         let connections =
             streams.map(|(peer, stream)| (stream.compat(), PeerAddr::Libp2p(peer.to_base58())));
@@ -143,6 +153,7 @@ fn can_share(addr: &Multiaddr, listener: &Multiaddr) -> bool {
         Some(Protocol::Ip6(ip)) => ip.is_unspecified(),
         _ => false,
     };
+
     let port = addr
         .iter()
         .nth(1)

@@ -15,6 +15,7 @@ pub(super) fn start(network: &Network, tasks: &Tasks) {
     if !enabled!(target: "service", Level::DEBUG) {
         return;
     }
+
     let network = network.clone();
     tasks.every("usage", LOG_EVERY, false, move || {
         let n_tasks = tokio::runtime::Handle::current()

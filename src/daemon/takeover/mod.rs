@@ -83,10 +83,13 @@ impl<'a> GoDatastore<'a> {
     /// Finds the datastore of the configured engine. If that has no files, finds the only datastore
     /// of another engine.
     pub(crate) fn find(config: &'a Config) -> Result<Option<Self>, Error> {
+        if config.consensus() == Some(Consensus::Raft) {
+            return Ok(None);
+        }
+
         let mut found = config.datastore.reference_folders(&config.folder);
-        found.retain(|(_, path)| {
-            config.consensus() != Some(Consensus::Raft) && gostore::has_files(path)
-        });
+        found.retain(|(_, path)| gostore::has_files(path));
+
         let configured = found
             .iter()
             .find(|(engine, _)| Some(*engine) == config.datastore.present());
@@ -102,6 +105,7 @@ impl<'a> GoDatastore<'a> {
             }
             (None, _) => return Ok(None),
         };
+
         let fingerprint = Fingerprint::of(&path)?;
         let record = Record::read(&config.folder)?;
         let source = Source {
@@ -135,9 +139,8 @@ impl<'a> GoDatastore<'a> {
     pub(crate) fn pins(
         &self,
     ) -> Result<impl Iterator<Item = Result<Pin, gostore::Error>> + use<>, Error> {
-        Ok(History::open(&self.source)?
-            .read(|_| Ok::<_, Error>(()), drop)?
-            .pins())
+        let set = History::open(&self.source)?.read(|_| Ok::<_, Error>(()), drop)?;
+        Ok(set.pins())
     }
 
     /// Records that the operator has chosen another pinset than the datastore's.
@@ -166,13 +169,18 @@ impl<'a> GoDatastore<'a> {
     }
 
     fn create_database(&self, knows_peers: bool, progress: &dyn Fn(f64)) -> Result<(), Error> {
-        let mut earlier = self.recorded_outcome();
-        if let (None, Some(record)) = (earlier, &self.record) {
-            earlier = (record.has_heads(&self.heads(progress)?) == Some(true))
-                .then_some(record.is_taken_over);
+        let mut was_taken_over = self.recorded_outcome();
+        // A Go peer that has run without a new write changes the files, but not the heads.
+        if was_taken_over.is_none()
+            && let Some(record) = &self.record
+            && record.has_heads(&self.heads(progress)?) == Some(true)
+        {
+            was_taken_over = Some(record.is_taken_over);
         }
-        let (path, database) = (self.path(), data::path(self.config));
-        match earlier {
+
+        let path = self.path();
+        let database = data::path(self.config);
+        match was_taken_over {
             Some(false) if knows_peers => Ok(()),
             Some(false) => Err(Error::Other(format!(
                 "{} has no database, and the pins of the Go peer in {path} were replaced earlier \
@@ -202,23 +210,16 @@ impl<'a> GoDatastore<'a> {
             store::modified_at(&data::path(self.config)).unwrap_or_else(|_| SystemTime::now());
         data::check(self.config, Scope::Start)?;
         let db = data::open(self.config)?;
+
         let comparison = match takeover::compare(&db, &self.source, progress) {
             // Earlier releases started without looking at the datastore.
-            Err(takeover::Error::Read(cause))
-                if self
-                    .record
-                    .as_ref()
-                    .is_none_or(|record| record.has_heads(&[]).is_none())
-                    && !matches!(
-                        cause.fault,
-                        gostore::Fault::Locked | gostore::Fault::Sort(_)
-                    ) =>
-            {
+            Err(takeover::Error::Read(cause)) if self.may_ignore(&cause) => {
                 warn!(target: "service", "the pins of the Go peer are ignored, because {cause}");
                 return self.record(None, false);
             }
             compared => compared?,
         };
+
         let Comparison {
             heads,
             has_news,
@@ -229,13 +230,14 @@ impl<'a> GoDatastore<'a> {
             .record
             .as_ref()
             .and_then(|record| record.has_heads(heads));
-        let datastore_modified_at = self.fingerprint.modified_at;
-        match plan(&Facts {
+        let facts = Facts {
             comparison: &comparison,
             has_recorded_heads,
-            datastore_modified_at,
+            datastore_modified_at: self.fingerprint.modified_at,
             database_modified_at,
-        }) {
+        };
+
+        match plan(&facts) {
             Plan::Keep => self.record(Some(heads), !has_news),
             Plan::Ignore => {
                 warn!(
@@ -249,7 +251,11 @@ impl<'a> GoDatastore<'a> {
             Plan::Merge => {
                 info!(target: "service", "merging the changes that a Go peer has made in {path}");
                 let heads = takeover::merge(&db, &self.source, progress)?;
-                info!(target: "service", n_pins = db.len(Table::Values)?, "merged the changes of the Go peer");
+                info!(
+                    target: "service",
+                    n_pins = db.len(Table::Values)?,
+                    "merged the changes of the Go peer"
+                );
                 self.record(Some(&heads), true)
             }
             Plan::Replace => {
@@ -264,6 +270,20 @@ impl<'a> GoDatastore<'a> {
                 self.replace_database(knows_peers, false, progress)
             }
         }
+    }
+
+    /// Returns whether a peer with a database may start although the datastore cannot be read. It
+    /// may if the datastore has never been read, and a retry would not help.
+    fn may_ignore(&self, cause: &gostore::Error) -> bool {
+        let was_read = self
+            .record
+            .as_ref()
+            .is_some_and(|record| record.has_heads(&[]).is_some());
+        let is_temporary = matches!(
+            cause.fault,
+            gostore::Fault::Locked | gostore::Fault::Sort(_)
+        );
+        !was_read && !is_temporary
     }
 
     /// Tells the operator how to use a datastore that is being ignored.
@@ -285,22 +305,21 @@ impl<'a> GoDatastore<'a> {
     ) -> Result<(), Error> {
         let path = self.path();
         info!(target: "service", "taking over the pins of the Go peer in {path}");
+
         let build = |fill: Fill, is_stale: bool| {
             offline::rebuild(self.config, OldState::Keep, |db: &Db, scratch| {
-                let heads = fill(
-                    db,
-                    &Source {
-                        scratch: scratch.to_owned(),
-                        ..self.source.clone()
-                    },
-                    progress,
-                )?;
+                let source = Source {
+                    scratch: scratch.to_owned(),
+                    ..self.source.clone()
+                };
+                let heads = fill(db, &source, progress)?;
                 if is_stale {
                     store::kv::write(db, |t| sync_state::set(t, false))?;
                 }
                 Ok::<_, Error>((heads, db.len(Table::Values)?))
             })
         };
+
         let (heads, n_pins) = match build(takeover::copy, is_stale) {
             Err(Error::Compacted) => {
                 let problem = format!(
@@ -314,6 +333,7 @@ impl<'a> GoDatastore<'a> {
                         data::path(self.config).display()
                     )));
                 }
+
                 warn!(
                     target: "service",
                     "{problem}. If there is none, stop all peers. On one, move {} away and run \
@@ -325,7 +345,12 @@ impl<'a> GoDatastore<'a> {
             }
             built => built?,
         };
-        info!(target: "service", n_pins, "took over the pins of the Go peer; its files are unchanged");
+
+        info!(
+            target: "service",
+            n_pins,
+            "took over the pins of the Go peer; its files are unchanged"
+        );
         self.record(Some(&heads), true)
     }
 
@@ -346,13 +371,13 @@ pub(crate) type GoPins = Box<dyn Iterator<Item = Result<Pin, gostore::Error>>>;
 pub(crate) fn pending_pins(config: &Config) -> Result<Option<GoPins>, Error> {
     let path = data::path(config);
     if config.consensus() == Some(Consensus::Raft) && backups::is_go_state(&path) {
-        return Ok(Some(Box::new(
-            gostore::raft::read(&path, &scratch(config))?.1,
-        )));
+        let (_, pins) = gostore::raft::read(&path, &scratch(config))?;
+        return Ok(Some(Box::new(pins)));
     }
-    match GoDatastore::find(config)?.filter(|_| !offline::has_database(config)) {
-        Some(found) => Ok(Some(Box::new(found.pins()?))),
-        None => Ok(None),
+
+    match GoDatastore::find(config)? {
+        Some(found) if !offline::has_database(config) => Ok(Some(Box::new(found.pins()?))),
+        _ => Ok(None),
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) fn plan(facts: &Facts<'_>) -> Plan {
     if !comparison.has_news || has_recorded_heads == Some(true) {
         return Plan::Keep;
     }
+
     let since_epoch = database_modified_at
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
@@ -46,12 +47,16 @@ pub(super) fn plan(facts: &Facts<'_>) -> Plan {
         .last_pinned_at
         .is_some_and(|at| at > since_epoch.as_secs().cast_signed());
     let has_run_since = has_recorded_heads == Some(false) || has_later_pin;
+
     // Copying a directory also changes the times of its files. They suffice for a merge, which
     // respects all unpins.
-    match comparison.is_related {
-        true if has_run_since || datastore_modified_at > database_modified_at => Plan::Merge,
-        false if has_run_since => Plan::Replace,
-        _ => Plan::Ignore,
+    let has_newer_files = datastore_modified_at > database_modified_at;
+    if comparison.is_related && (has_run_since || has_newer_files) {
+        Plan::Merge
+    } else if has_run_since {
+        Plan::Replace
+    } else {
+        Plan::Ignore
     }
 }
 

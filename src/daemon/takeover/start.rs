@@ -25,6 +25,7 @@ pub(in crate::daemon) async fn run(args: &RunArgs) -> Result<(), Error> {
     let percent = Arc::new(AtomicU8::new(0));
     let reported = Arc::clone(&percent);
     let progress = move |done: f64| reported.store((done * 100.0) as u8, Ordering::Relaxed);
+
     // The runtime would wait for a blocking task at exit. The takeover is atomic, so a signal need
     // not wait for it.
     let (done_tx, mut done) = tokio::sync::oneshot::channel();
@@ -33,11 +34,13 @@ pub(in crate::daemon) async fn run(args: &RunArgs) -> Result<(), Error> {
         .name("takeover".into())
         .spawn(job);
     spawned.map_err(|cause| Error::Other(cause.to_string()))?;
+
     loop {
         if let Ok(result) = tokio::time::timeout(PROGRESS_EVERY, &mut done).await {
             return result
                 .map_err(|_| Error::Other("the takeover panicked. Please report this".into()))?;
         }
+
         let status = format!(
             "reading the pins of the Go peer: {}%",
             percent.load(Ordering::Relaxed)
@@ -59,17 +62,26 @@ fn prepare(
         && config.consensus() == Some(Consensus::Raft)
         && backups::is_go_state(&data::path(config))
     {
-        warn!(target: "service", "the Raft log of the Go peer is moved to a backup, because of --start-empty");
+        warn!(
+            target: "service",
+            "the Raft log of the Go peer is moved to a backup, because of --start-empty"
+        );
         return Ok(offline::clean(config)?);
     }
+
     let Some(found) = GoDatastore::find(config)? else {
         return Ok(());
     };
     if !start_empty {
         return found.take_over(knows_peers, progress);
     }
+
     if !offline::has_database(config) || found.recorded_outcome().is_none() {
-        warn!(target: "service", "the pins of the Go peer in {} are ignored, because of --start-empty", found.path());
+        warn!(
+            target: "service",
+            "the pins of the Go peer in {} are ignored, because of --start-empty",
+            found.path()
+        );
         found.ignore()?;
     }
     Ok(())
