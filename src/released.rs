@@ -111,7 +111,7 @@ pub mod ipfs {
 }
 
 pub mod memory {
-    pub use ::base::memory::{Memory, Share};
+    pub use ::peer::memory::{Memory, Share};
 }
 
 pub mod monitor {
@@ -145,7 +145,9 @@ pub mod observe {
     pub use ::base::observe::Error;
 
     pub mod http {
-        pub use ::base::observe::http::{TRACEPARENT, layer};
+        pub use ::base::observe::trace::TRACEPARENT;
+
+        pub use crate::daemon::observe_http::layer;
     }
 
     pub mod log {

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::memory::Memory;
-use base::observe;
 use base::observe::trace;
 use base::task::Tasks;
 use cluster_compat::api::ClusterApi;
@@ -20,6 +18,7 @@ use net::{Network, NetworkArgs, rpc};
 use node::Node;
 use peer::cluster::{Cluster, Contacts, DaemonSeen, PeerArgs, Stage};
 use peer::informer::{Informer, QueueSize};
+use peer::memory::Memory;
 use peer::tokens::{Tokens, TokensArgs};
 use raft::Raft;
 use state::consensus::Consensus;
@@ -492,7 +491,7 @@ fn start_tracing(config: &Config, tasks: &Tasks) -> Result<Layer, trace::Error> 
         env: &|name| std::env::var(name).ok(),
         tasks,
     })?;
-    Ok(observe::http::layer)
+    Ok(super::observe_http::layer)
 }
 
 /// Returns the IPFS proxy's access settings: the IPFS daemon's credentials, and whether the

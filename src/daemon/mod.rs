@@ -22,6 +22,7 @@ mod embedded;
 pub mod lock;
 mod metrics;
 mod names;
+pub(crate) mod observe_http;
 mod peerstore;
 
 pub mod notify;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
-use base::observe::http::TRACEPARENT;
+use base::observe::trace::TRACEPARENT;
 use bytes::{Bytes, BytesMut};
 use cluster_compat::config::ApiAuth;
 use cluster_compat::http::client::{self, Client};

@@ -8,6 +8,7 @@
 pub mod allocator;
 pub mod cluster;
 pub mod informer;
+pub mod memory;
 pub mod pinset_sync;
 pub mod placement;
 pub mod tokens;

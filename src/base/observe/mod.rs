@@ -5,7 +5,6 @@
 //! because users and tools rely on those names and columns. Updating one of the [`metrics`] costs
 //! an atomic addition. Spans from [`trace`] are no-ops while tracing is disabled.
 
-pub mod http;
 pub mod log;
 pub mod metrics;
 mod otlp;

@@ -28,6 +28,10 @@ use super::metrics::{TRACE_SPANS_DROPPED, TRACE_SPANS_SENT};
 use super::otlp::{self, Service};
 use super::span::FinishedSpan;
 pub use super::span::{Context, Kind, Value};
+
+/// The HTTP header that carries the trace [`Context`].
+pub const TRACEPARENT: &str = "traceparent";
+
 use crate::task::Tasks;
 
 /// Capacity of the queue of finished spans, which fills up while the collector is slow or

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::config;
 use cluster_compat::types::PeerId;
@@ -18,6 +17,7 @@ use super::feed::Feed;
 use super::ipfs::ipns::IpnsPublisher;
 use super::transfers::Transfers;
 use super::writes::pending::PendingWrites;
+use crate::memory::Memory;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 

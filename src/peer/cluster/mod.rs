@@ -65,7 +65,6 @@ mod writes;
 
 use std::sync::Arc;
 
-use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
@@ -83,6 +82,7 @@ use tracker::Tracker;
 pub use self::names::PublishedNames;
 use self::wiring::Components;
 use crate::informer::Informer;
+use crate::memory::Memory;
 pub use crate::pinset_sync::Contacts;
 use crate::tokens::Tokens;
 

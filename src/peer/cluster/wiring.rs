@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use base::memory::Memory;
 use cluster_compat::config;
 use cluster_compat::http::admission::Admission;
 use cluster_compat::types::{Multiaddr, PeerId};
@@ -57,6 +56,7 @@ use super::uploads::blocks::BlockSender;
 use super::writes::PinWriter;
 use super::writes::fetch::PinFetcher;
 use super::{Contacts, DEFAULT_LIST_MEMORY_BYTES, PeerArgs};
+use crate::memory::Memory;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::{Placement, PlacementArgs};
 use crate::tokens::Tokens;

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::config::Config;
 use cluster_compat::types::PeerId;
@@ -13,6 +12,7 @@ use net::monitor::{ALERTS_CAPACITY, Monitor, MonitorArgs, PING};
 use net::{SharedNetwork, rpc};
 use peer::cluster::{Cluster, Contacts, DaemonSeen, PeerArgs};
 use peer::informer::{Informer, QueueSize};
+use peer::memory::Memory;
 use state::consensus::Consensus;
 use tokio::sync::mpsc;
 use tracker::{Tracker, TrackerArgs};

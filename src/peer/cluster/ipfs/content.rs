@@ -3,7 +3,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use base::memory::{Memory, Share};
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::api::{Error, Items, Result};
@@ -16,6 +15,7 @@ use super::reader::Reader;
 use crate::cluster::handles::Handles;
 use crate::cluster::pins::reader::PinReader;
 use crate::cluster::transfers::holding;
+use crate::memory::{Memory, Share};
 
 /// Memory reserved for one request: the blocks that are read ahead, and the buffers towards the
 /// client.

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use crate::memory::{Memory, Share};
 use crate::placement::{MFS_ROOT_QUERY, Placement};
-use base::memory::{Memory, Share};
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::api::{DaemonResponse, Error, Result};

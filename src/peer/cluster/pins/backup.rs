@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::memory::Memory;
 use cluster_compat::api::{Items, Result};
 use cluster_compat::backup::{Encoder, Line};
 use cluster_compat::go::time::Time;
@@ -19,6 +18,7 @@ use tokio::sync::mpsc;
 
 use crate::cluster::handles::Handles;
 use crate::cluster::{internal_error, with_memory};
+use crate::memory::Memory;
 use crate::pinset_sync::PinsetSync;
 use crate::placement::Placement;
 

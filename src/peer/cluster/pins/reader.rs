@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use base::memory::Memory;
 use cluster_compat::api::{Error, Items, Result};
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
@@ -15,6 +14,7 @@ use state::consensus::Consensus;
 
 use crate::cluster::handles::Handles;
 use crate::cluster::{LIST_BYTES, internal_error, with_memory};
+use crate::memory::Memory;
 
 /// Page size of the query for expired pins.
 const PAGE_PINS: usize = 100;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use base::memory::Memory;
 use base::task::Tasks;
 use cluster_compat::api;
 use cluster_compat::api::{ErrorKind, Items, LocalBlocks, Upload};
@@ -39,6 +38,7 @@ use crate::cluster::pins::parts;
 use crate::cluster::with_memory;
 use crate::cluster::writes::protection::Protection;
 use crate::cluster::writes::{Change, Options, PinWriter, Request, Source, check_size};
+use crate::memory::Memory;
 
 /// Imports uploads and pins their roots.
 pub(crate) struct Uploads {

@@ -3,14 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use base::observe::metrics::HTTP_SERVER;
+use base::observe::trace::{self, Context, Kind, Span, TRACEPARENT, Value};
 use cluster_compat::http::conn::{Handler, Request};
 use http::header::CONTENT_LENGTH;
-
-use super::metrics::HTTP_SERVER;
-use super::trace::{self, Context, Kind, Span, Value};
-
-/// The HTTP header that carries the trace [`Context`].
-pub const TRACEPARENT: &str = "traceparent";
 
 /// Wraps `handler` so that each request is counted and gets a span, which is the parent of its
 /// outgoing calls.
