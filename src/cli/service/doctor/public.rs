@@ -51,7 +51,10 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
         // The configured addresses can be tried without the DHT.
         Err(cause) => {
             report.add([no_dht(cause)]);
-            let filtered = config.network.filtered_ranges().map_err(no_dht)?;
+            let filtered = config
+                .network
+                .filtered_ranges()
+                .map_err(|cause| no_dht(cause.to_string()))?;
             let visitor = Visitor::alone(filtered).await.map_err(no_dht)?;
             (visitor, Sighting::default())
         }
@@ -131,8 +134,13 @@ async fn search(
 ) -> Result<(Visitor, Sighting), String> {
     let entries = [&status.bootstrap[..], &status.saved[..]].concat();
     let filtered = config.network.filtered_ranges()?;
-    let visitor = Visitor::join(&entries, peer, filtered).await?;
-    let mut record = visitor.find_record(&cid, peer).await?;
+    let visitor = Visitor::join(&entries, peer, filtered)
+        .await
+        .map_err(|cause| cause.to_string())?;
+    let mut record = visitor
+        .find_record(&cid, peer)
+        .await
+        .map_err(|cause| cause.to_string())?;
     report.add([
         Finding::ok(
             "dht",
@@ -163,7 +171,11 @@ async fn search(
     }
 
     if record.addrs.is_empty() {
-        record.addrs = visitor.find_peer(peer).await?.addrs;
+        record.addrs = visitor
+            .find_peer(peer)
+            .await
+            .map_err(|cause| cause.to_string())?
+            .addrs;
     }
     Ok((visitor, record))
 }
