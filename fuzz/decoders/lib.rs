@@ -21,7 +21,7 @@ mod uploads;
 use std::path::Path;
 
 use bytes::Bytes;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use crdt::core;
 use crdt::core::{Event, State, keys};
 use crdt::protocol::set_pb;
@@ -481,11 +481,11 @@ fn all_keys(data: &[u8]) {
 }
 
 fn peerstore(data: &[u8]) {
-    let lines = |addrs: &[cluster_compat::types::Multiaddr]| -> String {
+    let lines = |addrs: &[cluster_types::Multiaddr]| -> String {
         addrs.iter().map(|addr| format!("{addr}\n")).collect()
     };
-    let addrs = cluster_compat::config::peerstore::parse(&String::from_utf8_lossy(data));
-    let again = cluster_compat::config::peerstore::parse(&lines(&addrs));
+    let addrs = cluster_config::peerstore::parse(&String::from_utf8_lossy(data));
+    let again = cluster_config::peerstore::parse(&lines(&addrs));
     assert_eq!(again, addrs);
 }
 

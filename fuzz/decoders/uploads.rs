@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_compat::api::{self, Entry, EntryKind, Upload};
-use cluster_compat::http::multipart::Multipart;
-use cluster_compat::types::{AddParams, Cid, Format, PeerId, Pin, PinOptions};
+use cluster_http::multipart::Multipart;
+use cluster_types::api::{self, Entry, EntryKind, Upload};
+use cluster_types::{AddParams, Cid, Format, PeerId, Pin, PinOptions};
 use futures::{StreamExt as _, stream};
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;

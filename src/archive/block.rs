@@ -1,9 +1,9 @@
 //! Verified blocks, in the form of CAR sections.
 
 use bytes::Bytes;
-use cluster_compat::api;
-use cluster_compat::client::Items;
-use cluster_compat::types::Cid;
+use cluster_api as api;
+use cluster_client::Items;
+use cluster_types::Cid;
 use futures::{StreamExt as _, TryStreamExt as _};
 use ipld::car::{self, Sections};
 

@@ -6,7 +6,7 @@ use std::io;
 use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _};
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use crate::Result;
 use crate::pack::Record;

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use cluster_compat::client::RestClient;
-use cluster_compat::types::{Cid, Pin, PinType};
+use cluster_client::RestClient;
+use cluster_types::{Cid, Pin, PinType};
 use futures::{TryStreamExt as _, stream};
 use tokio::sync::Semaphore;
 
@@ -218,7 +218,7 @@ async fn read_file_names(source: &impl Source) -> Result<Texts> {
             ..Notes::default()
         };
         if !notes.file_name.is_empty() {
-            file_names.insert(&cid, &cluster_compat::go::json::to_string(&notes))?;
+            file_names.insert(&cid, &cluster_types::go::json::to_string(&notes))?;
         }
     }
     Ok(file_names)

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use cluster_compat::client;
-use cluster_compat::types::{Cid, ContentFormat, Pin};
+use cluster_client as client;
+use cluster_types::{Cid, ContentFormat, Pin};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryFutureExt as _};
 use tokio::sync::Semaphore;

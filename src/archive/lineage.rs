@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{ArchiveState, Cid, Claim, PartyKind, Pin};
+use cluster_types::go::time::Time;
+use cluster_types::{ArchiveState, Cid, Claim, PartyKind, Pin};
 
 use crate::lock::Context;
 use crate::manifest::{self, Header, MAX_MEMORY_BYTES, Manifest};

@@ -1,11 +1,11 @@
-//! Manifests. Each lists the pins of one run in the format of [`cluster_compat::backup`], and is
+//! Manifests. Each lists the pins of one run in the format of [`cluster_types::backup`], and is
 //! stored twice.
 
 use std::collections::BTreeMap;
 use std::io;
 
-use cluster_compat::backup::{Encoder, Verifier};
-use cluster_compat::types::{ClusterSettings, Pin};
+use cluster_types::backup::{Encoder, Verifier};
+use cluster_types::{ClusterSettings, Pin};
 use jiff::Timestamp;
 use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};

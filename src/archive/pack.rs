@@ -1,7 +1,7 @@
 //! The format of a *pack*: a CAR file and the index of its blocks. There is no I/O here.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use crate::block::{Block, car_header, section_len};
 

@@ -1,6 +1,6 @@
 //! How a running command reports its progress and its problems.
 
-use cluster_compat::types::Pin;
+use cluster_types::Pin;
 
 /// Receives the reports of a command.
 pub trait Progress {

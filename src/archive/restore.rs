@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
-use cluster_compat::client::{self, RestClient};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, ContentFormat, Pin, PinType};
+use cluster_client::{self as client, RestClient};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, ContentFormat, Pin, PinType};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use tokio::sync::mpsc;

@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PartyKind, Pin, PinType, PublishedName, parse_cid};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, PartyKind, Pin, PinType, PublishedName, parse_cid};
 
 use crate::catalog::Catalog;
 use crate::manifest::{Manifest, Notes};

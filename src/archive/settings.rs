@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::types::ClusterSettings;
+use cluster_types::ClusterSettings;
 
 use crate::{Error, Progress, Result};
 

@@ -1,9 +1,9 @@
 //! What `create` needs from a cluster. A restore needs some of it too.
 
 use bytes::Bytes;
-use cluster_compat::backup::Line;
-use cluster_compat::client::{self, Items, RestClient};
-use cluster_compat::types::{ArchiveState, Cid, ContentFormat, ContentPath, FileInfo, FileQuery};
+use cluster_client::{self as client, Items, RestClient};
+use cluster_types::backup::Line;
+use cluster_types::{ArchiveState, Cid, ContentFormat, ContentPath, FileInfo, FileQuery};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use crate::scratch::Scratch;
 

@@ -1,9 +1,9 @@
 //! What `restore` needs from a cluster.
 
 use bytes::Bytes;
-use cluster_compat::api::Items;
-use cluster_compat::client::{RestClient, Result};
-use cluster_compat::types::{Cid, Pin, PublishedName, Purpose, Threshold};
+use cluster_api::Items;
+use cluster_client::{RestClient, Result};
+use cluster_types::{Cid, Pin, PublishedName, Purpose, Threshold};
 
 use crate::source::Source;
 

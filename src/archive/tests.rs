@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use cluster_compat::types::{ArchiveState, Cid, Pin};
+use cluster_types::{ArchiveState, Cid, Pin};
 use ipld::Value;
 use tokio::sync::{Notify, Semaphore};
 

@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-use cluster_compat::types::{Cid, Claim, Party, Pin, PublishedName, VersionClaim};
+use cluster_types::{Cid, Claim, Party, Pin, PublishedName, VersionClaim};
 
 /// The published names of a run.
 pub(crate) struct Versions {

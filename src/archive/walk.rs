@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use cluster_compat::types::{Cid, Pin, PinType};
+use cluster_types::{Cid, Pin, PinType};
 
 use crate::Result;
 use crate::catalog::{COMPLETE, Catalog, Entry, LOST};

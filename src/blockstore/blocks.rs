@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use multihash::Multihash;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use store::pages::Reader;
@@ -206,7 +206,7 @@ impl Blocks {
             let n_left = self.used_on(i);
             if disk.max_bytes == 0 && n_left > self.space() {
                 let dir = disk.dir.display();
-                let n_left = cluster_compat::go::size::bytes(n_left);
+                let n_left = cluster_types::go::size::bytes(n_left);
                 faults.push(Fault::other(format!(
                     "The other block directories lack space for the {n_left} in {dir}. Raise \
                      their limits."

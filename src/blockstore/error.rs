@@ -1,6 +1,6 @@
 //! The errors of the block store.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 /// An error of the block store. Messages match Kubo's if Kubo has the same error.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use cluster_compat::config::Blockstore;
-use cluster_compat::types::Cid;
+use cluster_config::Blockstore;
+use cluster_types::Cid;
 use multihash::Multihash;
 use parking_lot::Mutex;
 use tracing::warn;

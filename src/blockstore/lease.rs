@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 

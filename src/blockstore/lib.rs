@@ -46,8 +46,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cluster_compat::config::{BlockDirectory, Blockstore, Embedded};
-use cluster_compat::types::{Block, Cid, PeerId};
+use cluster_config::{BlockDirectory, Blockstore, Embedded};
+use cluster_types::{Block, Cid, PeerId};
 use ipld::inline_block;
 use tracing::warn;
 

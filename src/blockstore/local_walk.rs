@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use ipld::inline_block;
 
 use super::Error;

@@ -311,7 +311,7 @@ fn merged<'a>(
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::testing::chance::{Chance, histories};
+    use cluster_types::testing::chance::{Chance, histories};
 
     use super::*;
 

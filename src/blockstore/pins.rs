@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use tokio::sync::broadcast;
 
 use super::catalog::{Catalog, Transaction};

@@ -218,7 +218,7 @@ impl Scanner {
 mod tests {
     use std::io::Write as _;
 
-    use cluster_compat::testing::chance::{Chance, histories};
+    use cluster_types::testing::chance::{Chance, histories};
 
     use super::*;
 

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_compat::config::Blockstore;
-use cluster_compat::types::{Block, Cid};
+use cluster_config::Blockstore;
+use cluster_types::{Block, Cid};
 use ipld::Value;
 use multihash_codetable::{Code, MultihashDigest as _};
 

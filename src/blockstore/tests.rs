@@ -20,7 +20,7 @@ fn pin(kind: PinKind, name: &str) -> Pin {
 
 /// Creates a raw block of pseudo-random bytes.
 pub(crate) fn noise(seed: u64, n_bytes: usize) -> Block {
-    let mut chance = cluster_compat::testing::chance::Chance::new(seed);
+    let mut chance = cluster_types::testing::chance::Chance::new(seed);
     let pattern: Vec<u8> = seed
         .to_be_bytes()
         .into_iter()

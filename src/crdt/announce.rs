@@ -14,8 +14,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::backoff::Policy;
 use net::Message;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;

@@ -1,6 +1,6 @@
 //! Commands for the CRDT worker thread.
 
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use state::consensus;
 use state::consensus::Error;
 use tokio::sync::{mpsc, oneshot, watch};

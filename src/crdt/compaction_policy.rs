@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::config::Compaction;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_config::Compaction;
+use cluster_types::{Cid, PeerId};
 use net::Network;
 use parking_lot::Mutex;
 use store::{Db, Table, kv, members};

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use futures::io::AsyncWriteExt as _;
 use net::{Admission, Network, Quota, Stream};
 use store::{Db, kv};

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::{Mutex, MutexGuard};

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::backoff::Policy;
+use cluster_types::{Cid, PeerId};
 use store::{Db, blocks, kv};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};

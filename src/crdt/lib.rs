@@ -61,8 +61,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use base::task::Tasks;
-use cluster_compat::config;
-use cluster_compat::types::{Cid, PeerId, Pin};
+use cluster_config as config;
+use cluster_types::{Cid, PeerId, Pin};
 use md5::{Digest, Md5};
 use net::Network;
 use state::consensus::{Consensus, Error, PinsetEvent, Replacement};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use base::task::Tasks;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use futures::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use net::{Admission, Network, Quota, answer};
 use store::{Db, KvRead, blocks, kv};

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::io::Write;
 use std::path::Path;
 
-use cluster_compat::types::{Cid, Pin};
+use cluster_types::{Cid, Pin};
 pub use state::consensus::Overrides;
 use state::consensus::import::{MAX_WRITE_BYTES, message};
 use state::consensus::{Error, import};
@@ -193,7 +193,7 @@ fn draw(text: &mut String, cid: &Cid, node: &crdt_pb::Node<'_>) {
 mod tests {
     use std::sync::Arc;
 
-    use cluster_compat::types::PeerId;
+    use cluster_types::PeerId;
     use consensus_suite::{cid, pin};
     use state::{Error as StateError, Pinset};
     use store::Mem;

@@ -5,7 +5,7 @@
 //! peer's heads and blocks to the ordinary walk, so it works on any database. All functions perform
 //! blocking I/O.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use gostore::crdt::{Dag, History, Source};
 use state::consensus::import::MAX_WRITE_BYTES;
 use state::{Sorted, Sorter};

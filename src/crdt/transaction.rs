@@ -1,7 +1,7 @@
 //! Applies the effects of the CRDT core in a write transaction, and collects what must be published
 //! after the commit.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use state::consensus::PinsetEvent;
 use store::{KvWrite, Table, outbox};
 use tracing::{debug, info};

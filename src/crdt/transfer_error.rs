@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use tokio::task::JoinError;
 
 use crate::core;

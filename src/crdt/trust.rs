@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use parking_lot::{Mutex, RwLock};
 use tracing::warn;
 

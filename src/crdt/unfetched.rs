@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use tokio::sync::watch;
 use tracing::warn;
 

@@ -12,7 +12,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cluster_compat::types::{Cid, Pin};
+use cluster_types::{Cid, Pin};
 use state::{Sorted, Sorter};
 use wire::{crdt_pb, key, pin_pb};
 

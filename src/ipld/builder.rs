@@ -2,7 +2,7 @@
 
 use base::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head};
 use bytes::Bytes;
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 
 use super::cids::CidBuilder;
 use super::pb::RawLink;

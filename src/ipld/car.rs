@@ -2,8 +2,8 @@
 //! <https://ipld.io/specs/transport/car/>.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use cluster_compat::api::{self, Upload};
-use cluster_compat::types::{Block, Cid};
+use cluster_types::api::{self, Upload};
+use cluster_types::{Block, Cid};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 

@@ -1,6 +1,6 @@
 //! Computes the CIDs of new blocks from an import's CID version and hash function.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use multihash::Multihash;
 use multihash_codetable::Code;
 
@@ -191,10 +191,7 @@ mod tests {
         ] {
             let found = raw(hash, "hello world");
             assert_eq!(found, cid, "{hash}");
-            let hash = cluster_compat::types::parse_cid(cid)
-                .unwrap()
-                .hash()
-                .to_owned();
+            let hash = cluster_types::parse_cid(cid).unwrap().hash().to_owned();
             let again = digest(hash.code(), hash.size(), b"hello world");
             assert_eq!(again, Some(hash));
         }

@@ -1,7 +1,7 @@
 //! Decodes the `git-raw` codec: a header with the Git object's type and length, then its content.
 //! Go: `go-ipld-git`.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use multihash::Multihash;
 
 use super::sink::check_count;

@@ -3,7 +3,7 @@
 
 mod update;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 pub use self::update::Update;
 use super::builder::{Link, Node, with_links};

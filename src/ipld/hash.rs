@@ -3,7 +3,7 @@
 use aws_lc_rs::digest::SHA256;
 use blake2::digest::{Update, VariableOutput};
 use blake2::{Blake2bVar, Blake2sVar};
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use md5::{Digest as _, Md5};
 use multihash::Multihash;
 use multihash_codetable::{Code, MultihashDigest};

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use cid::CidGeneric;
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use multihash_codetable::{Code, MultihashDigest as _};
 
 use super::names::IDENTITY;
@@ -72,7 +72,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
 /// Parses the text of an identity CID that is too long for `Cid`. Returns its inline block and its
 /// binary form.
 pub fn parse(text: &str) -> Option<(Block, LongCid)> {
-    cluster_compat::types::check_id_length(text).ok()?;
+    cluster_types::check_id_length(text).ok()?;
     let (_, bytes) = multibase::decode(text).ok()?;
     let long = Long::try_from(&bytes[..])
         .ok()

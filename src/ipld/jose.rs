@@ -4,7 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use super::{Value, cbor};
 

@@ -5,8 +5,8 @@
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
-use cluster_compat::go::query::lossy;
-use cluster_compat::types::parse_cid;
+use cluster_types::go::query::lossy;
+use cluster_types::parse_cid;
 use multibase::Base;
 
 use super::sink::{MapBuilder, Sink};
@@ -254,8 +254,7 @@ impl Reader<'_, '_> {
     /// Parses the CID of a link, and passes it to the sink.
     fn link(&mut self, cid: &[u8]) -> Result<Value, String> {
         let text = String::from_utf8_lossy(cid);
-        cluster_compat::types::check_id_length(&*text)
-            .map_err(|cause| format!("invalid cid: {cause}"))?;
+        cluster_types::check_id_length(&*text).map_err(|cause| format!("invalid cid: {cause}"))?;
 
         match parse_cid(&text) {
             Ok(cid) => self.sink.link(cid, None),

@@ -30,7 +30,7 @@ pub mod unixfs;
 
 use std::collections::BTreeMap;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use self::cbor::Rules;
 use self::pb::PbLink;

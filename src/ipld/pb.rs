@@ -3,7 +3,7 @@
 use base::protobuf::{
     Fields, Value as Field, bytes_field_len, put_bytes, put_bytes_head, put_number, varint_len,
 };
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use super::sink::MAX_VALUES;
 use super::{LongCid, Value, inline};

@@ -22,8 +22,8 @@ pub mod tree;
 pub mod unixfs;
 pub mod walk;
 
-use cluster_compat::rpc::reply::Failure;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::rpc::Failure;
 
 pub use self::source::{BlockSource, Filter, NewFilter, Source, compute};
 

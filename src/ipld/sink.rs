@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use super::pb::PbLink;
 use super::{LongCid, Value};

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use multihash_codetable::{Code, MultihashDigest as _};
 
 use crate::Value;

@@ -2,7 +2,7 @@
 //! <https://specs.ipfs.tech/unixfs/>.
 
 use base::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head, put_number};
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 /// Multihash code of murmur3-x64-64, the hash function of HAMT directories.
 const HAMT_HASH: u64 = 0x22;

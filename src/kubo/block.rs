@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::observe::metrics;
-use cluster_compat::types::{Block, Cid, parse_cid};
+use cluster_types::{Block, Cid, parse_cid};
 use http::HeaderValue;
 use ipld::names::{codec_name, hash_name};
 use parking_lot::Mutex;

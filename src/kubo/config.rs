@@ -1,9 +1,9 @@
 //! The `resolve` and `config/show` commands.
 
-use cluster_compat::byte_text::query_escape;
-use cluster_compat::go::path::ContentPath;
-use cluster_compat::go::quote::quote;
-use cluster_compat::types::{Cid, parse_cid};
+use cluster_types::byte_text::query_escape;
+use cluster_types::go::path::ContentPath;
+use cluster_types::go::quote::quote;
+use cluster_types::{Cid, parse_cid};
 use serde_json::Value;
 use tracing::error;
 

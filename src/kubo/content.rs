@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use cluster_compat::types::{Cid, FileInfo, FileKind};
+use cluster_types::{Cid, FileInfo, FileKind};
 use parking_lot::Mutex;
 
 use super::json::{self, Text};

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use base::observe::metrics;
 use bytes::Bytes;
-use cluster_compat::proxy::ROOTS_BOUNDARY;
-use cluster_compat::types::{Block, Cid};
+use cluster_types::headers::ROOTS_BOUNDARY;
+use cluster_types::{Block, Cid};
 use http::HeaderValue;
 use ipld::RAW;
 use ipld::car::{header, put_section};

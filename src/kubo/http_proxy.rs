@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use cluster_compat::http::dial::Endpoint;
+use cluster_http::dial::Endpoint;
 use http::uri::Authority;
 use http::{HeaderValue, Uri};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use cluster_compat::go::syntax::error_of;
+use cluster_types::go::syntax::error_of;
 use serde::de::{Deserialize, Deserializer, Visitor};
 
 /// Maximum size of one document in a stream. Kubo's longest lines have a few hundred bytes.

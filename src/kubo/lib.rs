@@ -53,9 +53,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cluster_compat::config::{ApiAuth, IpfsHttp, read_text};
-use cluster_compat::http::dial::{Endpoint, endpoint};
-use cluster_compat::types::{PeerId, TrackerStatus, parse_multiaddr};
+use cluster_config::{ApiAuth, IpfsHttp, read_text};
+use cluster_http::dial::{Endpoint, endpoint};
+use cluster_types::{PeerId, TrackerStatus, parse_multiaddr};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -83,7 +83,7 @@ const TRIES_PER_WARNING: u64 = 10;
 /// Formats a daemon's error as Go does, except that a lack of space is not shown beside the status
 /// of success.
 fn daemon_error_text(path: &str, status: u16, message: &str) -> String {
-    if status == 200 && cluster_compat::api::is_no_space(message) {
+    if status == 200 && cluster_types::api::is_no_space(message) {
         format!("IPFS error ({path}). Message: {message}")
     } else {
         format!("IPFS error ({path}). Code: {status}. Message: {message}")

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::observe::metrics;
-use cluster_compat::types::{Cid, Pin};
+use cluster_types::{Cid, Pin};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};

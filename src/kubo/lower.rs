@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, PeerId, Pin, parse_cid};
+use cluster_types::{Cid, PeerId, Pin, parse_cid};
 use ipld::names::IDENTITY;
 use multihash::Multihash;
 use parking_lot::Mutex;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use base::observe::metrics;
-use cluster_compat::types::{Cid, TrackerStatus, parse_cid};
+use cluster_types::{Cid, TrackerStatus, parse_cid};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use tracing::{error, warn};

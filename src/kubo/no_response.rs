@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
-use cluster_compat::http::client;
+use cluster_http::client;
 use http::Method;
 
 use super::request::MAX_REDIRECTS;

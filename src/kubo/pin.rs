@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::observe::metrics;
-use cluster_compat::api::PIN_NOT_FOUND;
-use cluster_compat::go::query::escape;
-use cluster_compat::rpc::{MAX_PIN_NAME_BYTES, NOT_PINNED};
-use cluster_compat::types::{Cid, Pin, PinMode};
+use cluster_types::api::PIN_NOT_FOUND;
+use cluster_types::go::query::escape;
+use cluster_types::rpc::{MAX_PIN_NAME_BYTES, NOT_PINNED};
+use cluster_types::{Cid, Pin, PinMode};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt};
 use serde::de::IgnoredAny;

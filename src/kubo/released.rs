@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use store::Kv;
 
 use crate::{Client, DueTempPin, Error, GcLock, TempPinGuard};

@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use cluster_compat::http::client;
-use cluster_compat::http::inflate::Inflate;
+use cluster_http::client;
+use cluster_http::inflate::Inflate;
 use futures::StreamExt as _;
 use http::HeaderMap;
 use http::header::CONTENT_ENCODING;

@@ -1,7 +1,7 @@
 //! The `repo/stat`, `repo/gc`, `files/stat` and `block/get` commands.
 
 use bytes::Bytes;
-use cluster_compat::types::{Cid, IpfsRepoStat, RepoGcKey, parse_cid};
+use cluster_types::{Cid, IpfsRepoStat, RepoGcKey, parse_cid};
 use tracing::{error, warn};
 
 use super::json::{self, Documents, Text};

@@ -8,17 +8,16 @@ use std::task::Poll;
 
 use base::observe::trace::TRACEPARENT;
 use bytes::{Bytes, BytesMut};
-use cluster_compat::config::ApiAuth;
-use cluster_compat::http::client::{self, Client};
-use cluster_compat::http::dial::Endpoint;
-use cluster_compat::proxy::{FROM_CLUSTER, MERGES_PINS};
+use cluster_config::ApiAuth;
+use cluster_http::client::{self, Client};
+use cluster_http::dial::Endpoint;
+use cluster_types::headers::{FROM_CLUSTER, MERGES_PINS};
 use futures::future::BoxFuture;
 use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, LOCATION,
     PROXY_AUTHORIZATION, SERVER, TRANSFER_ENCODING, USER_AGENT,
 };
 use http::{HeaderValue, Method, Request, Response, Uri};
-
 use tokio::time::Instant;
 use tracing::{debug, error};
 

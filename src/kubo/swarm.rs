@@ -1,7 +1,7 @@
 //! The `id`, `swarm/peers` and `swarm/connect` commands.
 
-use cluster_compat::go::query::escape;
-use cluster_compat::types::{IpfsId, Multiaddr, PeerId, parse_multiaddr, parse_peer_id};
+use cluster_types::go::query::escape;
+use cluster_types::{IpfsId, Multiaddr, PeerId, parse_multiaddr, parse_peer_id};
 use tracing::{debug, error, warn};
 
 use super::json::{self, Text};

@@ -10,8 +10,8 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cluster_compat::backoff::{Backoff, Policy};
-use cluster_compat::types::{Block, Cid};
+use cluster_types::backoff::{Backoff, Policy};
+use cluster_types::{Block, Cid};
 use parking_lot::{Mutex, MutexGuard};
 use store::{Kv, Table};
 use tokio::sync::Notify;
@@ -40,7 +40,7 @@ const NEXT_PIN_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_BACKOFF: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(30));
 
 /// The error with which a cluster's IPFS proxy rejects an unpin of a CID that is not in its pinset.
-const NOT_IN_PINSET: &str = cluster_compat::api::PIN_NOT_FOUND;
+const NOT_IN_PINSET: &str = cluster_types::api::PIN_NOT_FOUND;
 
 /// Maximum number of cluster pins that one temporary pin waits for. If more are given, only the
 /// last ones are used.

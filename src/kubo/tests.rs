@@ -6,8 +6,8 @@ use std::net::TcpListener;
 use std::time::Instant;
 
 use bytes::Bytes;
-use cluster_compat::testing::kubo::{FakeKubo, PEER_ID, Part, Rule};
-use cluster_compat::types::{Block, Cid, Pin, PinOptions};
+use cluster_http::testing::kubo::{FakeKubo, PEER_ID, Part, Rule};
+use cluster_types::{Block, Cid, Pin, PinOptions};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use base::observe::metrics;
 use bytes::{Bytes, BytesMut};
-use cluster_compat::types::{Block, Cid, cid_text};
+use cluster_types::{Block, Cid, cid_text};
 use http::HeaderValue;
 use hyper::body::{Body, Frame, SizeHint};
 use ipld::{RAW, car};

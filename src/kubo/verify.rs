@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, Pin, TrackerStatus};
+use cluster_types::{Cid, Pin, TrackerStatus};
 use ipld::names::IDENTITY;
 use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::time::Instant;

@@ -8,7 +8,7 @@
 use std::io;
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, Multiaddr};
+use cluster_types::{Cid, Multiaddr};
 use futures::future::join_all;
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::kad::RecordKey as Key;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use tokio::sync::mpsc;
 
 use crate::{Admission, Network, Stream};

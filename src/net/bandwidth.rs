@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use cluster_compat::types::{Bandwidth, Bandwidths};
+use cluster_types::{Bandwidth, Bandwidths};
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerEvent};
 use parking_lot::{Mutex, RwLock};

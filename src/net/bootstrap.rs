@@ -7,7 +7,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use tokio::sync::oneshot;
 
 /// Number of peers to connect to at startup.

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::types::{Bandwidths, Multiaddr, PeerId};
+use cluster_types::{Bandwidths, Multiaddr, PeerId};
 use tokio::sync::{mpsc, watch};
 
 use super::rpc::{self, RpcStream};

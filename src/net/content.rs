@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cid::multihash::Multihash;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use libp2p::kad::store::{self, RecordStore};
 use libp2p::kad::{ProviderRecord, Record, RecordKey as Key};
 use tokio::sync::{mpsc, oneshot};

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use libp2p::StreamProtocol;
 use libp2p::kad::{self, BucketInserts, Mode, StoreInserts};
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, Multiaddr, PeerId};
+use cluster_types::{Cid, Multiaddr, PeerId};
 
 use super::MAX_COMMANDS;
 

@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-use cluster_compat::types::Multiaddr;
+use cluster_types::Multiaddr;
 
 use super::addrs;
 

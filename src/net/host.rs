@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use futures::StreamExt as _;
 use libp2p::connection_limits::ConnectionLimits;
 use libp2p::core::transport::ListenerId;

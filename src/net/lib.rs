@@ -66,8 +66,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
-use cluster_compat::config;
-use cluster_compat::types::{Bandwidths, Multiaddr, PeerId};
+use cluster_config as config;
+use cluster_types::{Bandwidths, Multiaddr, PeerId};
 use futures::future::BoxFuture;
 use libp2p::gossipsub::IdentTopic;
 use libp2p::identity::Keypair;

@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use cluster_compat::config;
-use cluster_compat::go::size::bytes;
-use cluster_compat::types::PeerId;
+use cluster_config as config;
+use cluster_types::PeerId;
+use cluster_types::go::size::bytes;
 use libp2p::connection_limits::ConnectionLimits;
 use libp2p::swarm::ConnectionId;
 use tracing::info;

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::config;
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_config as config;
+use cluster_types::{Multiaddr, PeerId};
 use libp2p::identity::Keypair;
 use tracing::warn;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
-use cluster_compat::types::Multiaddr;
+use cluster_types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 
 use super::Error;

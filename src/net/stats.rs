@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use cluster_compat::types::{Bandwidths, Multiaddr};
+use cluster_types::{Bandwidths, Multiaddr};
 use libp2p::core::ConnectedPoint;
 use libp2p::identity::KeyType;
 use libp2p::multiaddr::Protocol;

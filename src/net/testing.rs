@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_compat::config::Cluster;
-pub(super) use cluster_compat::testing::wait::{LIMIT, within};
-use cluster_compat::types::PeerId;
+use cluster_config::Cluster;
+use cluster_types::PeerId;
+pub(super) use cluster_types::testing::wait::{LIMIT, within};
 use futures::StreamExt as _;
 use libp2p::core::upgrade::Version;
 use libp2p::identity::Keypair;
@@ -33,8 +33,8 @@ impl TestPeer {
     pub(super) async fn start() -> Self {
         let config = Cluster {
             listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
-            dial_peer_timeout: cluster_compat::go::time::Duration::from_secs(5),
-            mdns_interval: cluster_compat::go::time::Duration::from_secs(0),
+            dial_peer_timeout: cluster_types::go::time::Duration::from_secs(5),
+            mdns_interval: cluster_types::go::time::Duration::from_secs(0),
             ..Cluster::default()
         };
         let tasks = Tasks::new();

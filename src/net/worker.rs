@@ -16,7 +16,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use futures::StreamExt as _;
 use libp2p::core::ConnectedPoint;
 use libp2p::gossipsub::TopicHash;

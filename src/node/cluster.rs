@@ -24,7 +24,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
 use blockstore::{PinKind, Repo};
-use cluster_compat::types::{Cid, PeerId, Pin};
+use cluster_types::{Cid, PeerId, Pin};
 use net::Contact;
 
 pub(super) use self::content::{Content, Ownership};

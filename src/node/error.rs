@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use ipld::read;
 
 /// The start of the message of [`Error::OutOfScope`].

@@ -48,11 +48,11 @@ mod website;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cluster_compat::byte_text;
-use cluster_compat::go::query::Query;
-use cluster_compat::http::conn::{Handler, PeerAddr, Request};
-use cluster_compat::http::mux;
-use cluster_compat::http::respond::{self, Body, Response};
+use cluster_http::conn::{Handler, PeerAddr, Request};
+use cluster_http::mux;
+use cluster_http::respond::{self, Body, Response};
+use cluster_types::byte_text;
+use cluster_types::go::query::Query;
 use futures::FutureExt as _;
 use http::header::{
     ALLOW, CACHE_CONTROL, CONTENT_LOCATION, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue,
@@ -410,7 +410,7 @@ impl Gateway {
         let missing = || {
             let message = format!(
                 "{} not in local datastore",
-                cluster_compat::go::quote::quote_name(&request.text)
+                cluster_types::go::quote::quote_name(&request.text)
             );
             GatewayError::new(StatusCode::PRECONDITION_FAILED, message)
         };

@@ -53,10 +53,10 @@ use base::task::{GRACE, Tasks};
 use blockstore::blocks::Coverage;
 use blockstore::{Pin, PinKind, Repo, RepoArgs, upkeep};
 use bytes::Bytes;
-use cluster_compat::config::{Blockstore, Config, Embedded, Env, Identity, NodeNetwork};
-use cluster_compat::http::conn::{self, ConnOptions};
-use cluster_compat::http::listen::Listener;
-use cluster_compat::types::{Block, Cid, Multiaddr};
+use cluster_config::{Blockstore, Config, Embedded, Env, Identity, NodeNetwork};
+use cluster_http::conn::{self, ConnOptions};
+use cluster_http::listen::Listener;
+use cluster_types::{Block, Cid, Multiaddr};
 use futures::future::BoxFuture;
 use ipld::read::{BlockSource, NewFilter};
 use libp2p::identity::Keypair;
@@ -285,7 +285,7 @@ impl Node {
         } = args;
 
         let node_dir = config.path(&dir);
-        cluster_compat::config::make_folder(&node_dir).map_err(error::Error::Start)?;
+        cluster_config::make_folder(&node_dir).map_err(error::Error::Start)?;
         check_adoption_finished(&node_dir)?;
 
         let keypair = match keypair {
@@ -467,7 +467,7 @@ impl Node {
     }
 
     /// Returns the peer ID of the node.
-    pub fn peer(&self) -> cluster_compat::types::PeerId {
+    pub fn peer(&self) -> cluster_types::PeerId {
         self.core.keypair.public().to_peer_id()
     }
 
@@ -655,7 +655,7 @@ fn empty_directory_block() -> Block {
 /// Loads the key pair from the node's directory, generating it on first use.
 fn identity(dir: &Path) -> Result<Keypair, error::Error> {
     let path = dir.join(IDENTITY);
-    let failed = |cause: cluster_compat::config::Error| error::Error::Start(cause.to_string());
+    let failed = |cause: cluster_config::Error| error::Error::Start(cause.to_string());
 
     if !path.exists() {
         Identity::generate()

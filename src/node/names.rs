@@ -20,8 +20,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use base::task::Tasks;
 use blockstore::Repo;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{PeerId, parse_cid};
+use cluster_types::go::time::Time;
+use cluster_types::{PeerId, parse_cid};
 use ipld::LIBP2P_KEY;
 use ipld::read::path;
 use libp2p::identity::Keypair;
@@ -732,7 +732,7 @@ impl Names {
 
 /// Parses an IPNS name, which is either a peer ID or a CID with the `libp2p-key` codec.
 pub(super) fn parse_ipns_name(text: &str) -> Option<PeerId> {
-    cluster_compat::types::check_id_length(text).ok()?;
+    cluster_types::check_id_length(text).ok()?;
     let of_cid = || {
         let cid = parse_cid(text)
             .ok()

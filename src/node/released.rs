@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use crate::error;
 

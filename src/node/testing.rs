@@ -5,8 +5,8 @@ use std::time::Duration;
 use blockstore::blocks::Coverage;
 use blockstore::{Repo, RepoArgs};
 use bytes::Bytes;
-use cluster_compat::config::Blockstore;
-use cluster_compat::types::{Block, Cid};
+use cluster_config::Blockstore;
+use cluster_types::{Block, Cid};
 use ipld::Value;
 use multihash_codetable::{Code, MultihashDigest as _};
 

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest as _};
-use cluster_compat::types::{Cid, Metric, PeerId};
+use cluster_types::{Cid, Metric, PeerId};
 use tracing::{debug, error};
 
 /// The reason why an allocation failed.
@@ -452,7 +452,7 @@ impl Level {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::testing::samples::peer;
+    use cluster_types::testing::samples::peer;
 
     use super::*;
 

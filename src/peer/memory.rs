@@ -4,8 +4,8 @@
 //! when it ends. The [`Pool`] decides the order of the requests that do not fit, and ends those of
 //! stalled clients.
 
-use cluster_compat::http::admission::Pool;
-pub use cluster_compat::http::admission::Share;
+use cluster_http::admission::Pool;
+pub use cluster_http::admission::Share;
 
 /// A peer's memory budget for large requests. Clones share the budget.
 #[derive(Clone)]

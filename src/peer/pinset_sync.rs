@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Error, Result};
-use cluster_compat::config;
-use cluster_compat::types::{
+use cluster_api::{Error, Result};
+use cluster_config as config;
+use cluster_types::{
     Cid, Multiaddr, PeerId, Pin, Replica, TrackerStatus, multiaddr_peer, parse_multiaddr,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
@@ -552,8 +552,8 @@ fn load(db: &dyn Kv, is_alone: bool) -> Result<bool, store::Error> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::go::time::Time;
-    use cluster_compat::types::parse_cid;
+    use cluster_types::go::time::Time;
+    use cluster_types::parse_cid;
     use store::Mem;
 
     use super::*;

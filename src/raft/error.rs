@@ -7,8 +7,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::NO_LEADER;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
+use cluster_types::api::NO_LEADER;
 use openraft::error::Fatal;
 use state::consensus;
 

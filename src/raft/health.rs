@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::types::{RaftHealth, RaftMember};
+use cluster_types::{RaftHealth, RaftMember};
 use openraft::ServerState;
 
 use super::leader_client::LeaderClient;

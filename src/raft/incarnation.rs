@@ -18,7 +18,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use parking_lot::{Mutex, MutexGuard};
 use state::consensus::Error;
 use store::kv;

@@ -19,8 +19,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
-use cluster_compat::config;
-use cluster_compat::types::PeerId;
+use cluster_config as config;
+use cluster_types::PeerId;
 use futures::future::join_all;
 use store::kv;
 use tokio::sync::Semaphore;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use parking_lot::Mutex;
 use state::consensus::{Error, operation};
 use tokio::sync::Semaphore;

@@ -65,8 +65,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use base::task::Tasks;
-use cluster_compat::config;
-use cluster_compat::types::{Multiaddr, PeerId, Pin, RaftHealth};
+use cluster_config as config;
+use cluster_types::{Multiaddr, PeerId, Pin, RaftHealth};
 use futures::future::BoxFuture;
 use net::Network;
 use openraft::{Config, SnapshotPolicy};
@@ -428,7 +428,7 @@ async fn wait_while_progressing(
 /// Builds openraft's configuration. Automatic elections are disabled in favour of pre-vote, so
 /// openraft's election timeout mainly serves as the leader lease.
 fn engine_config(config: &config::Raft) -> Config {
-    let millis = |span: cluster_compat::go::time::Duration| {
+    let millis = |span: cluster_types::go::time::Duration| {
         u64::try_from(span.to_std().as_millis()).unwrap_or(u64::MAX)
     };
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use base::task::Tasks;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::io::{AsyncReadExt as _, AsyncWriteExt as _, BufWriter};
 use net::{Network, Stream};
 use parking_lot::Mutex;

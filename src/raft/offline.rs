@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use cluster_compat::types::{PeerId, Pin};
+use cluster_types::{PeerId, Pin};
 use openraft::CommittedLeaderId;
 use state::Sorted;
 use state::consensus::import::{MAX_WRITE_BYTES, message};

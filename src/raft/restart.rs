@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::PanicGuard;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use openraft::Config;
 use state::consensus::{Error, PinsetEvent};
 use state::index::Indexer;

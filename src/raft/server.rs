@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::StreamExt as _;
 use futures::io::{AsyncReadExt as _, AsyncWriteExt as _, BufWriter};
 use futures::stream::FuturesUnordered;

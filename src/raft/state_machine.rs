@@ -10,7 +10,7 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use base::task::PanicGuard;
-use cluster_compat::types::{PeerId, Pin};
+use cluster_types::{PeerId, Pin};
 use openraft::storage::RaftStateMachine;
 use openraft::{RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError};
 use parking_lot::Mutex;

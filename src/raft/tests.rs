@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use base::task::GRACE;
-use cluster_compat::go::time::Duration as GoDuration;
+use cluster_types::go::time::Duration as GoDuration;
 use consensus_suite::{Subject, cid, pin};
 use openraft::RaftLogReader as _;
 use store::Table;

@@ -3,7 +3,7 @@
 
 use std::io::{self, BufRead as _, BufReader, Cursor, Read};
 
-use cluster_compat::backup::{MAGIC, Verifier};
+use cluster_types::backup::{MAGIC, Verifier};
 
 /// Maximum length of a line in a backup file.
 const MAX_LINE_BYTES: u64 = 64 << 20;
@@ -111,9 +111,9 @@ impl<R: Read> Read for BackupReader<R> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::backup::Encoder;
-    use cluster_compat::go::time::Time;
-    use cluster_compat::types::{PeerId, Pin, PinOptions};
+    use cluster_types::backup::Encoder;
+    use cluster_types::go::time::Time;
+    use cluster_types::{PeerId, Pin, PinOptions};
     use wire::crdt_pb::node_cid;
 
     use super::super::{Error, import};

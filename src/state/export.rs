@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::sync::mpsc;
 
-use cluster_compat::types::{Document as _, Pin};
+use cluster_types::{Document as _, Pin};
 
 use super::{Error, Pinset};
 

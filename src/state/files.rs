@@ -9,7 +9,7 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{Cid, FileInfo, FileSort, sorted_text};
+use cluster_types::{Cid, FileInfo, FileSort, sorted_text};
 use store::meta::{
     FILE_KIND_PREFIX, FILE_NAME_PREFIX, FILE_RECORD_PREFIX, FILE_SIZE_PREFIX, REMOVED_PIN_PREFIX,
 };

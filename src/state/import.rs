@@ -3,8 +3,8 @@
 
 use std::io::Read;
 
-use cluster_compat::text::Utf8Reader;
-use cluster_compat::types::{ImportedPin, Pin};
+use cluster_types::text::Utf8Reader;
+use cluster_types::{ImportedPin, Pin};
 use wire::pin_pb;
 
 use super::Error;

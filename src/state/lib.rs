@@ -24,7 +24,7 @@ mod pinset;
 pub mod removed;
 mod sort;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 pub use self::export::{export, export_pins};
 pub use self::import::{Import, import};

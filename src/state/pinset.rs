@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
-use cluster_compat::types::{
+use cluster_types::{
     Cid, FileQuery, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes,
 };
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};

@@ -10,8 +10,8 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Claim, RemovedPin, VersionClaim};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Claim, RemovedPin, VersionClaim};
 use store::meta::{REMOVED_PIN_PREFIX, REMOVED_TIME_PREFIX};
 use store::{Error, KvRead, KvWrite, Table};
 use wire::{key, pin_pb};

@@ -1,6 +1,6 @@
 //! The record of the archive runs that stem from this pinset, stored in [`Table::Meta`].
 
-use cluster_compat::go::time::Time;
+use cluster_types::go::time::Time;
 
 use super::{Error, KvRead, KvWrite, Table, meta};
 

@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use cluster_compat::file::sync_directory;
+use cluster_types::file::sync_directory;
 use tracing::{info, warn};
 
 use super::disk::{DATA_FILE, LOCKS_FILE, STAGING_DIR};

@@ -1,7 +1,7 @@
 //! The block table, keyed by multihash. Each value is one byte of flags followed by the block's
 //! data.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use super::kv::read;
 use super::{Error, KvRead, Reads, Table};

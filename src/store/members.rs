@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 
 use super::{Error, KvRead, KvWrite, Table, meta};
 

@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 
 use super::{Error, KvRead, KvWrite, Table, meta};
 

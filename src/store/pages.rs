@@ -403,7 +403,7 @@ fn node_at(page: &[u8], at: usize, upper: usize) -> Option<Node<'_>> {
 mod tests {
     use std::ops::ControlFlow;
 
-    use cluster_compat::testing::chance::Chance;
+    use cluster_types::testing::chance::Chance;
 
     use super::*;
     use crate::{Db, kv};

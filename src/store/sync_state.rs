@@ -1,6 +1,6 @@
 //! Whether a CRDT replica knows the pinset. An empty database is no evidence of an empty pinset.
 
-use cluster_compat::go::time::Time;
+use cluster_types::go::time::Time;
 
 use super::{Error, Kv, KvRead, KvWrite, Table, kv, meta};
 

@@ -9,8 +9,8 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::go::time::Time;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};

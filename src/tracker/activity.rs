@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_compat::types::{Activity, Cid, FetchedPin};
+use cluster_types::{Activity, Cid, FetchedPin};
 use tokio::time::Instant;
 use wire::activity::MAX_FETCHING;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use parking_lot::Mutex;
 use state::Cursor;
 use store::{Kv, Table, kv, meta};

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::go::time::Time;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::error;

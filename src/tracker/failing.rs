@@ -1,7 +1,7 @@
 //! Queries for operations that have failed and have not succeeded since.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, TrackerStatus};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, TrackerStatus};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use wire::replicas::Reason;

@@ -8,7 +8,7 @@
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 
-use cluster_compat::types::{Cid, TrackerStatus};
+use cluster_types::{Cid, TrackerStatus};
 
 /// A map from CID fingerprints to the statuses that the daemon listed.
 #[derive(Debug, Default)]

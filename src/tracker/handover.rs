@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::{Cid, PeerId, Pin, Retention, TrackerStatus};
+use cluster_types::backoff::Policy;
+use cluster_types::{Cid, PeerId, Pin, Retention, TrackerStatus};
 use tokio::time::Instant;
 
 use super::{Shared, Tracker};

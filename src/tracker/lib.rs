@@ -68,11 +68,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use base::task::Tasks;
-use cluster_compat::config::{Stateless, Verify};
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{
-    Cid, Multiaddr, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus,
-};
+use cluster_config::{Stateless, Verify};
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{Cid, Multiaddr, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus};
 use parking_lot::{Mutex, MutexGuard};
 use state::Pinset;
 use store::{Kv, KvWrite};

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::backoff::Policy;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Pin, TrackerStatus};
+use cluster_types::backoff::Policy;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Pin, TrackerStatus};
 use futures::TryStreamExt as _;
 use store::{Table, kv, meta};
 use tokio::time::{Instant, sleep, timeout};

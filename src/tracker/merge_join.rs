@@ -19,7 +19,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, Pin, TrackerStatus};
+use cluster_types::{Cid, Pin, TrackerStatus};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::time::Instant;

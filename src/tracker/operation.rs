@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Pin, TrackerStatus};
+use cluster_types::go::time::Time;
+use cluster_types::{Pin, TrackerStatus};
 use store::outbox;
 use wire::replicas::Reason;
 

@@ -22,8 +22,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{Cid, Pin, TrackerStatus};
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{Cid, Pin, TrackerStatus};
 use wire::replicas::Reason;
 
 use super::QUEUE_FULL;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::{Cid, Orphan, Pin, PinType};
+use cluster_types::{Cid, Orphan, Pin, PinType};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use store::{kv, orphan_candidates};

@@ -14,7 +14,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use parking_lot::{Mutex, MutexGuard};
 use store::outbox::Row;
 use store::{Error, Kv, KvWrite, Table, kv, meta, orphan_candidates, outbox};

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, Pin, PinType};
+use cluster_types::{Cid, Pin, PinType};
 use kubo::LocalContent;
 use tokio::time::Instant;
 use tracing::{debug, warn};

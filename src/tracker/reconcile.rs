@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, Pin, TrackerStatus};
+use cluster_types::{Cid, Pin, TrackerStatus};
 use futures::StreamExt as _;
 use state::Cursor;
 use store::{Table, kv};

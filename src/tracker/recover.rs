@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use cluster_compat::types::{Cid, Pin, PinInfo, TrackerStatus};
+use cluster_types::{Cid, Pin, PinInfo, TrackerStatus};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use tracing::{error, info, warn};

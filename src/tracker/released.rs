@@ -1,6 +1,6 @@
 //! Deprecated methods that earlier releases made public.
 
-use cluster_compat::types::{Cid, Pin};
+use cluster_types::{Cid, Pin};
 
 use crate::Tracker;
 

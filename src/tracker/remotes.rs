@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use futures::StreamExt as _;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};

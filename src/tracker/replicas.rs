@@ -7,8 +7,8 @@
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{Cid, PeerId, Pin, Replica, TrackerStatus};
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{Cid, PeerId, Pin, Replica, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::{Kv, Table, kv, meta};
 use tracing::warn;

@@ -1,8 +1,8 @@
 //! The retry policy: failure causes, exponential backoff with jitter, and the error messages that
 //! users see.
 
-use cluster_compat::backoff::Policy;
-use cluster_compat::go::time::{Duration, Time};
+use cluster_types::backoff::Policy;
+use cluster_types::go::time::{Duration, Time};
 use wire::replicas::Reason;
 
 /// The backoff after a failure. [`RetryPolicy::max_pause`] limits it.

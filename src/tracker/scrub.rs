@@ -6,11 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Pin, PinType};
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Pin, PinType};
 use kubo::Verified;
-
 use state::Cursor;
 use store::{Table, kv};
 use tokio::time::Instant;

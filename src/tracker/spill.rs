@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 

@@ -6,9 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use cluster_compat::types::{
-    Cid, Pin, PinInfo, PinQuery, PinType, PinTypes, Retention, TrackerStatus,
-};
+use cluster_types::{Cid, Pin, PinInfo, PinQuery, PinType, PinTypes, Retention, TrackerStatus};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt, future};
 use tracing::error;

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::task::Tasks;
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{Pin, Retention, TrackerStatus};
-
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{Pin, Retention, TrackerStatus};
 use store::outbox::Row;
 use tokio::time::Instant;
 use tracing::{debug, info};

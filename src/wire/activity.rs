@@ -1,8 +1,8 @@
 //! The reply of `PinTracker.Activity`, which describes a peer's current pinning work. Only Rust
 //! peers have this call.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Activity, FetchedPin, PeerId, Waiting};
+use cluster_types::go::time::Time;
+use cluster_types::{Activity, FetchedPin, PeerId, Waiting};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -100,7 +100,7 @@ fn read_pin(reader: &mut Reader<'_>) -> Result<FetchedPin, Error> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::parse_cid;
+    use cluster_types::parse_cid;
 
     use super::*;
 

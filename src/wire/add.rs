@@ -1,7 +1,7 @@
 //! Blocks sent to other peers during an add. Go: `api/types.go`, `NodeWithMeta`.
 
 use bytes::Bytes;
-use cluster_compat::types::Block;
+use cluster_types::Block;
 
 use super::Error;
 use super::msgpack::{Reader, Writer};

@@ -16,7 +16,7 @@ pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
 /// Maximum size of a block: the message size limit minus an empty wantlist, the field headers and a
 /// four-byte CID prefix. Go peers have no other limit on blocks. A longer prefix lowers the limit;
-/// see [`max_block_bytes`](cluster_compat::types::max_block_bytes).
+/// see [`max_block_bytes`](cluster_types::max_block_bytes).
 pub const MAX_BLOCK_BYTES: usize = MAX_MESSAGE_BYTES - 18;
 
 /// Maximum length of a wanted CID that Go peers respond to.
@@ -383,11 +383,7 @@ mod tests {
 
     #[test]
     fn recorded_messages_are_read_and_written_byte_for_byte() {
-        let cid = |bytes: &[u8]| {
-            cluster_compat::types::Cid::try_from(bytes)
-                .unwrap()
-                .to_string()
-        };
+        let cid = |bytes: &[u8]| cluster_types::Cid::try_from(bytes).unwrap().to_string();
         let recorded = recorded();
         assert_eq!(recorded.len(), 24);
         for (frame, decoded) in recorded {

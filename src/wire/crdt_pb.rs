@@ -3,7 +3,7 @@
 //! Decoding borrows from the block. Encoding produces the same bytes, and so the same CIDs, as the
 //! Go implementation.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use sha2::{Digest, Sha256};
 
 use super::Error;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_compat::api::{FetchLimits, FetchProgress};
-use cluster_compat::types::{Cid, Party, Pin};
+use cluster_types::api::{FetchLimits, FetchProgress};
+use cluster_types::{Cid, Party, Pin};
 
 use super::msgpack::{Reader, Writer};
 use super::{Error, pin};
@@ -39,7 +39,7 @@ pub fn parse_size_query(command: &str) -> Option<Cid> {
     let cid = command
         .strip_prefix("files/stat?arg=/ipfs/")?
         .strip_suffix("&offline=true")?;
-    cluster_compat::types::parse_cid(cid).ok()
+    cluster_types::parse_cid(cid).ok()
 }
 
 /// Encodes the argument of `IPFSConnector.Query`, or a reply after the first.
@@ -146,7 +146,7 @@ pub fn decode_progress(data: &[u8]) -> Result<FetchProgress, Error> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::parse_cid;
+    use cluster_types::parse_cid;
 
     use super::*;
 

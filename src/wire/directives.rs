@@ -1,7 +1,7 @@
 //! Drain and maintenance directives, as Rust peers exchange and store them. Go peers do not know
 //! this message.
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 
 use super::Error;
 use super::msgpack::{Reader, Writer};

@@ -1,8 +1,8 @@
 //! The changes that a Rust peer forwards to a pin's coordinator, the one peer that serializes them.
 //! Go peers do not know these calls.
 
-use cluster_compat::go::query::Query;
-use cluster_compat::types::{Cid, PeerId, Pin, PinEdit};
+use cluster_types::go::query::Query;
+use cluster_types::{Cid, PeerId, Pin, PinEdit};
 
 use super::msgpack::{Reader, Record, Writer};
 use super::replicas::{read_cids, write_cids};
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn version_survives_a_round_trip_with_and_without_nodes() {
         let cid = node_cid(b"pin");
-        let through = cluster_compat::testing::samples::peer(1);
+        let through = cluster_types::testing::samples::peer(1);
         for nodes in [Vec::new(), vec![node_cid(b"a"), node_cid(b"b")]] {
             let version = PinVersion { height: 7, nodes };
             let edit = EditRequest {

@@ -5,7 +5,7 @@
 //! grows, apart from a cut-off time that only moves forward. Peers therefore converge by merging
 //! records in any order.
 
-use cluster_compat::types::{Cid, FileInfo, FileKind, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES};
+use cluster_types::{Cid, FileInfo, FileKind, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};

@@ -1,7 +1,7 @@
 //! Garbage collection reports and repository sizes of IPFS daemons. Go: `api/types.go`, `RepoGC`
 //! and `IPFSRepoStat`.
 
-use cluster_compat::types::{IpfsRepoStat, PeerId, RepoGc, RepoGcKey};
+use cluster_types::{IpfsRepoStat, PeerId, RepoGc, RepoGcKey};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};

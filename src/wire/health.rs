@@ -1,8 +1,8 @@
 //! The reply of `Cluster.Health`, a peer's report about itself for the health summary. Only Rust
 //! peers have this call.
 
-use cluster_compat::api::is_no_space;
-use cluster_compat::types::{Cid, IpfsRepoStat, Replica};
+use cluster_types::api::is_no_space;
+use cluster_types::{Cid, IpfsRepoStat, Replica};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -329,7 +329,7 @@ fn read_unconfirmed(reader: &mut Reader<'_>) -> Result<Vec<Unconfirmed>, Error> 
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::parse_cid;
+    use cluster_types::parse_cid;
 
     use super::*;
 

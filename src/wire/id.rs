@@ -1,6 +1,6 @@
 //! The replies of `Cluster.ID` and `Cluster.Version`. Go: `api/types.go`, `ID` and `Version`.
 
-use cluster_compat::types::{Id, IpfsId, Version};
+use cluster_types::{Id, IpfsId, Version};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};

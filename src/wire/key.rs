@@ -1,7 +1,7 @@
 //! Text encoding of the CRDT set's keys and ids. Both are `/` followed by base32: a key encodes a
 //! pinned CID, and an id encodes the multihash of a DAG node.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use data_encoding::BASE32_NOPAD;
 
 use super::pin_pb::parse_cid;

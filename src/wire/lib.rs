@@ -2,7 +2,7 @@
 //! the CRDT and bitswap.
 //!
 //! These formats differ from the JSON API in their field names (`rn` for `replication_factor_min`)
-//! and in their empty values. Each module converts one type of `cluster_compat::types` to bytes and
+//! and in their empty values. Each module converts one type of `cluster_types` to bytes and
 //! back. Formats shared with Go peers are tested against recordings. `docs/protocols/README.md`
 //! describes the messages that only Rust peers use.
 //!

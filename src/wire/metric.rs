@@ -1,6 +1,6 @@
 //! The msgpack encoding of peer metrics, used in gossip and RPC. Go: `api/types.go`, `Metric`.
 
-use cluster_compat::types::Metric;
+use cluster_types::Metric;
 
 use super::Error;
 use super::msgpack::{Reader, Writer};

@@ -1,6 +1,6 @@
 //! Messages of `Cluster.Drain` and `Cluster.Moves`. Only Rust peers have these calls.
 
-use cluster_compat::types::{Cid, MoveProgress, PeerId};
+use cluster_types::{Cid, MoveProgress, PeerId};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -118,7 +118,7 @@ pub fn decode_request(data: &[u8]) -> Result<MovesRequest, Error> {
 /// Encodes the reply of `Cluster.Moves`: a msgpack string that holds the JSON document of the REST
 /// API.
 pub fn encode_progress(progress: &MoveProgress) -> Vec<u8> {
-    Writer::one(|out| out.raw(&cluster_compat::go::json::to_vec(progress)))
+    Writer::one(|out| out.raw(&cluster_types::go::json::to_vec(progress)))
 }
 
 /// Decodes the reply of `Cluster.Moves`. Its peer id is set to the sender `from`, so that no peer

@@ -1,7 +1,7 @@
 //! Messages of `PinTracker.Orphans`, which lists orphans: pins on a peer's IPFS daemon that the
 //! pinset does not allocate to that peer. Only Rust peers have this call.
 
-use cluster_compat::types::{Cid, Orphan, PeerId};
+use cluster_types::{Cid, Orphan, PeerId};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -82,7 +82,7 @@ pub fn decode(data: &[u8], from: PeerId, peername: &str) -> Result<Orphan, Error
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::parse_cid;
+    use cluster_types::parse_cid;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The msgpack encoding of pins in RPC calls. See `pin_pb` for the stored form. Go: `api/types.go`,
 //! `Pin`.
 
-use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, PinType};
+use cluster_types::{Cid, Pin, PinMode, PinOptions, PinType};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};

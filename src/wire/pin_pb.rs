@@ -6,10 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
-    CLAIM_PREFIX, Cid, Multiaddr, PeerId, Pin, PinMode, PinOptions, PinType,
-};
+use cluster_types::go::time::Time;
+use cluster_types::{CLAIM_PREFIX, Cid, Multiaddr, PeerId, Pin, PinMode, PinOptions, PinType};
 
 use super::Error;
 use super::pb::{

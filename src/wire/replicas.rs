@@ -1,6 +1,6 @@
 //! The messages of `PinTracker.Replicas` and `Cluster.Heads`. Only Rust peers have these calls.
 
-use cluster_compat::types::{Cid, PeerId, PinInfoShort, Replica, TrackerStatus};
+use cluster_types::{Cid, PeerId, PinInfoShort, Replica, TrackerStatus};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};

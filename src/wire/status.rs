@@ -1,7 +1,7 @@
 //! The msgpack encoding of a pin's status on one peer. Go: `api/types.go`, `PinInfo`.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{PeerId, PinInfo, PinInfoShort, Retention, TrackerStatus};
+use cluster_types::go::time::Time;
+use cluster_types::{PeerId, PinInfo, PinInfoShort, Retention, TrackerStatus};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -112,7 +112,7 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
 struct Row {
     name: String,
     allocations: Option<Vec<PeerId>>,
-    origins: Option<Vec<cluster_compat::types::Multiaddr>>,
+    origins: Option<Vec<cluster_types::Multiaddr>>,
     created: Time,
     metadata: Option<std::collections::BTreeMap<String, String>>,
 }

@@ -1,7 +1,7 @@
 //! Round-trip tests with RPC calls recorded from the Go implementation.
 
 use bytes::Bytes;
-use cluster_compat::types::{PeerId, parse_peer_id};
+use cluster_types::{PeerId, parse_peer_id};
 use serde_json::Value;
 
 use super::call::{Response, ServiceId};

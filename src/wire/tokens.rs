@@ -9,7 +9,7 @@
 //!                ◄──────────  true       when they are stored
 //! ```
 
-use cluster_compat::types::Token;
+use cluster_types::Token;
 use serde::{Deserialize, Serialize};
 
 /// Protocol id of the token exchange. Go peers do not support it.

@@ -1,8 +1,8 @@
 //! The reply of `PinTracker.Why`, which explains the status of a pin on one peer. Only Rust peers
 //! have this call.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Choice, PeerId, PinInfo};
+use cluster_types::go::time::Time;
+use cluster_types::{Choice, PeerId, PinInfo};
 
 use super::msgpack::{Reader, Writer};
 use super::{Error, metric, status};
@@ -124,7 +124,7 @@ pub fn decode_bytes(data: &[u8]) -> Result<Option<u64>, Error> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::{Metric, PinInfoShort, TrackerStatus, parse_cid};
+    use cluster_types::{Metric, PinInfoShort, TrackerStatus, parse_cid};
 
     use super::*;
 

@@ -10,7 +10,7 @@ use std::pin::Pin as Pinned;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, PeerId, Pin};
+use cluster_types::{Cid, PeerId, Pin};
 use futures::StreamExt;
 use state::consensus::{Consensus, PinsetEvent, Replacement};
 use tokio::sync::mpsc;

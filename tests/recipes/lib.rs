@@ -16,9 +16,9 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use chacha20::ChaCha20;
 use chacha20::cipher::{KeyIvInit as _, StreamCipher as _};
-use cluster_compat::api::{Entry, EntryKind};
-use cluster_compat::testing::skip;
-use cluster_compat::types::{AddParams, Layout, PinOptions};
+use cluster_types::api::{Entry, EntryKind};
+use cluster_types::testing::skip;
+use cluster_types::{AddParams, Layout, PinOptions};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base64::Engine as _;
 use bytes::Bytes;
-use cluster_compat::go::query::Query;
+use cluster_types::go::query::Query;
 use http::{Method, Response};
 use http_body_util::BodyExt as _;
 use jiff::{SignedDuration, Timestamp};

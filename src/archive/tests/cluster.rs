@@ -1,12 +1,10 @@
 //! The fake cluster's side of the commands.
 
 use bytes::Bytes;
-use cluster_compat::backup::{Encoder, Line};
-use cluster_compat::client::{self, Items};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
-    ArchiveState, Cid, ContentFormat, FileInfo, PeerId, Pin, PublishedName,
-};
+use cluster_client::{self as client, Items};
+use cluster_types::backup::{Encoder, Line};
+use cluster_types::go::time::Time;
+use cluster_types::{ArchiveState, Cid, ContentFormat, FileInfo, PeerId, Pin, PublishedName};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -109,11 +107,7 @@ impl Target for World {
         Ok(self.blocks.borrow().contains_key(&pin.cid))
     }
 
-    async fn write(
-        &self,
-        pin: &Pin,
-        car: cluster_compat::api::Items<Bytes>,
-    ) -> client::Result<Pin> {
+    async fn write(&self, pin: &Pin, car: cluster_api::Items<Bytes>) -> client::Result<Pin> {
         let car: Vec<Bytes> = car.try_collect().await.unwrap();
         if !car.is_empty() {
             let mut sections = open_car(stream::iter(car).map(Ok).boxed()).await.unwrap();

@@ -1,7 +1,7 @@
 //! Tests lines of runs, what a run says about itself, and what a restore reproduces.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Claim, PinOptions, PinType, PublishedName, VersionClaim};
+use cluster_types::go::time::Time;
+use cluster_types::{Claim, PinOptions, PinType, PublishedName, VersionClaim};
 
 use super::*;
 use crate::line_of;

@@ -17,8 +17,8 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::text::{is_control, multiline, one_line};
+use cluster_types::go::time::Time;
+use cluster_types::text::{is_control, multiline, one_line};
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;

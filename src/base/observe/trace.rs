@@ -18,7 +18,7 @@ use std::future::Future;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use cluster_compat::types::Multiaddr;
+use cluster_types::Multiaddr;
 use cluster_types::backoff::Policy;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use cluster_compat::go::size;
+use cluster_types::go::size;
 use tracing::{error, info, warn};
 
 use super::index::{Entry, LEGACY_PACK, Location, NO_PACK, Pack, Summary};

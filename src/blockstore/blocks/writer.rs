@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
 use bytes::Bytes;
-use cluster_compat::go::size;
+use cluster_types::go::size;
 
 use super::Blocks;
 use super::index::{Entry, LEGACY_PACK, Location, Pack, Summary};

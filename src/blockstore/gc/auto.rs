@@ -8,8 +8,8 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use cluster_compat::config::Blockstore;
-use cluster_compat::go::size;
+use cluster_config::Blockstore;
+use cluster_types::go::size;
 use tracing::{info, warn};
 
 use super::{Collection, FOREVER, WASTE_DIVISOR, compact_packs};

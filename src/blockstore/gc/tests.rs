@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use cluster_compat::types::Block;
+use cluster_types::Block;
 
 use super::*;
 use crate::Pin;
@@ -316,7 +316,7 @@ fn automatic(grace_seconds: i64) -> (tempfile::TempDir, Repo) {
     let mut args = args(dir.path(), 1_000_000);
     args.blockstore.auto_gc = true;
     args.blockstore.gc_watermark = 50;
-    args.blockstore.gc_grace = cluster_compat::go::time::Duration(grace_seconds * 1_000_000_000);
+    args.blockstore.gc_grace = cluster_types::go::time::Duration(grace_seconds * 1_000_000_000);
     let repo = open(&args);
     (dir, repo)
 }

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::FileExt as _;
 
-use cluster_compat::testing::chance::{Chance, histories};
+use cluster_types::testing::chance::{Chance, histories};
 use store::{Db, Table};
 
 use super::blocks::conversion::convert;

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 
-use cluster_compat::testing::chance::{Chance, histories};
+use cluster_types::testing::chance::{Chance, histories};
 
 use super::*;
 use crate::testing::node;

@@ -183,7 +183,7 @@ fn write_fault_is_not_taken_for_a_lack_of_space() {
     let dir = tempfile::tempdir().unwrap();
     let mut args = args(dir.path(), 1 << 30);
     args.blockstore.auto_gc = true;
-    args.blockstore.gc_grace = cluster_compat::go::time::Duration::from_mins(60);
+    args.blockstore.gc_grace = cluster_types::go::time::Duration::from_mins(60);
     let repo = open_paused(&args);
     let garbage = [noise(1, 5000)];
     repo.put(&garbage).unwrap();

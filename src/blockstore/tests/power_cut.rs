@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
 
-use cluster_compat::testing::chance::{Chance, histories};
+use cluster_types::testing::chance::{Chance, histories};
 
 use super::*;
 use crate::testing::node;

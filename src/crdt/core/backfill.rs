@@ -7,7 +7,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use store::{KvRead, blocks};
 use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
 use wire::key::encode_key;

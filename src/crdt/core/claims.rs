@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::types::{CLAIM_PREFIX, Cid, Claim, Pin, PinMode};
+use cluster_types::{CLAIM_PREFIX, Cid, Claim, Pin, PinMode};
 use wire::pin_pb::{self, ClaimVersion};
 
 use super::adds::AddRef;

@@ -440,7 +440,7 @@ fn evaluate_base<'a>(
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::Cid;
+    use cluster_types::Cid;
     use store::{blocks, kv};
     use wire::crdt_pb;
 

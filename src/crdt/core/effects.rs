@@ -1,6 +1,6 @@
 //! The output of the CRDT core: database writes, pinset changes and block fetches, as plain data.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use store::{KvWrite, Table};
 
 use super::{Error, keys};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use store::{KvRead, Table};
 use wire::crdt_pb;
 

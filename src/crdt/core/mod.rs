@@ -52,7 +52,7 @@ mod walk;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use store::{KvRead, KvWrite, Table, blocks};
 use wire::crdt_pb;
 use wire::crdt_pb::{Delta, Element};

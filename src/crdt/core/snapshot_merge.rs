@@ -18,7 +18,7 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb::cid_of_multihash;
 

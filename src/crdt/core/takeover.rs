@@ -1,7 +1,7 @@
 //! Translates the rows of a Go peer's datastore into those of an empty replica. [`crate::takeover`]
 //! reads them.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use gostore::crdt::Entry;
 use store::{KvWrite, Table, blocks};
 use wire::crdt_pb::{self, Node};

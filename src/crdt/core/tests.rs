@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use serde_json::Value;
 use store::{Kv, Mem, kv};
 use wire::key::encode_key;

@@ -20,7 +20,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::ops::ControlFlow;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 

@@ -6,7 +6,7 @@
 //! client has. Each block is prefixed with its length as an unsigned varint. The client identifies
 //! blocks by hashing them. Schema: `docs/protocols/crdt_nodes.proto`.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 use wire::pin_pb::parse_cid;

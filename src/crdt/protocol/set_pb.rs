@@ -12,7 +12,7 @@
 //! - A frame that is still too long, for example because of one large value, is sent as fragments
 //!   ([`fragments`]).
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_bytes_if_any, put_number_if_any, text};
 use wire::pin_pb::parse_cid;

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::io::{AsyncWriteExt as _, BufReader};
 use net::{Network, Stream};
 use store::{Db, Table};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use net::Network;
 use store::{Db, kv};
 

@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use state::consensus::bulk::Bulk;
 use tokio::sync::oneshot;
 

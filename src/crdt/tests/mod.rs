@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use base::task::GRACE;
-use cluster_compat::go::time::Duration as GoDuration;
+use cluster_types::go::time::Duration as GoDuration;
 use consensus_suite::{Subject, cid, next_event, pin};
 use store::Table;
 use tempfile::TempDir;

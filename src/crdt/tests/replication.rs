@@ -3,8 +3,8 @@
 use std::time::Instant as StdInstant;
 
 use base::task::GRACE;
-use cluster_compat::go::time::Duration as GoDuration;
-use cluster_compat::types::Multiaddr;
+use cluster_types::Multiaddr;
+use cluster_types::go::time::Duration as GoDuration;
 use consensus_suite::{cid, pin};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;

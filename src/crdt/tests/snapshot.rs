@@ -400,7 +400,7 @@ async fn member_confirms_only_merged_heads_to_trusted_peers_and_commits_its_batc
     let first = Member::start(config::Crdt::default(), &[]).await;
     let mut config = trusting(&[first.network.local_peer()]);
     config.batching.max_batch_size = 1000;
-    config.batching.max_batch_age = cluster_compat::go::time::Duration::from_secs(3600);
+    config.batching.max_batch_age = cluster_types::go::time::Duration::from_secs(3600);
     let second = Member::start(config, &[&first]).await;
     let id = second.network.local_peer();
     first.pin(1).await;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::observe::metrics;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use state::consensus::{Error, PinsetEvent};
 use state::index;
 use store::{Kv, KvWrite, kv};

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use store::kv;
 use tracing::{error, info, warn};
 use wire::crdt_pb;

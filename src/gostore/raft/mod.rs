@@ -9,7 +9,7 @@ mod snapshot;
 
 use std::path::{Path, PathBuf};
 
-use cluster_compat::types::{PeerId, Pin, parse_peer_id};
+use cluster_types::{PeerId, Pin, parse_peer_id};
 use state::{Sorted, Sorter};
 use wire::msgpack::Reader;
 use wire::{key, pin_pb};

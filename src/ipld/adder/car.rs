@@ -6,8 +6,8 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use bytes::Bytes;
-use cluster_compat::api::{Entry, EntryKind, Upload};
-use cluster_compat::types::{AddedOutput, Block, Cid, ImportEvent, Imported};
+use cluster_types::api::{Entry, EntryKind, Upload};
+use cluster_types::{AddedOutput, Block, Cid, ImportEvent, Imported};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 

@@ -1,7 +1,7 @@
 //! Parses the `chunker` parameter and splits files into the chunks that become leaves.
 
 use bytes::{Buf, Bytes};
-use cluster_compat::api::Upload;
+use cluster_types::api::Upload;
 
 use super::Error;
 use super::buffer::{Buffer, Pool};

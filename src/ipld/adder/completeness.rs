@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use super::Error;
 use crate::names::IDENTITY;

@@ -1,6 +1,6 @@
 //! Extracts links and sizes from blocks that the importer did not create.
 
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 
 use crate::unixfs::{Kind, UnixFs};
 use crate::{DAG_PB, Value, cbor, pb};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::{Cid, FileInfo, FileKind};
+use cluster_types::{Cid, FileInfo, FileKind};
 
 use super::{Host, paths};
 

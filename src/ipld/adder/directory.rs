@@ -4,9 +4,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use base::protobuf::{bytes_field_len, varint_len};
-use cluster_compat::api;
-use cluster_compat::types::{
-    Block, Cid, DirectoryLimits, FileMetadata, ImportOptions, SizeEstimation,
+use cluster_types::{
+    Block, Cid, DirectoryLimits, FileMetadata, ImportOptions, SizeEstimation, api,
 };
 
 use super::Error;

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use cluster_compat::types::ImportEvent;
+use cluster_types::ImportEvent;
 use futures::future::BoxFuture;
 use futures::stream::Stream;
 use tokio::sync::mpsc;

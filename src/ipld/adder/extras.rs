@@ -10,7 +10,7 @@
 //! Go also sends directories several times. The repeats are omitted here for a tree with a HAMT,
 //! and for a tree with sibling directories, which Go visits in random order.
 
-use cluster_compat::types::Block;
+use cluster_types::Block;
 
 use super::Error;
 use super::sink::Sink;

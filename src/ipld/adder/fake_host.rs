@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_compat::types::{Cid, PeerId, Pin, PinOptions};
+use cluster_types::{Cid, PeerId, Pin, PinOptions};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::types::{Block, Cid, FileInfo, PeerId, Pin, PinOptions};
+use cluster_types::{Block, Cid, FileInfo, PeerId, Pin, PinOptions};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Error;

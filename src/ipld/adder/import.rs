@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 
-use cluster_compat::api::{self, Entry, EntryKind, Upload};
-use cluster_compat::types::{
+use cluster_types::api::{self, Entry, EntryKind, Upload};
+use cluster_types::{
     AddParams, AddedOutput, Block, Cid, DirectoryLimits, FileKind, FileMetadata, Format,
     ImportEvent, ImportOptions, Imported, Layout as LayoutParam,
 };

@@ -5,7 +5,7 @@
 //! between leaves. They produce the same DAGs as Kubo's recursive builders, which `fixtures/add`
 //! and the tests below check.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use crate::builder::{LeafKind, Node, file_node};
 use crate::cids::CidBuilder;

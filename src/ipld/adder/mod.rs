@@ -50,7 +50,7 @@ mod tests;
 mod transfer;
 mod tree;
 
-use cluster_compat::api::{self, NO_DESTINATION};
+use cluster_types::api::{self, NO_DESTINATION};
 
 pub use self::completeness::Completeness;
 pub use self::directory::{DirectoryEntry, directory_of};
@@ -132,7 +132,7 @@ pub enum Error {
     #[error("the CAR file lacks {n_missing} of the blocks of {root}; sharding needs the whole DAG")]
     Incomplete {
         /// The root that the CAR file names.
-        root: cluster_compat::types::Cid,
+        root: cluster_types::Cid,
         /// Number of linked blocks that it lacks.
         n_missing: usize,
     },

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::{Block, Cid, ImportEvent, PeerId, PinOptions};
+use cluster_types::{Block, Cid, ImportEvent, PeerId, PinOptions};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 
 use super::{decode, shard_links};
 use crate::DAG_CBOR;

@@ -19,8 +19,8 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{AddedOutput, Block, Cid, ImportEvent, Imported, PeerId, Pin, PinType};
+use cluster_types::go::time::Time;
+use cluster_types::{AddedOutput, Block, Cid, ImportEvent, Imported, PeerId, Pin, PinType};
 use tracing::{debug, info};
 
 use super::completeness::Completeness;

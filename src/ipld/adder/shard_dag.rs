@@ -7,7 +7,7 @@
 //! Links are encoded as they are added. Each takes 41 to 83 bytes, and at most 49 with SHA-256.
 
 use bytes::Bytes;
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use multihash_codetable::{Code, MultihashDigest};
 
 use super::decode;
@@ -112,7 +112,7 @@ pub fn shard_links(node: &[u8]) -> Result<Vec<Cid>, String> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::parse_cid;
+    use cluster_types::parse_cid;
 
     use super::*;
     use crate::adder::buffer::Buffer;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Block, Cid, PeerId, Pin, PinType};
+use cluster_types::go::time::Time;
+use cluster_types::{Block, Cid, PeerId, Pin, PinType};
 use futures::stream::{self, StreamExt};
 use tracing::info;
 

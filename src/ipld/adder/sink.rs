@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api;
-use cluster_compat::types::{
-    AddParams, Block, Cid, Format, ImportEvent, ImportOptions, PeerId, PinMode, PinOptions,
+use cluster_types::{
+    AddParams, Block, Cid, Format, ImportEvent, ImportOptions, PeerId, PinMode, PinOptions, api,
     max_block_bytes,
 };
 use tokio::sync::mpsc;

@@ -1,7 +1,7 @@
 //! Builds the DAG of a temporary pin, which protects blocks in an IPFS daemon until their cluster
 //! pin exists.
 
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use multihash_codetable::Multihash;
 use rand::RngExt as _;
 

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::{Block, PeerId};
+use cluster_types::{Block, PeerId};
 use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 

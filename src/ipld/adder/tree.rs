@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 
-use cluster_compat::types::{Cid, FileMetadata};
+use cluster_types::{Cid, FileMetadata};
 use hashbrown::HashTable;
 
 use super::{Error, paths};

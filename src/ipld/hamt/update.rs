@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use super::{Shard, TooDeep, bits, hash, prefix_len};
 use crate::builder::{Link, Node};

@@ -3,17 +3,17 @@
 
 use std::ops::Range;
 
-use crate::car::{MAX_LENGTH_BYTES, header, put_section};
-use crate::pb::{self, PbLink};
-use crate::unixfs::{Kind, UnixFs};
 use bytes::{Bytes, BytesMut};
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use futures::{Stream, StreamExt as _, stream};
 use sha2::{Digest as _, Sha256};
 
 use super::path::MAX_PATH_BYTES;
 use super::walk::{Fingerprint, LinkList, Visited, Walk};
 use super::{Error, Source};
+use crate::car::{MAX_LENGTH_BYTES, header, put_section};
+use crate::pb::{self, PbLink};
+use crate::unixfs::{Kind, UnixFs};
 
 /// How much of the DAG below a block is exported.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -3,15 +3,14 @@
 
 use std::collections::HashSet;
 
+use cluster_types::{Cid, byte_text};
+
+use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES, Walk};
+use super::{Error, Source, compute, unixfs};
 use crate::hamt::{Listed, Lookup};
 use crate::pb::PbLink;
 use crate::unixfs::{Kind, UnixFs};
 use crate::{RAW, hamt, pb};
-use cluster_compat::byte_text;
-use cluster_compat::types::Cid;
-
-use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES, Walk};
-use super::{Error, Source, compute, unixfs};
 
 /// Maximum number of shards remembered to detect repeated shards. A directory may have millions of
 /// shards.

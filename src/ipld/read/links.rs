@@ -5,11 +5,11 @@
 
 use std::collections::HashMap;
 
-use crate::pb::PbLink;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use sha2::{Digest as _, Sha256};
 
 use super::Error;
+use crate::pb::PbLink;
 
 /// Memory limit for the pending links of one request. About a million links fit.
 pub const MAX_LINK_BYTES: usize = 64 << 20;

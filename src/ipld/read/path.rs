@@ -6,15 +6,14 @@ mod text;
 
 use std::time::Duration;
 
-use crate::{LongCid, Value, inline};
-use cluster_compat::byte_text;
-use cluster_compat::go::quote::quote_name;
-use cluster_compat::rpc::encoder::Encoder;
-use cluster_compat::types::Cid;
+use cluster_types::go::quote::quote_name;
+use cluster_types::rpc::encoder::Encoder;
+use cluster_types::{Cid, byte_text};
 
 pub use self::text::{MAX_PATH_BYTES, Namespace, Path, check_limits, parse, parse_arg};
 use super::directory::{self, Child};
 use super::{Error, Source};
+use crate::{LongCid, Value, inline};
 
 /// Result of resolving a content path.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 //! See <https://specs.ipfs.tech/http-gateways/web-redirects-file/>. Error messages match
 //! `go-ipfs-redirects-file`.
 
-use cluster_compat::byte_text;
-use cluster_compat::go::query::escape_path;
+use cluster_types::byte_text;
+use cluster_types::go::query::escape_path;
 
 use super::path::MAX_PATH_BYTES;
 

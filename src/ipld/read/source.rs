@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 

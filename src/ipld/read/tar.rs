@@ -4,7 +4,7 @@
 mod paths;
 
 use bytes::Bytes;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use futures::stream::{BoxStream, Stream};
 use futures::{StreamExt as _, stream};
 

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use cluster_compat::testing::chance::{Chance, histories};
-use cluster_compat::types::Block;
+use cluster_types::Block;
+use cluster_types::testing::chance::{Chance, histories};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 
 use super::car::{ExportScope, ExportSpec};

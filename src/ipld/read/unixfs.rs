@@ -3,16 +3,16 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::unixfs::{Kind, UnixFs, is_plain_leaf};
-use crate::{DAG_PB, RAW, pb};
 use bytes::Bytes;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, Stream};
 use futures::{StreamExt as _, stream};
 
 use super::walk::{LinkList, Walk};
 use super::{Error, Source};
+use crate::unixfs::{Kind, UnixFs, is_plain_leaf};
+use crate::{DAG_PB, RAW, pb};
 
 /// Number of blocks of a file that are fetched ahead of the reader.
 pub const PREFETCH: usize = 8;

@@ -2,7 +2,7 @@
 //! memory limit.
 
 use bytes::Bytes;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 pub use super::links::{
     Fingerprint, LinkList, MAX_LINK_BYTES, MAX_PIN_LINK_BYTES, MAX_VISITED, Visited,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_compat::testing::kubo::Rule;
-use cluster_compat::types::{Block, Cid};
+use cluster_http::testing::kubo::Rule;
+use cluster_types::{Block, Cid};
 use tokio::sync::mpsc;
 
 use super::fake;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::Multiaddr;
+use cluster_types::Multiaddr;
+use cluster_types::backoff::Policy;
 
 use super::Verdict;
 use super::protocol::Outcome;

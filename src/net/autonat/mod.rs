@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
 use tracing::debug;

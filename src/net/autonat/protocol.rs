@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use prost::Message;

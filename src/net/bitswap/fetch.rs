@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
 
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use wire::bitswap_pb::Want;
 
 /// Maximum number of outstanding requests to one peer. Go peers store the same number of wants for

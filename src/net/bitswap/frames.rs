@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::io::BufReader;
 use futures::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use wire::bitswap_pb::MAX_MESSAGE_BYTES;

@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cid::multihash::Multihash;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use multihash_codetable::{Code, MultihashDigest as _};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::{Cid, PeerId, max_block_bytes};
+use cluster_types::backoff::Policy;
+use cluster_types::{Cid, PeerId, max_block_bytes};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use wire::bitswap_pb::{Entry, MAX_CID_BYTES, Message, Part, Want};
 
 /// Maximum number of wants stored for one peer, as in the Go implementation.

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use tokio::sync::{broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Alert, PeerId};
+use cluster_types::go::time::Time;
+use cluster_types::{Alert, PeerId};
 
 use super::peers::Peers;
 use super::window::{Window, is_expired};

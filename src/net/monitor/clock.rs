@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use cluster_compat::go::time::Duration;
+use cluster_types::go::time::Duration;
 
 /// Number of pings used for one clock skew estimate. Several are needed, because extra or lost
 /// pings distort a single interval.

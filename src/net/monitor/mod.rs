@@ -26,9 +26,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_compat::config::Pubsubmon;
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{Alert, Metric, PeerId};
+use cluster_config::Pubsubmon;
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{Alert, Metric, PeerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;

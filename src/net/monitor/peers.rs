@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use cluster_compat::types::{Metric, PeerId};
+use cluster_types::{Metric, PeerId};
 
 use super::MAX_UNTRUSTED_PEERS;
 use super::window::{Window, is_discarded};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Metric, PeerId};
+use cluster_types::go::time::Time;
+use cluster_types::{Metric, PeerId};
 use tokio::sync::watch;
 use tracing::{debug, error, warn};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration as Span;
 
-use cluster_compat::testing::samples::peer;
+use cluster_types::testing::samples::peer;
 
 use super::*;
 

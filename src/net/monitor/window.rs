@@ -4,7 +4,7 @@
 //! number of samples affects only how soon alerts repeat under Raft, so we store the latest sample
 //! and a count.
 
-use cluster_compat::types::Metric;
+use cluster_types::Metric;
 
 /// Number of samples that the Go implementation keeps for one metric of one peer.
 pub(super) const N_SAMPLES_MAX: u32 = 25;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base::observe::trace::Kind;
 use bytes::Bytes;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};

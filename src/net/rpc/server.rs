@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base::task::wake_order;
 use bytes::{BufMut as _, Bytes};
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_compat::types::{Id, PeerId, Version, parse_peer_id};
+use cluster_types::{Id, PeerId, Version, parse_peer_id};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
@@ -432,10 +432,10 @@ async fn dropping_client_future_cancels_remote_call() {
 }
 
 async fn network(tasks: &Tasks) -> crate::Network {
-    let config = cluster_compat::config::Cluster {
+    let config = cluster_config::Cluster {
         listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
-        mdns_interval: cluster_compat::go::time::Duration::from_secs(0),
-        ..cluster_compat::config::Cluster::default()
+        mdns_interval: cluster_types::go::time::Duration::from_secs(0),
+        ..cluster_config::Cluster::default()
     };
     let keypair = libp2p::identity::Keypair::generate_ed25519();
     let args = crate::NetworkArgs {

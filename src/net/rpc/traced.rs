@@ -7,7 +7,7 @@ use std::time::Instant;
 use base::observe::metrics::RPC;
 use base::observe::trace;
 use base::observe::trace::{Kind, Span, Value};
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 
 use super::methods::Method;
 

@@ -29,7 +29,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use libp2p::swarm::{ConnectionId, StreamProtocol};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};

@@ -1,6 +1,6 @@
 //! Tests of raw streams between real peers, and against peers that ignore the stream limits.
 
-use cluster_compat::types::Multiaddr;
+use cluster_types::Multiaddr;
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::multiaddr::Protocol;
 

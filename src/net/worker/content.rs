@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use libp2p::core::Endpoint;
 use libp2p::kad::{self, ProviderRecord, QueryId, Quorum, Record, RecordKey as Key};
 use libp2p::swarm::{ConnectionId, NetworkBehaviour as _};

@@ -12,7 +12,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use tokio::time::Instant;
 
 /// Maximum number of subscribers to which a peer sends each of its metrics itself.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;

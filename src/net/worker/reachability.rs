@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use libp2p::autonat::v1::NatStatus;
 use libp2p::core::ConnectedPoint;
 use libp2p::core::transport::ListenerId;

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Instant;
 
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use libp2p::StreamProtocol;
 use libp2p::kad::{self, InboundRequest, QueryId, QueryResult};
 use tracing::debug;

@@ -4,9 +4,9 @@
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
-use cluster_compat::config::Cluster;
-use cluster_compat::testing::wait::{LIMIT, eventually};
-use cluster_compat::types::{Cid, Multiaddr, PeerId};
+use cluster_config::Cluster;
+use cluster_types::testing::wait::{LIMIT, eventually};
+use cluster_types::{Cid, Multiaddr, PeerId};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use multihash_codetable::{Code, MultihashDigest as _};
@@ -24,7 +24,7 @@ use crate::{MAX_COMMANDS, Network, NetworkArgs, OpenArgs, bitswap};
 async fn start(change: impl FnOnce(&mut Worker)) -> TestPeer {
     let config = Cluster {
         listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
-        mdns_interval: cluster_compat::go::time::Duration::from_secs(0),
+        mdns_interval: cluster_types::go::time::Duration::from_secs(0),
         ..Cluster::default()
     };
     let args = NetworkArgs {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::observe::metrics;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
+use cluster_types::go::time::Time;
 use libp2p::gossipsub::{self, MessageAcceptance, MessageId, PublishError, TopicHash};
 use tokio::sync::mpsc;
 use tracing::{debug, error, warn};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::task::Tasks;
 use blockstore::Repo;
-use cluster_compat::types::{Cid, Pin, PinType};
+use cluster_types::{Cid, Pin, PinType};
 use futures::StreamExt as _;
 use ipld::read::walk::Fingerprint;
 use parking_lot::Mutex;

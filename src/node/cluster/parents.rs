@@ -15,7 +15,7 @@ use blockstore::blocks::Coverage;
 use blockstore::local_walk::{LocalWalk, scratch_failed};
 use blockstore::lsm::Lsm;
 use blockstore::{PinKind, Repo};
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Notify, broadcast, watch};

@@ -7,7 +7,7 @@
 use std::io;
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use futures::stream::{self, BoxStream};
 use futures::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, StreamExt as _};
 use tracing::debug;

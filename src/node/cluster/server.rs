@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::{StreamExt as _, stream};
 use tokio::sync::{Semaphore, mpsc};
 use tracing::debug;

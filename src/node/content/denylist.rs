@@ -23,7 +23,7 @@ use std::sync::{Arc, OnceLock};
 
 use base::task::Tasks;
 use blockstore::Repo;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId};
 use parking_lot::RwLock;
 
 pub(crate) use self::filter::Filter;

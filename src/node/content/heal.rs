@@ -19,7 +19,7 @@ use std::time::Duration;
 use blockstore::blocks::Coverage;
 use blockstore::local_walk::{Found, LocalWalk};
 use blockstore::{PinKind, Repo};
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info};

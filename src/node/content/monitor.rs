@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use blockstore::blocks::Coverage;
 use blockstore::{Fault, FaultKind, Repo, RepoArgs, WeakRepo, gc};
-use cluster_compat::config::{Blockstore, Embedded};
-use cluster_compat::types::Cid;
+use cluster_config::{Blockstore, Embedded};
+use cluster_types::Cid;
 use tokio::sync::watch;
 
 use crate::error::Error;

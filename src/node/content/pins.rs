@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use blockstore::lease::stamp_before;
 use blockstore::{Lookup, Pin, PinKind, Repo, gc};
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::{StreamExt as _, TryStreamExt as _};

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use blockstore::{Repo, WeakRepo};
 use bytes::Bytes;
-use cluster_compat::byte_text;
-use cluster_compat::types::Cid;
+use cluster_types::{Cid, byte_text};
 use ipld::read::path::{self, Path, Resolved};
 use ipld::read::{self, BlockSource};
 

@@ -10,12 +10,12 @@
 
 use std::sync::Arc;
 
-use cluster_compat::access::{is_host_allowed, requested_host};
-use cluster_compat::config::{Embedded, NodeNetwork};
-use cluster_compat::go::quote::quote;
-use cluster_compat::http::conn::{Handler, PeerAddr, Request, boxed};
-use cluster_compat::http::cors::{Cors, CorsOptions};
-use cluster_compat::http::respond::Response;
+use cluster_api::access::{is_host_allowed, requested_host};
+use cluster_config::{Embedded, NodeNetwork};
+use cluster_http::conn::{Handler, PeerAddr, Request, boxed};
+use cluster_http::cors::{Cors, CorsOptions};
+use cluster_http::respond::Response;
+use cluster_types::go::quote::quote;
 use http::StatusCode;
 use http::header::{
     ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_SECURITY_POLICY, HeaderValue, ORIGIN, VARY,

@@ -2,7 +2,7 @@
 //! converted to another codec, because the client could not verify the result. See
 //! <https://specs.ipfs.tech/ipips/ipip-0524/>.
 
-use cluster_compat::http::respond::{Body, Response};
+use cluster_http::respond::{Body, Response};
 use http::StatusCode;
 use http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, ETAG, HeaderValue, X_CONTENT_TYPE_OPTIONS,

@@ -14,10 +14,10 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_compat::config::Limits;
-use cluster_compat::http::admission::{self, Admission, Pool, Share};
-use cluster_compat::http::conn::{Handler, PeerAddr, Request};
-use cluster_compat::http::respond::{Body, Response};
+use cluster_config::Limits;
+use cluster_http::admission::{self, Admission, Pool, Share};
+use cluster_http::conn::{Handler, PeerAddr, Request};
+use cluster_http::respond::{Body, Response};
 use futures::stream;
 use http::StatusCode;
 use http::header::CONTENT_LENGTH;

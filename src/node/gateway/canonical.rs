@@ -1,7 +1,7 @@
 //! Redirects requests that name their content in a roundabout way to its canonical URL.
 
-use cluster_compat::go::query::{Query, escape_path};
-use cluster_compat::http::respond::Response;
+use cluster_http::respond::Response;
+use cluster_types::go::query::{Query, escape_path};
 use http::StatusCode;
 use http::request::Parts;
 use multibase::Base;

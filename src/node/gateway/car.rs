@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use cluster_compat::go::query::Query;
-use cluster_compat::http::respond::Response;
-use cluster_compat::types::{Cid, parse_cid};
+use cluster_http::respond::Response;
+use cluster_types::go::query::Query;
+use cluster_types::{Cid, parse_cid};
 use http::header::{
     ACCEPT, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderValue,
 };

@@ -1,7 +1,7 @@
 //! The entity tags of a response, and the response to a conditional request that matches one.
 
-use cluster_compat::http::respond::{self, Response};
-use cluster_compat::rpc::encoder::Encoder;
+use cluster_http::respond::{self, Response};
+use cluster_types::rpc::encoder::Encoder;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, ETAG, HeaderValue};
 use ipld::read::path::Resolved;

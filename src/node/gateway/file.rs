@@ -1,6 +1,6 @@
 //! Serves UnixFS files and byte ranges of them.
 
-use cluster_compat::http::respond::{Body, Response};
+use cluster_http::respond::{Body, Response};
 use futures::TryStreamExt as _;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue, LAST_MODIFIED};
 use ipld::read::unixfs::{self, Entry};

@@ -1,7 +1,7 @@
 //! Content negotiation through `?format=` or the `Accept` header. See
 //! <https://specs.ipfs.tech/http-gateways/path-gateway/>.
 
-use cluster_compat::go::query::Query;
+use cluster_types::go::query::Query;
 use http::StatusCode;
 use http::header::{ACCEPT, HeaderMap};
 

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_compat::byte_text;
-use cluster_compat::go::query::{Query, escape_path, path_escape, path_escape_raw};
-use cluster_compat::types::Cid;
+use cluster_types::go::query::{Query, escape_path, path_escape, path_escape_raw};
+use cluster_types::{Cid, byte_text};
 use http::header::{CACHE_CONTROL, HeaderMap, HeaderValue, LAST_MODIFIED};
 
 use super::format::Format;

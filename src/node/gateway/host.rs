@@ -13,10 +13,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use cluster_compat::access::is_host_well_formed;
-use cluster_compat::config::PublicGateway;
-use cluster_compat::go::query::path_escape;
-use cluster_compat::types::{Cid, parse_cid};
+use cluster_api::access::is_host_well_formed;
+use cluster_config::PublicGateway;
+use cluster_types::go::query::path_escape;
+use cluster_types::{Cid, parse_cid};
 use http::StatusCode;
 use http::header::{HOST, HeaderMap};
 use http::request::Parts;

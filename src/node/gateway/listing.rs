@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use cluster_compat::go::{query, size};
-use cluster_compat::http::respond::{self, Response};
-use cluster_compat::types::Cid;
+use cluster_http::respond::{self, Response};
+use cluster_types::Cid;
+use cluster_types::go::{query, size};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, ETAG, HeaderValue};
 use ipld::pb::PbLink;

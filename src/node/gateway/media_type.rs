@@ -155,7 +155,7 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::testing::chance::Chance;
+    use cluster_types::testing::chance::Chance;
 
     use super::super::sniff::{self, SAMPLE_BYTES};
     use super::*;

@@ -6,9 +6,9 @@
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
-use cluster_compat::byte_text;
-use cluster_compat::go::query::path_escape_raw;
-use cluster_compat::http::respond::{Body, Response};
+use cluster_http::respond::{Body, Response};
+use cluster_types::byte_text;
+use cluster_types::go::query::path_escape_raw;
 use http::StatusCode;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use sha2::{Digest as _, Sha256};

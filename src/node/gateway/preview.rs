@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use cluster_compat::go::size;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::go::size;
 use ipld::Value;
 
 use super::format::Format;

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cluster_compat::http::range;
-pub(super) use cluster_compat::http::range::ByteRange;
-use cluster_compat::http::respond::Response;
+use cluster_http::range;
+pub(super) use cluster_http::range::ByteRange;
+use cluster_http::respond::Response;
 use http::StatusCode;
 use http::header::{HeaderMap, HeaderValue, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH};
 

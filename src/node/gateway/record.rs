@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use cluster_compat::http::respond::{self, Body, Response};
+use cluster_http::respond::{self, Body, Response};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, ETAG, HeaderValue};
 use ipld::read::path::Path;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_compat::http::respond::{self, Body, BodyError, Response};
+use cluster_http::respond::{self, Body, BodyError, Response};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, stream};
 use http::StatusCode;
@@ -73,7 +73,7 @@ impl GatewayError {
     /// clients.
     pub(super) fn into_response(self, accepts_html: bool) -> Response {
         let status = self.status;
-        let message = cluster_compat::byte_text::printable(&self.message);
+        let message = cluster_types::byte_text::printable(&self.message);
         let mut response = if accepts_html {
             pages::response(pages::error(status, &message))
         } else {

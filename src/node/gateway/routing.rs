@@ -11,9 +11,9 @@ mod records;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::http::conn::RequestBody;
-use cluster_compat::http::respond::{self, Response};
-use cluster_compat::types::{Cid, Multiaddr, PeerId, check_id_length, parse_cid};
+use cluster_http::conn::RequestBody;
+use cluster_http::respond::{self, Response};
+use cluster_types::{Cid, Multiaddr, PeerId, check_id_length, parse_cid};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use http::header::{
     ACCEPT, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,

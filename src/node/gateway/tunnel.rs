@@ -4,8 +4,8 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use cluster_compat::http::conn::{self, ConnOptions, PeerAddr, Request};
-use cluster_compat::http::respond::{self, Response};
+use cluster_http::conn::{self, ConnOptions, PeerAddr, Request};
+use cluster_http::respond::{self, Response};
 use futures::FutureExt as _;
 use http::StatusCode;
 use hyper_util::rt::TokioIo;

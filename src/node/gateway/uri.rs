@@ -1,8 +1,7 @@
 //! The `Ipfs-Uri` response header of IPIP-548: the requested content path as an `ipfs://` or
 //! `ipns://` URI.
 
-use cluster_compat::byte_text;
-use cluster_compat::types::Cid;
+use cluster_types::{Cid, byte_text};
 use http::header::{HeaderName, HeaderValue};
 use ipld::read::path::Path;
 use multibase::Base;

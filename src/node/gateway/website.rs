@@ -1,9 +1,9 @@
 //! Applies `_redirects` rules to paths that do not exist. The rules apply only to websites, meaning
 //! content that is served on its own subdomain or DNSLink domain.
 
-use cluster_compat::byte_text;
-use cluster_compat::go::query::Query;
-use cluster_compat::http::respond::{Body, Response};
+use cluster_http::respond::{Body, Response};
+use cluster_types::byte_text;
+use cluster_types::go::query::Query;
 use futures::TryStreamExt as _;
 use http::StatusCode;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderValue};

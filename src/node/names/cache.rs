@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster_compat::go::quote::quote;
+use cluster_types::go::quote::quote;
 use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::RData;
 use ipld::read::path::parse;

@@ -7,8 +7,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, PeerId};
 use ipld::names::IDENTITY;
 use ipld::{LIBP2P_KEY, Value};
 use libp2p::identity::{Keypair, PublicKey};

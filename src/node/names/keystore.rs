@@ -9,7 +9,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use base::protobuf::{Fields, Value as Field, put_bytes, put_number};
-use cluster_compat::file::sync_parent;
+use cluster_types::file::sync_parent;
 use libp2p::identity::{KeyType, Keypair, secp256k1};
 use multibase::Base;
 use pem::{EncodeConfig, LineEnding, Pem};

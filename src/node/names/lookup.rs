@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;

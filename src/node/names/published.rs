@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use futures::future::BoxFuture;
 
 use crate::error::Error;

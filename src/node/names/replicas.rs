@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;

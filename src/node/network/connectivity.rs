@@ -24,8 +24,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::backoff::{Backoff, Policy};
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::backoff::{Backoff, Policy};
+use cluster_types::{Multiaddr, PeerId};
 use futures::future::{BoxFuture, OptionFuture};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use net::{Contact, Scope};

@@ -2,9 +2,9 @@
 //! swarm and the gateway move to the next free port and log it. The RPC and the listener for sites
 //! fail instead, because their clients have the configured address.
 
-use cluster_compat::http::Error as HttpError;
-use cluster_compat::http::listen::Listener;
-use cluster_compat::types::Multiaddr;
+use cluster_http::Error as HttpError;
+use cluster_http::listen::Listener;
+use cluster_types::Multiaddr;
 use net::ports;
 use tracing::info;
 

@@ -7,8 +7,8 @@
 
 use std::path::{Path, PathBuf};
 
-use cluster_compat::config::{read_text, write_private};
-use cluster_compat::types::Multiaddr;
+use cluster_config::{read_text, write_private};
+use cluster_types::Multiaddr;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::info;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::backoff::Policy;
+use cluster_types::{Multiaddr, PeerId};
 use libp2p::multiaddr::Protocol;
 use net::Contact;
 use parking_lot::Mutex;

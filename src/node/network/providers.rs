@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use base::task::Tasks;
-use cluster_compat::types::{Cid, Multiaddr};
+use cluster_types::{Cid, Multiaddr};
 use net::{Contact, Network, Scope};
 use tracing::debug;
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::task::Tasks;
-use cluster_compat::types::{Bandwidths, Cid, Multiaddr, PeerId};
+use cluster_types::{Bandwidths, Cid, Multiaddr, PeerId};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::identity::Keypair;
 use net::{AddressFilter, Blocks, Connection, Contact, Fetched, Network, OpenArgs, OpenOptions};

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cluster_compat::config::{Embedded, write_private};
-use cluster_compat::text;
+use cluster_config::{Embedded, write_private};
+use cluster_types::text;
 use libp2p::pnet::PreSharedKey;
 use multihash_codetable::{Code, MultihashDigest as _};
 use tracing::info;

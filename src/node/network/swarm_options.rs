@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use base::task::Tasks;
-use cluster_compat::config::{Embedded, NodeNetwork};
-use cluster_compat::types::Multiaddr;
+use cluster_config::{Embedded, NodeNetwork};
+use cluster_types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use net::{AddressFilter, Certificate, OpenOptions};
 

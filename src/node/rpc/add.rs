@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use cluster_compat::rpc::add::{AddRequest, ImportDefaults, Output};
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::AddParams;
+use cluster_api::rpc::add::{AddRequest, ImportDefaults, Output};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::AddParams;
+use cluster_types::rpc::Failure;
 use futures::{StreamExt as _, future, stream};
 use ipld::adder::import_with;
 use parking_lot::Mutex;

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::go::time::Duration as GoDuration;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::Cid;
-use cluster_compat::types::kubo::Link;
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::Cid;
+use cluster_types::go::time::Duration as GoDuration;
+use cluster_types::kubo::Link;
+use cluster_types::rpc::Failure;
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 

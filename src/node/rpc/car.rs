@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use blockstore::{Pin, PinKind};
 use bytes::Bytes;
-use cluster_compat::api::{EntryKind, Upload as _};
-use cluster_compat::rpc::call::{Call, Files, failed};
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::kubo::Link;
-use cluster_compat::types::{Block, Cid};
+use cluster_api::rpc::call::{Call, Files, failed};
+use cluster_api::rpc::reply::Reply;
+use cluster_api::{EntryKind, Upload as _};
+use cluster_types::kubo::Link;
+use cluster_types::rpc::Failure;
+use cluster_types::{Block, Cid};
 use futures::StreamExt as _;
 use ipld::car::Sections;
 use ipld::hash::verify;

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use cluster_compat::config::Embedded;
-use cluster_compat::go::quote::quote;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::{Multiaddr, parse_multiaddr};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_config::Embedded;
+use cluster_types::go::quote::quote;
+use cluster_types::rpc::Failure;
+use cluster_types::{Multiaddr, parse_multiaddr};
 use libp2p::multiaddr::Protocol;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use blockstore::{Pin, PinKind};
 use bytes::Bytes;
-use cluster_compat::byte_text;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::kubo::Link;
-use cluster_compat::types::{Block, Cid};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::kubo::Link;
+use cluster_types::rpc::Failure;
+use cluster_types::{Block, Cid, byte_text};
 use futures::{StreamExt as _, stream};
 use ipld::names;
 use ipld::read::walk::{Distinct, Fingerprint, MAX_LINK_BYTES, MAX_VISITED, Visited};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use blockstore::lease::Lease;
 use blockstore::{Pin, PinKind};
-use cluster_compat::types::{Cid, PeerId, Pin as ClusterPin, PinOptions};
+use cluster_types::{Cid, PeerId, Pin as ClusterPin, PinOptions};
 use ipld::adder;
 use ipld::adder::{Batch, Hold, Host};
 use tokio::sync::{mpsc, oneshot};
@@ -104,5 +104,5 @@ impl Host for NodeHost {
 }
 
 fn failed(cause: crate::error::Error) -> adder::Error {
-    adder::Error::Api(cluster_compat::api::Error::internal(cause.to_string()))
+    adder::Error::Api(cluster_api::Error::internal(cause.to_string()))
 }

@@ -35,13 +35,14 @@ mod webui;
 
 use std::sync::Arc;
 
-use cluster_compat::access::{Guard, Secret, rpc_permission, rpc_refusal};
-use cluster_compat::http::conn::{Handler, PeerAddr, Request};
-use cluster_compat::http::mux;
-use cluster_compat::http::respond::Response;
-pub(super) use cluster_compat::rpc::KUBO_VERSION;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{self, Failure, Reply, plain};
+use cluster_api::access::{Guard, Secret, rpc_permission, rpc_refusal};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::{self, Reply, plain};
+use cluster_http::conn::{Handler, PeerAddr, Request};
+use cluster_http::mux;
+use cluster_http::respond::Response;
+use cluster_types::rpc::Failure;
+pub(super) use cluster_types::rpc::KUBO_VERSION;
 use futures::FutureExt as _;
 use http::header::{
     ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD,
@@ -220,7 +221,7 @@ fn check_access(access: &Access, method: &Method, headers: &HeaderMap) -> Option
 
 /// Responds to `OPTIONS`. A preflight request for `POST` from an allowed origin is granted.
 fn options_response(access: &Access, headers: &HeaderMap) -> Response {
-    let mut response = cluster_compat::http::respond::empty(StatusCode::NO_CONTENT);
+    let mut response = cluster_http::respond::empty(StatusCode::NO_CONTENT);
     let requested = headers.get(ACCESS_CONTROL_REQUEST_METHOD);
     reply::options(&mut response, requested.is_some());
 
@@ -271,7 +272,7 @@ fn clean_path_redirect(request: &Request) -> Option<Response> {
 
     let redirect = mux::clean_redirect_of(request)?;
     let location = redirect.headers().get(http::header::LOCATION)?.clone();
-    let mut response = cluster_compat::http::respond::empty(StatusCode::TEMPORARY_REDIRECT);
+    let mut response = cluster_http::respond::empty(StatusCode::TEMPORARY_REDIRECT);
     response
         .headers_mut()
         .insert(http::header::LOCATION, location);

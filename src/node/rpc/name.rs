@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::go::path::from_uri;
-use cluster_compat::go::time::Duration as GoDuration;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::encoder::base;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::PeerId;
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::PeerId;
+use cluster_types::go::path::from_uri;
+use cluster_types::go::time::Duration as GoDuration;
+use cluster_types::rpc::Failure;
+use cluster_types::rpc::encoder::base;
 use futures::stream;
 use ipld::read::path;
 use libp2p::identity::{KeyType, Keypair};
@@ -242,7 +243,7 @@ pub(super) async fn publish(core: Arc<Core>, mut call: Call) -> Result<Reply, Fa
         source.block(resolved.cid).await?;
     }
 
-    let value = String::from_utf8(cluster_compat::byte_text::to_bytes(&parsed.to_string()))
+    let value = String::from_utf8(cluster_types::byte_text::to_bytes(&parsed.to_string()))
         .map_err(|_| {
             Failure::new(format!(
                 "the path {arg} is not UTF-8; publish its CID instead"

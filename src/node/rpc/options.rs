@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use cluster_compat::go::time::Duration as GoDuration;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::Failure;
-use cluster_compat::types::Cid;
+use cluster_api::rpc::call::Call;
+use cluster_types::Cid;
+use cluster_types::go::time::Duration as GoDuration;
+use cluster_types::rpc::Failure;
 
 use crate::Core;
 use crate::names::{Names, Search};

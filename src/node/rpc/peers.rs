@@ -4,10 +4,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use cluster_compat::config::Embedded;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::{Multiaddr, PeerId, parse_multiaddr};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_config::Embedded;
+use cluster_types::rpc::Failure;
+use cluster_types::{Multiaddr, PeerId, parse_multiaddr};
 use futures::stream;
 use net::Contact;
 use serde::{Deserialize, Serialize};

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blockstore::{Pin, PinKind, Repo};
-use cluster_compat::go::json;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::encoder::Encoder;
-use cluster_compat::rpc::reply::{Failure, Reply, enclosed};
-use cluster_compat::types::Cid;
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::{Reply, enclosed};
+use cluster_types::Cid;
+use cluster_types::go::json;
+use cluster_types::rpc::Failure;
+use cluster_types::rpc::encoder::Encoder;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::read::path;

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use cluster_compat::go::time::Time;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::go::time::Time;
+use cluster_types::rpc::Failure;
 use futures::stream;
 use net::Scope;
 use serde_json::{Value, json};

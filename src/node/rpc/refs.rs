@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use blockstore::gc;
-use cluster_compat::go::query::lossy;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::encoder::Encoder;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::Cid;
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::Cid;
+use cluster_types::go::query::lossy;
+use cluster_types::rpc::Failure;
+use cluster_types::rpc::encoder::Encoder;
 use futures::stream;
 use ipld::pb::PbLink;
 use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited, Walk};

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::rpc::Failure;
 use serde_json::json;
 
 use crate::Core;

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blockstore::{Lookup, Repo, gc};
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::Cid;
-use cluster_compat::types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::Cid;
+use cluster_types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
+use cluster_types::rpc::Failure;
 use futures::stream;
 use serde::Serialize;
 use tokio::sync::mpsc;

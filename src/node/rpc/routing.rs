@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::{Cid, Multiaddr, PeerId, parse_cid};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::rpc::Failure;
+use cluster_types::{Cid, Multiaddr, PeerId, parse_cid};
 use futures::{StreamExt as _, stream};
 use ipld::read::path::{self, Path};
 use libp2p::multiaddr::Protocol;
@@ -88,8 +89,7 @@ fn parse(text: &str) -> Result<Cid, Failure> {
         };
     }
 
-    cluster_compat::types::check_id_length(text)
-        .map_err(|e| Failure::new(format!("invalid cid: {e}")))?;
+    cluster_types::check_id_length(text).map_err(|e| Failure::new(format!("invalid cid: {e}")))?;
     text.parse()
         .map_err(|e| Failure::new(format!("invalid cid: {e}")))
 }

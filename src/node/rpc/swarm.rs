@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
-use cluster_compat::go::quote::quote;
-use cluster_compat::go::time::Duration as GoDuration;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_types::go::quote::quote;
+use cluster_types::go::time::Duration as GoDuration;
+use cluster_types::rpc::Failure;
+use cluster_types::{Multiaddr, PeerId};
 use futures::{StreamExt as _, stream};
 use libp2p::multiaddr::Protocol;
 use net::{Connection, Contact, Identity};
@@ -348,12 +349,12 @@ pub(super) fn peer_id(text: &str) -> Result<PeerId, Failure> {
     let failed = |e: &dyn std::fmt::Display| {
         Failure::new(format!("failed to parse peer ID: invalid cid: {e}"))
     };
-    cluster_compat::types::check_id_length(text).map_err(|e| failed(&e))?;
+    cluster_types::check_id_length(text).map_err(|e| failed(&e))?;
 
     match text.parse::<PeerId>() {
         Ok(peer) => Ok(peer),
         // A peer ID may also be written as a CID.
-        Err(e) => match text.parse::<cluster_compat::types::Cid>() {
+        Err(e) => match text.parse::<cluster_types::Cid>() {
             Ok(cid) => PeerId::from_multihash(*cid.hash()).map_err(|_| failed(&e)),
             Err(_) => Err(failed(&e)),
         },

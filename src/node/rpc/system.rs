@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use cluster_compat::go::path::from_uri;
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::encoder::Encoder;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::rpc::signature::{GLOBAL, Opt};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::reply::Reply;
+use cluster_api::rpc::signature::{GLOBAL, Opt};
+use cluster_types::go::path::from_uri;
+use cluster_types::rpc::Failure;
+use cluster_types::rpc::encoder::Encoder;
 use ipld::read::path;
 use serde::Serialize;
 
@@ -79,7 +80,7 @@ pub(super) async fn id(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let own = core.keypair.public().to_peer_id();
     let peer = match call.args.first() {
         Some(text) => {
-            cluster_compat::types::check_id_length(text)
+            cluster_types::check_id_length(text)
                 .map_err(|e| Failure::new(format!("invalid peer id: {e}")))?;
             peer_id(text).map_err(|_| Failure::new("invalid peer id"))?
         }

@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::commands;
-use cluster_compat::rpc::reply::{Failure, Reply};
-use cluster_compat::rpc::signature::{
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::commands;
+use cluster_api::rpc::reply::Reply;
+use cluster_api::rpc::signature::{
     Kind, Opt, Signature, arg, arg_or_body, bool, default_true, file, int, int64, optional_arg,
     text, uint,
 };
+use cluster_types::rpc::Failure;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 

@@ -1,8 +1,8 @@
 //! Checks the table of endpoints against Kubo's command tree and the permissions.
 //! `tests/it/proxy/rpc_options.rs` checks that the handled options have an effect.
 
-use cluster_compat::rpc::signature::GLOBAL;
-use cluster_compat::testing::kubo_commands;
+use cluster_api::rpc::signature::GLOBAL;
+use cluster_types::testing::kubo_commands;
 
 use super::table::{ENDPOINTS, Endpoint};
 
@@ -33,7 +33,7 @@ fn every_option_of_kubo_is_declared_with_all_its_names() {
 fn every_endpoint_declares_a_permission() {
     let paths = ENDPOINTS.iter().map(|endpoint| endpoint.signature.path);
     let undeclared: Vec<&str> = paths
-        .filter(|path| cluster_compat::access::command_scope(path).is_none())
+        .filter(|path| cluster_api::access::command_scope(path).is_none())
         .collect();
     assert!(
         undeclared.is_empty(),

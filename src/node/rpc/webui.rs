@@ -4,8 +4,8 @@
 //! A page from this port may call every RPC command, so nothing but the WebUI's own files is ever
 //! served here.
 
-use cluster_compat::http::conn::{Handler, PeerAddr, Request};
-use cluster_compat::http::respond::{self, Response};
+use cluster_http::conn::{Handler, PeerAddr, Request};
+use cluster_http::respond::{self, Response};
 use futures::future::BoxFuture;
 use http::header::{HOST, IF_NONE_MATCH, LOCATION, RANGE};
 use http::{HeaderValue, Method, StatusCode, Uri};

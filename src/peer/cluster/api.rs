@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::api::{
+use cluster_api::{
     ClusterApi, DaemonResponse, Error, EventFeed, FetchLimits, FetchProgress, Items, LocalBlocks,
     MfsWrite, PinRequest, Requester, Result, Session, Upload,
 };
-use cluster_compat::go::time::Duration;
-use cluster_compat::http::admission::Admission;
-use cluster_compat::types::{
+use cluster_http::admission::Admission;
+use cluster_types::go::time::Duration;
+use cluster_types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph,
     ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, Event, Fetching, GlobalPinInfo,
     GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsRepoStat, ListedToken,
@@ -259,7 +259,7 @@ impl ClusterApi for Cluster {
         self.inner.uploads.restore(pin, client, car).await
     }
 
-    fn archive(&self) -> Option<Arc<dyn cluster_compat::api::ArchiveApi>> {
+    fn archive(&self) -> Option<Arc<dyn cluster_api::ArchiveApi>> {
         Some(Arc::new(self.clone()))
     }
 
@@ -345,7 +345,7 @@ impl ClusterApi for Cluster {
         self.inner.files.find_pins(query.into()).await
     }
 
-    fn file_info(&self) -> Option<Arc<dyn cluster_compat::api::FileInfoApi>> {
+    fn file_info(&self) -> Option<Arc<dyn cluster_api::FileInfoApi>> {
         Some(self.inner.files.clone())
     }
 
@@ -600,7 +600,7 @@ impl ClusterApi for Cluster {
         self.list(move |cluster| cluster.inner.auditor.safe_to_stop(peer))
     }
 
-    fn backup(&self) -> Items<cluster_compat::backup::Line> {
+    fn backup(&self) -> Items<cluster_types::backup::Line> {
         self.inner.backups.backup()
     }
 
@@ -664,7 +664,7 @@ impl ClusterApi for Cluster {
         Ok(Session { token, api })
     }
 
-    fn names(&self) -> Result<Arc<dyn cluster_compat::api::NameApi>> {
+    fn names(&self) -> Result<Arc<dyn cluster_api::NameApi>> {
         Ok(Arc::new(self.clone()))
     }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::config;
-use cluster_compat::types::PeerId;
+use cluster_config as config;
+use cluster_types::PeerId;
 use net::monitor::Monitor;
 use net::{SharedNetwork, rpc};
 use state::consensus::Consensus;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::config;
-use cluster_compat::types::PeerId;
+use cluster_config as config;
+use cluster_types::PeerId;
 use state::consensus::Consensus;
 use tokio::sync::watch;
 use tracing::{error, info};

@@ -66,10 +66,10 @@ mod writes;
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_compat::api::{Error, Items};
-use cluster_compat::config;
-use cluster_compat::http::admission::Admission;
-use cluster_compat::types::{Alert, Cid, Multiaddr, Party, PeerId, Pin, Token};
+use cluster_api::{Error, Items};
+use cluster_config as config;
+use cluster_http::admission::Admission;
+use cluster_types::{Alert, Cid, Multiaddr, Party, PeerId, Pin, Token};
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
 use net::{Network, SharedNetwork, rpc};
@@ -298,13 +298,13 @@ impl Cluster {
 
     /// Sets the settings of this peer's configuration that an archive names. Only the first call
     /// has an effect.
-    pub fn set_settings(&self, settings: cluster_compat::types::ClusterSettings) {
+    pub fn set_settings(&self, settings: cluster_types::ClusterSettings) {
         let _ = self.inner.archives.configured.set(settings);
     }
 
     /// Sets the host names under which the embedded IPFS node serves content. Only the first call
     /// has an effect.
-    pub fn set_public_hosts(&self, hosts: cluster_compat::api::PublicHosts) {
+    pub fn set_public_hosts(&self, hosts: cluster_api::PublicHosts) {
         let _ = self.inner.files.public_hosts.set(hosts);
     }
 

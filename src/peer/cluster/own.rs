@@ -6,10 +6,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::api::{
-    ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload,
-};
-use cluster_compat::types::{
+use cluster_api::{ClusterApi, Error, FileInfoApi, Items, LocalBlocks, Requester, Result, Upload};
+use cluster_types::{
     About, AddParams, AddedOutput, Alert, Bandwidths, Capacity, Cid, ConnectGraph, FetchPercentage,
     FilePin, FileQuery, GlobalPinInfo, GlobalRepoGc, Id, ImportEvent, ImportOptions, IpfsRepoStat,
     MAX_COUNTED_PINS, Metric, Page, Party, PeerId, Pin, PinEdit, PinInfoShort, PinOptions,

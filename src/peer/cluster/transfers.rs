@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::api::Items;
-use cluster_compat::http::admission::{Pool, Share};
-use cluster_compat::types::PeerId;
+use cluster_api::Items;
+use cluster_http::admission::{Pool, Share};
+use cluster_types::PeerId;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 

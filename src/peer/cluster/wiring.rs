@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use cluster_compat::config;
-use cluster_compat::http::admission::Admission;
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_config as config;
+use cluster_http::admission::Admission;
+use cluster_types::{Multiaddr, PeerId};
 use net::monitor::Monitor;
 use net::rpc::RpcStream;
 use net::{SharedNetwork, rpc};

@@ -1,9 +1,9 @@
 //! The disk informer: reports the space in the IPFS daemon's repository.
 
 use base::observe::metrics;
-use cluster_compat::config::{self, DiskMetric};
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{IpfsRepoStat, Metric};
+use cluster_config::{self as config, DiskMetric};
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{IpfsRepoStat, Metric};
 use tracing::{error, warn};
 
 /// Reports the free or the used bytes of the IPFS daemon's repository.

@@ -12,9 +12,9 @@ mod disk;
 mod pinqueue;
 mod tags;
 
-use cluster_compat::config::Config;
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::Metric;
+use cluster_config::Config;
+use cluster_types::Metric;
+use cluster_types::go::time::{Duration, Time};
 
 pub use self::disk::Disk;
 pub use self::pinqueue::{PinQueue, QueueSize};

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use cluster_compat::config;
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::Metric;
+use cluster_config as config;
+use cluster_types::Metric;
+use cluster_types::go::time::{Duration, Time};
 
 /// A function that returns the number of queued pins.
 pub type QueueSize = Arc<dyn Fn() -> u64 + Send + Sync>;

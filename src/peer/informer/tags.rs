@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::config;
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::Metric;
+use cluster_config as config;
+use cluster_types::Metric;
+use cluster_types::go::time::{Duration, Time};
 use tracing::debug;
 
 /// Reports one metric `tag:<name>` per tag. Peers with the same value form one partition in the

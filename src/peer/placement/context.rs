@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinType, Replica};
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, IpfsRepoStat, PeerId, Pin, PinType, Replica};
 use futures::future::{BoxFuture, join_all};
 use net::monitor::Monitor;
 use net::rpc;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use base::observe::metrics;
 use base::task::Tasks;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PeerId, Pin, Replica, TrackerStatus};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, PeerId, Pin, Replica, TrackerStatus};
 use parking_lot::Mutex;
 use state::Stored;
 use state::consensus::Replacement;

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Error, Items};
-use cluster_compat::types::{
+use cluster_api::{Error, Items};
+use cluster_types::{
     Cid, PartyKind, PeerId, Pin, PinAtRisk, PinOptions, PinQuery, PinType, Replica, TrackerStatus,
 };
 use futures::stream::{self, BoxStream};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use blake2::digest::consts::U8;
 use blake2::{Blake2b, Digest as _};
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use net::rpc;
 use net::rpc::Call;
 use parking_lot::Mutex;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api;
-use cluster_compat::backoff::Policy;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Drain, PeerId, Pin, PinQuery};
+use cluster_api as api;
+use cluster_types::backoff::Policy;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Drain, PeerId, Pin, PinQuery};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
 use tokio::sync::Notify;

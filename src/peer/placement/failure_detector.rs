@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
+use cluster_types::backoff::Policy;
 
 /// Time since the start of the process.
 pub(super) type Uptime = Duration;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 
 use super::plan::without;
 use super::view::ClusterView;

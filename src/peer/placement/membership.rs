@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Error, Result};
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Event, EventKind, MissingPeer, PeerId, excerpt, parse_peer_id};
+use cluster_api::{Error, Result};
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{Event, EventKind, MissingPeer, PeerId, excerpt, parse_peer_id};
 use net::monitor::{Monitor, PING};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_compat::api::{self, Result};
-use cluster_compat::types::{Cid, PeerId, parse_cid};
+use cluster_api::{self as api, Result};
+use cluster_types::{Cid, PeerId, parse_cid};
 use serde::Deserialize;
 use tokio::time::timeout;
 

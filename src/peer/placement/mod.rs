@@ -68,6 +68,6 @@ async fn write_store<R: Send + 'static>(
 }
 
 /// Converts an error of a lower layer to an internal API error.
-fn failed(error: impl std::fmt::Display) -> cluster_compat::api::Error {
-    cluster_compat::api::Error::internal(error.to_string())
+fn failed(error: impl std::fmt::Display) -> cluster_api::Error {
+    cluster_api::Error::internal(error.to_string())
 }

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::{Error, Items, Result};
-use cluster_compat::types::{Cid, MoveProgress, PeerId, Pin, PinMove, PinType};
+use cluster_api::{Error, Items, Result};
+use cluster_types::{Cid, MoveProgress, PeerId, Pin, PinMove, PinType};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use net::rpc::Call;

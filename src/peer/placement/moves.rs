@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use parking_lot::Mutex;
 use store::move_requests::Move;
 use store::{Kv, kv, move_requests};

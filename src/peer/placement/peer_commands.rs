@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Error, Result};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Drain, Maintenance, PeerId};
-
+use cluster_api::{Error, Result};
+use cluster_types::go::time::Time;
+use cluster_types::{Drain, Maintenance, PeerId};
 use futures::future::join_all;
 use net::rpc::Call;
 use tracing::{info, warn};

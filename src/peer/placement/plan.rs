@@ -8,7 +8,7 @@
 #[cfg(test)]
 mod tests;
 
-use cluster_compat::types::{PeerId, Pin, PinType};
+use cluster_types::{PeerId, Pin, PinType};
 use store::move_requests::Move;
 
 use super::failure_detector::Uptime;

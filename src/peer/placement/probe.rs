@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster_compat::types::{Cid, PeerId, PinInfoShort, Replica};
+use cluster_types::{Cid, PeerId, PinInfoShort, Replica};
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use net::rpc;

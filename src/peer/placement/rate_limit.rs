@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::config;
+use cluster_config as config;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};

@@ -9,8 +9,8 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use cluster_compat::api::{Error, Items, Result};
-use cluster_compat::types::{Cid, PeerId, Pin, PinMove};
+use cluster_api::{Error, Items, Result};
+use cluster_types::{Cid, PeerId, Pin, PinMove};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::move_requests::Move;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 
 /// Tolerance for a peer's disk usage above its target, as a divisor of the target (5%). A smaller
 /// excess is not worth the traffic.
@@ -177,7 +177,7 @@ impl Imbalance {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::testing::chance::{Chance, histories};
+    use cluster_types::testing::chance::{Chance, histories};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use parking_lot::{Mutex, MutexGuard};
 use store::members::Member;
 use store::{Kv, kv, members};

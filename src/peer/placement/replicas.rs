@@ -1,6 +1,6 @@
 //! Gathers what the allocated peers say about the replicas of some pins, for [`ReplicaCount::of`].
 
-use cluster_compat::types::{
+use cluster_types::{
     Cid, GlobalPinInfo, PeerId, Pin, Purpose, Replica, ReplicaCount, ReplicaReport, TrackerStatus,
 };
 use futures::future::join_all;

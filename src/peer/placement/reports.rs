@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Drain, Metric, PeerId};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Drain, Metric, PeerId};
 use net::monitor::Monitor;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -123,7 +123,7 @@ impl Reports {
         self.monitor.publish(Metric {
             name: METRIC.into(),
             peer: Some(self.peer),
-            value: cluster_compat::go::json::to_string(&report),
+            value: cluster_types::go::json::to_string(&report),
             expire: Time::now().unix_nanos().saturating_add(ttl),
             valid: true,
             ..Metric::default()

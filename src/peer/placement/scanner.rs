@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::observe::metrics;
-use cluster_compat::backoff::Policy;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PeerId, Pin};
+use cluster_types::backoff::Policy;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, PeerId, Pin};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;

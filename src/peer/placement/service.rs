@@ -5,12 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api::Items;
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
-    Cid, GlobalPinInfo, PeerId, Pin, PinAtRisk, Purpose, Replica, ReplicaCount,
-};
+use cluster_api::Items;
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, GlobalPinInfo, PeerId, Pin, PinAtRisk, Purpose, Replica, ReplicaCount};
 use futures::future::BoxFuture;
 use net::monitor::Monitor;
 use net::rpc;
@@ -356,7 +354,7 @@ impl Placement {
     }
 
     /// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all.
-    pub(crate) async fn own_mfs_root(&self) -> cluster_compat::api::Result<Option<Cid>> {
+    pub(crate) async fn own_mfs_root(&self) -> cluster_api::Result<Option<Cid>> {
         super::mfs_root::own(&self.context).await
     }
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, PeerId, Pin};
+use cluster_types::{Cid, PeerId, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use net::rpc::{self, Call};
 use tokio::time::timeout;

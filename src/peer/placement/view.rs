@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::types::{Cid, Metric, PeerId};
+use cluster_types::{Cid, Metric, PeerId};
 
 use super::failure_detector::{MassFailure, Uptime};
 use crate::allocator::{self, AllocateArgs, Zone};

@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api::{Error, ErrorKind, Result};
-use cluster_compat::go::quote::quote;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{Error, ErrorKind, Result};
+use cluster_types::go::quote::quote;
+use cluster_types::go::time::Time;
+use cluster_types::{
     CreatedToken, ListedToken, PeerId, Revocation, Token, TokenRequest, token_id_of,
 };
 use net::{Network, Stream};
@@ -118,7 +118,7 @@ impl Tokens {
         creator: &str,
     ) -> Result<CreatedToken> {
         let request = TokenRequest {
-            scope: cluster_compat::types::Scope::Add,
+            scope: cluster_types::Scope::Add,
             ..request
         };
         self.create_limited(request, &[set::OWN.to_owned()], creator)

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api;
-use cluster_compat::go::time::Time;
+use cluster_api as api;
+use cluster_types::go::time::Time;
 use parking_lot::Mutex;
 use store::{Kv, kv};
 use tokio::sync::watch;
@@ -95,7 +95,7 @@ impl Registry {
                 store::tokens::put(
                     transaction,
                     &record.token.id,
-                    &cluster_compat::go::json::to_vec(record),
+                    &cluster_types::go::json::to_vec(record),
                 )?;
             }
             pruned

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{
     TOKEN_PREFIX, Token, TokenRequest, check_publishable_names, check_token_name, token_id_of,
 };
 use sha2::{Digest as _, Sha256};
@@ -302,7 +302,7 @@ mod tests {
         let mut set = TokenSet::default();
         set.merge(vec![record.clone()], NOW);
         let mut widened = record.clone();
-        widened.token.scope = cluster_compat::types::Scope::Admin;
+        widened.token.scope = cluster_types::Scope::Admin;
         assert_eq!(set.merge(vec![widened], NOW), []);
         assert_eq!(set.merge(vec![revoked(record.clone(), NOW)], NOW).len(), 1);
         assert_eq!(set.merge(vec![record], NOW), []);

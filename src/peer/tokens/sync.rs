@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use base::task::Tasks;
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
+use cluster_types::backoff::Policy;
 use futures::io::BufReader;
 use futures::{
     AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, StreamExt as _, stream,

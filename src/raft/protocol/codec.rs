@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use openraft::{CommittedLeaderId, EmptyNode};
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};

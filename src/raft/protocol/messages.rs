@@ -2,7 +2,7 @@
 //! snapshot rows.
 
 use bytes::Bytes;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use wire::Error;
 use wire::msgpack::{Reader, Writer};
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};

@@ -17,7 +17,7 @@ mod tests;
 use std::fmt;
 
 use bytes::Bytes;
-use cluster_compat::types::{Cid, PeerId, Pin};
+use cluster_types::{Cid, PeerId, Pin};
 use openraft::EmptyNode;
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};

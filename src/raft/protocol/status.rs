@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 

@@ -1,7 +1,7 @@
 //! Tests that Raft messages round-trip through their encoding, and that corrupt messages never
 //! cause a panic.
 
-use cluster_compat::types::PinOptions;
+use cluster_types::PinOptions;
 use openraft::CommittedLeaderId;
 use wire::crdt_pb::node_cid;
 

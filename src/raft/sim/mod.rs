@@ -31,9 +31,9 @@ use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use base::task::wake_order::Ordered;
-use cluster_compat::api::NOT_APPLIED;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Pin};
+use cluster_types::api::NOT_APPLIED;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Pin};
 use consensus_suite::{cid, pin};
 use state::consensus::Consensus as _;
 use tokio::time::{Instant, sleep, timeout};

@@ -9,8 +9,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base::task::Tasks;
 use base::task::wake_order::SeededWakeOrder;
-use cluster_compat::config;
-use cluster_compat::types::PeerId;
+use cluster_config as config;
+use cluster_types::PeerId;
 use openraft::LeaderId;
 use state::Pinset;
 use state::index::Indexer;
@@ -378,7 +378,7 @@ impl World {
         for directory in directories.values() {
             std::fs::create_dir(directory).unwrap();
         }
-        let millis = cluster_compat::go::time::Duration::from_millis;
+        let millis = cluster_types::go::time::Duration::from_millis;
         let config = config::Raft {
             init_peerset: peers[..n_members].to_vec(),
             wait_for_leader_timeout: millis(WAIT_FOR_LEADER.as_millis().try_into().unwrap()),

@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_compat::api::{NO_LEADER, NOT_APPLIED, PARTLY_APPLIED};
+use cluster_types::api::{NO_LEADER, NOT_APPLIED, PARTLY_APPLIED};
 use consensus_suite::{cid, pin};
 use futures::future::join_all;
 use state::consensus::{Consensus as _, Error, Replacement, operation};

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use net::Network;
 
 use super::super::GO_PEER_ADVICE;

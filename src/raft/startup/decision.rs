@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 
 use super::succession::{self, GoLog, Standing};
 use crate::protocol::{ClusterIdentity, ClusterView, LogId, Offer, Origin, Status};

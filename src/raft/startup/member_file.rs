@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::file::AtomicFile;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
+use cluster_types::file::AtomicFile;
 use serde::{Deserialize, Serialize};
 use state::consensus::Error;
 use state::consensus::import::message;

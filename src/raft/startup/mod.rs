@@ -29,8 +29,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::config;
-use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
+use cluster_config as config;
+use cluster_types::{Multiaddr, PeerId, multiaddr_peer};
 use net::Network;
 use parking_lot::Mutex;
 use state::consensus::Error;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use futures::io::AsyncWriteExt as _;
 use net::answer::answer_each;
 use net::{Admission, Network, Quota, Stream};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use store::{KvRead, Table, backups, kv};
 
 use super::super::offline::RaftDirectory;

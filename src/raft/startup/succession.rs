@@ -10,7 +10,7 @@
 //! that reach each other, at most one founds. The new cluster has the old members, so it needs a
 //! majority of them in any case.
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 
 use super::decision::{Decision, Facts, Obsolete, Obstacle, Response};
 use crate::protocol::{ClusterView, Offer, Status};

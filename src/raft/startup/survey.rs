@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
+use cluster_types::{Multiaddr, PeerId, multiaddr_peer};
 use futures::StreamExt as _;
 use futures::io::AsyncWriteExt as _;
 use futures::stream::FuturesUnordered;

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use cluster_compat::types::{PeerId, Pin, PinType};
+use cluster_types::{PeerId, Pin, PinType};
 use wire::{key, pin_pb};
 
 use super::Error;

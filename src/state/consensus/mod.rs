@@ -6,7 +6,7 @@ pub mod import;
 pub mod operation;
 
 use async_trait::async_trait;
-use cluster_compat::types::{Cid, PeerId, Pin, RaftHealth};
+use cluster_types::{Cid, PeerId, Pin, RaftHealth};
 use wire::edit::PinVersion;
 
 pub use self::import::Overrides;

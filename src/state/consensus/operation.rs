@@ -8,7 +8,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use cluster_compat::api::{NOT_APPLIED, PARTLY_APPLIED};
+use cluster_types::api::{NOT_APPLIED, PARTLY_APPLIED};
 use tokio::time::Instant;
 
 use super::Error;

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{
+use cluster_types::{
     Cid, FileQuery, FileSort, MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, sorted_text,
 };
 use store::{KvRead, Table};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{Pin, sorted_text};
+use cluster_types::{Pin, sorted_text};
 use store::{KvRead, Table};
 
 use super::{Phase, phase, schema};

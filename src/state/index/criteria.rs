@@ -3,7 +3,7 @@
 
 use std::ops::Deref;
 
-use cluster_compat::types::{Cid, FileInfo, FileQuery, Pin, PinQuery};
+use cluster_types::{Cid, FileInfo, FileQuery, Pin, PinQuery};
 use store::KvRead;
 use tracing::error;
 

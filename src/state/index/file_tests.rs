@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_compat::types::{
+use cluster_types::{
     Cid, FileInfo, FileKind, FileQuery, FileSort, Pin, PinQuery, PinSort, sorted_text,
 };
 use rand::rngs::StdRng;

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{Page, Pin, PinSort, Shortlist, is_cut, sorted_text, sorted_time};
+use cluster_types::{Page, Pin, PinSort, Shortlist, is_cut, sorted_text, sorted_time};
 use memchr::memmem;
 use store::{KvRead, Table};
 

@@ -17,7 +17,7 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{
+use cluster_types::{
     MAX_PAGE_EXCESS_BYTES, MAX_PAGE_PINS, Page, Pin, PinSort, PinType, is_cut, place, sorted_text,
     sorted_time,
 };

@@ -14,7 +14,7 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{PeerId, Pin, PinSort, PinType, expires, sorted_text, sorted_time};
+use cluster_types::{PeerId, Pin, PinSort, PinType, expires, sorted_text, sorted_time};
 use store::{KvRead, Table};
 use wire::{key, pin_pb};
 

@@ -7,11 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use cluster_compat::go::time::Time;
-use cluster_compat::testing::chance::histories;
-use cluster_compat::types::{
-    NameMatch, PeerId, Pin, PinQuery, PinSort, PinType, PinTypes, Shortlist,
-};
+use cluster_types::go::time::Time;
+use cluster_types::testing::chance::histories;
+use cluster_types::{NameMatch, PeerId, Pin, PinQuery, PinSort, PinType, PinTypes, Shortlist};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use store::{Db, kv};
@@ -47,12 +45,9 @@ fn random_pin(random: &mut StdRng, n: u64) -> Pin {
         0 => {
             let mut digest = [7; 32];
             digest[24..].copy_from_slice(&n.to_be_bytes());
-            cluster_compat::types::Cid::new_v1(
-                0x55,
-                multihash::Multihash::wrap(0x12, &digest).unwrap(),
-            )
+            cluster_types::Cid::new_v1(0x55, multihash::Multihash::wrap(0x12, &digest).unwrap())
         }
-        1 => cluster_compat::types::Cid::new_v1(
+        1 => cluster_types::Cid::new_v1(
             0x55,
             multihash::Multihash::wrap(0, &n.to_be_bytes()[6..]).unwrap(),
         ),

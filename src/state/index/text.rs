@@ -7,7 +7,7 @@
 
 use std::ops::ControlFlow;
 
-use cluster_compat::types::{
+use cluster_types::{
     FileSort, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, cid_begins, is_cut, sorted_text,
 };
 use memchr::memmem;
@@ -83,7 +83,7 @@ pub(super) fn search(
         view,
         query,
         needle: memmem::Finder::new(&sorted_text(&query.text)).into_owned(),
-        limit: query.limit.unwrap_or(cluster_compat::types::MAX_PAGE_PINS),
+        limit: query.limit.unwrap_or(cluster_types::MAX_PAGE_PINS),
         page: Page {
             items: Vec::new(),
             next: None,
@@ -344,7 +344,7 @@ mod tests {
     fn cid_prefix_maps_to_few_key_prefixes_that_cover_it() {
         for n in 0..500_u64 {
             let v1 = wire::crdt_pb::node_cid(&n.to_be_bytes());
-            let v0 = cluster_compat::types::Cid::new_v0(*v1.hash()).unwrap();
+            let v0 = cluster_types::Cid::new_v0(*v1.hash()).unwrap();
             for cid in [v0, v1] {
                 let text = cid.to_string();
                 let key = key::of_cid(&cid);

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use cluster_compat::file::sync_directory;
+use cluster_types::file::sync_directory;
 
 use super::{DATA_FILE, Db, Mode, STAGING_DIR};
 use crate::{Error, remove_path};

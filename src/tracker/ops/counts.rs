@@ -1,7 +1,7 @@
 //! Counts and summaries of the operation table.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Waiting};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Waiting};
 
 use super::super::Counts;
 use super::super::operation::Kind;

@@ -1,7 +1,7 @@
 //! Marks existing pin operations whose content the IPFS node reports as damaged or repaired.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::go::time::Time;
 
 use super::super::operation::{Kind, OpId, Phase};
 use super::Ops;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::testing::kubo::Rule;
+use cluster_http::testing::kubo::Rule;
 
 use super::*;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::DerefMut;
 
-use cluster_compat::testing::kubo::{FakeKubo, Faults};
-use cluster_compat::types::Cid;
+use cluster_http::testing::kubo::{FakeKubo, Faults};
+use cluster_types::Cid;
 use kubo::{Client, Options};
 
 pub(super) struct Daemon {

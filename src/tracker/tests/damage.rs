@@ -1,6 +1,6 @@
 //! Tests of the tracker with an IPFS node that publishes a list of its damaged pins.
 
-use cluster_compat::types::Replica;
+use cluster_types::Replica;
 
 use super::*;
 

@@ -9,8 +9,8 @@ mod spill;
 
 use std::time::Duration as Span;
 
-use cluster_compat::go::time::Duration;
-use cluster_compat::testing::wait::eventually_within;
+use cluster_types::go::time::Duration;
+use cluster_types::testing::wait::eventually_within;
 use futures::StreamExt;
 use store::{KvWrite, Mem, Reads, Table, kv, outbox};
 use wire::{key, pin_pb};

@@ -1,6 +1,6 @@
 //! Tests of the msgpack dialect with single values and recorded streams.
 
-use cluster_compat::go::time::Time;
+use cluster_types::go::time::Time;
 
 use super::*;
 

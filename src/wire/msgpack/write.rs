@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Multiaddr, PeerId};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Multiaddr, PeerId};
 
 use super::NIL;
 

@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use cluster_compat::go::quote::quote;
-use cluster_compat::go::time::Time;
+use cluster_types::go::quote::quote;
+use cluster_types::go::time::Time;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use tokio::sync::broadcast;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::testing::chance::Chance;
-use cluster_compat::types::{Party, PinOptions};
+use cluster_types::go::time::Time;
+use cluster_types::testing::chance::Chance;
+use cluster_types::{Party, PinOptions};
 use store::{Table, kv};
 use wire::crdt_pb;
 

@@ -14,8 +14,8 @@ mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_compat::testing::chance::{Chance, histories};
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::testing::chance::{Chance, histories};
 
 use self::snapshot::Transfer;
 use super::tests::Replica;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_compat::api::{self, ErrorKind};
-use cluster_compat::types::{PinMode, PinOptions};
+use cluster_types::api::{self, ErrorKind};
+use cluster_types::{PinMode, PinOptions};
 use futures::StreamExt;
 
 use super::super::MAX_QUEUED_BATCHES;

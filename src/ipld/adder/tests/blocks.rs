@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::types::AddParams;
+use cluster_types::AddParams;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use test_support::recipes::Data;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use cluster_compat::api::{self, EntryKind, ErrorKind};
-use cluster_compat::types::{AddParams, Format};
+use cluster_types::api::{self, EntryKind, ErrorKind};
+use cluster_types::{AddParams, Format};
 
 use super::{FakeHost, MemoryUpload, add, entry, lines, params, pinned};
 
@@ -35,7 +35,7 @@ fn car(roots: &[&str]) -> Vec<u8> {
     header.push(0x80 | roots.len() as u8);
     for root in roots {
         header.extend([0xd8, 42, 0x58, 37, 0]);
-        header.extend(cluster_compat::types::parse_cid(root).unwrap().to_bytes());
+        header.extend(cluster_types::parse_cid(root).unwrap().to_bytes());
     }
     header.extend(b"\x67version\x01");
     let mut car = Vec::new();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use cluster_compat::api::{self, EntryKind, ErrorKind};
-use cluster_compat::types::{AddParams, Cid, Format};
+use cluster_types::api::{self, EntryKind, ErrorKind};
+use cluster_types::{AddParams, Cid, Format};
 use serde_json::Value;
 use test_support::recipes::Data;
 

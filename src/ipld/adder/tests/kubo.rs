@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cluster_compat::api::{Entry, EntryKind};
-use cluster_compat::testing::program_of;
-use cluster_compat::types::AddParams;
+use cluster_types::AddParams;
+use cluster_types::api::{Entry, EntryKind};
+use cluster_types::testing::program_of;
 use futures::{StreamExt as _, stream};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

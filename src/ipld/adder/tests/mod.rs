@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_compat::api::{self, Entry, EntryKind, Upload};
-use cluster_compat::types::{AddParams, AddedOutput, Cid, PinOptions};
+use cluster_types::api::{self, Entry, EntryKind, Upload};
+use cluster_types::{AddParams, AddedOutput, Cid, PinOptions};
 use futures::StreamExt;
 use test_support::recipes::entry;
 

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster_compat::go::query::Query;
-use cluster_compat::rpc::add::{AddRequest, ImportDefaults};
-use cluster_compat::rpc::call::Call;
-use cluster_compat::rpc::commands::ADD;
-use cluster_compat::types::{AddParams, PinType};
+use cluster_api::rpc::add::{AddRequest, ImportDefaults};
+use cluster_api::rpc::call::Call;
+use cluster_api::rpc::commands::ADD;
+use cluster_types::go::query::Query;
+use cluster_types::{AddParams, PinType};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 use test_support::recipes::names;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster_compat::api::EntryKind;
-use cluster_compat::types::AddParams;
+use cluster_types::AddParams;
+use cluster_types::api::EntryKind;
 use test_support::recipes::{ChaCha, GoRand, entry};
 
 use super::{FakeHost, MemoryUpload, add, params};

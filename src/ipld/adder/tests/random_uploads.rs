@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_compat::go::query;
+use cluster_types::go::query;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};

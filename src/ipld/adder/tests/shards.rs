@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{self, ErrorKind};
-use cluster_compat::types::{AddParams, AddedOutput, Cid, Pin, PinType};
+use cluster_types::api::{self, ErrorKind};
+use cluster_types::{AddParams, AddedOutput, Cid, Pin, PinType};
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_compat::types::{AddParams, Block, Cid};
+use cluster_types::{AddParams, Block, Cid};
 use serde_json::Value;
 use test_support::recipes::{self, ChaCha, Data};
 
@@ -169,7 +169,7 @@ async fn ten_thousand_files_fit_one_directory() {
     let files = (0..10_000).map(|n| {
         let name = format!("file{n}");
         (
-            entry(name.as_bytes(), cluster_compat::api::EntryKind::File),
+            entry(name.as_bytes(), cluster_types::api::EntryKind::File),
             name.clone().into(),
         )
     });

@@ -1,10 +1,9 @@
 //! Parses and formats content paths such as `/ipfs/CID/a/b`.
 
-use crate::LongCid;
-use cluster_compat::byte_text;
-use cluster_compat::go::path::{ContentPath, from_uri};
-use cluster_compat::types::{Block, Cid, parse_cid};
+use cluster_types::go::path::{ContentPath, from_uri};
+use cluster_types::{Block, Cid, byte_text, parse_cid};
 
+use crate::LongCid;
 use crate::read::Error;
 
 /// Maximum length of a content path, which is twice Linux's `PATH_MAX`.

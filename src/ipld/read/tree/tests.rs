@@ -1,7 +1,6 @@
 //! Tests the order, the positions and the limits of a tree's traversal.
 
-use cluster_compat::api;
-use cluster_compat::types::Block;
+use cluster_types::{Block, api};
 
 use super::*;
 use crate::builder::Link;

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::byte_text;
-use cluster_compat::types::Cid;
+use cluster_types::{Cid, byte_text};
 use ipld::read::Error;
 use ipld::read::path::Path;
 use parking_lot::Mutex;

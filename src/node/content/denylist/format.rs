@@ -5,8 +5,8 @@
 
 use std::io::{self, BufRead as _, BufReader, Read};
 
-use cluster_compat::text::Utf8Reader;
-use cluster_compat::types::{PeerId, check_id_length, excerpt, parse_cid};
+use cluster_types::text::Utf8Reader;
+use cluster_types::{PeerId, check_id_length, excerpt, parse_cid};
 use multibase::Base;
 use multihash::Multihash;
 use percent_encoding::percent_decode_str;

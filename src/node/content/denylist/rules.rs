@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use multibase::Base;
 use multihash::Multihash;
 use sha2::{Digest as _, Sha256};

@@ -1,8 +1,8 @@
 //! Tests of the denylist's format and rules. `tests/it/node/denylist.rs` tests the gateway, Bitswap
 //! and reloading.
 
-use cluster_compat::testing::chance::Chance;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::testing::chance::Chance;
 use multibase::Base;
 use multihash_codetable::{Code, MultihashDigest as _};
 use sha2::{Digest as _, Sha256};

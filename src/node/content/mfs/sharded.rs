@@ -7,7 +7,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
-use cluster_compat::types::{Block, Cid, DirectoryLimits};
+use cluster_types::{Block, Cid, DirectoryLimits};
 use ipld::hamt::{self, Update};
 use ipld::pb::{self, PbLink};
 use ipld::read::walk::Fingerprint;

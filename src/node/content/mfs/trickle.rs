@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use ipld::builder::{self, LEAF_HEAD, LEAF_TAIL, LeafKind, Node};
 use ipld::cids::CidBuilder;
 use ipld::names::hash_code;

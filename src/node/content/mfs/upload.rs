@@ -10,7 +10,7 @@ use std::pin::pin;
 
 use blockstore::Repo;
 use bytes::Bytes;
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use futures::{Stream, TryStreamExt as _};
 use ipld::adder;
 use ipld::builder::{LEAF_HEAD, Node};

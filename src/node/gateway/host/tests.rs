@@ -1,6 +1,6 @@
 //! Tests of request routing by host name.
 
-use cluster_compat::config::Embedded;
+use cluster_config::Embedded;
 
 use super::*;
 

@@ -3,9 +3,9 @@
 use std::pin::Pin;
 use std::time::{Duration, SystemTime};
 
-use cluster_compat::http::conn::RequestBody;
-use cluster_compat::http::respond::{self, Body, Response};
-use cluster_compat::types::PeerId;
+use cluster_http::conn::RequestBody;
+use cluster_http::respond::{self, Body, Response};
+use cluster_types::PeerId;
 use http::StatusCode;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, HeaderValue};
 use http::request::Parts;

@@ -5,9 +5,9 @@ use std::future::ready;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_compat::go::query::Query;
-use cluster_compat::http::respond::{self, Body, BodyError, Response};
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_http::respond::{self, Body, BodyError, Response};
+use cluster_types::go::query::Query;
+use cluster_types::{Multiaddr, PeerId};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};

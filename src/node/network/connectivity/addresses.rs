@@ -1,6 +1,6 @@
 //! Tells the addresses of the internet from those of private networks.
 
-use cluster_compat::types::Multiaddr;
+use cluster_types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 
 /// Top-level domains that are reserved for private networks or commonly used in them.

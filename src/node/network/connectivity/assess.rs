@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use net::{Connection, Contact};
 
 use super::super::peering::split_peer;

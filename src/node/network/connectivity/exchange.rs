@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::types::{Multiaddr, parse_multiaddr};
+use cluster_types::{Multiaddr, parse_multiaddr};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _, StreamExt as _, stream};
 use net::Contact;
 use tokio::time::timeout;

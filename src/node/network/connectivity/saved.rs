@@ -6,9 +6,9 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cluster_compat::backoff::{Backoff, Policy};
-use cluster_compat::config::write_private;
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_config::write_private;
+use cluster_types::backoff::{Backoff, Policy};
+use cluster_types::{Multiaddr, PeerId};
 use libp2p::multiaddr::Protocol;
 use net::Contact;
 use serde::{Deserialize, Serialize};

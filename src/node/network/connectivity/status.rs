@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use cluster_compat::http::conn::{Handler, Request};
-use cluster_compat::http::respond;
-use cluster_compat::types::Multiaddr;
+use cluster_http::conn::{Handler, Request};
+use cluster_http::respond;
+use cluster_types::Multiaddr;
 use futures::FutureExt as _;
 use http::{Method, StatusCode};
 use parking_lot::Mutex;

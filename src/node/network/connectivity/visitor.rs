@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::types::{Cid, Multiaddr, PeerId};
+use cluster_types::{Cid, Multiaddr, PeerId};
 use futures::future::join_all;
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::identity::Keypair;

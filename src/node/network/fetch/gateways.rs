@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use cluster_compat::types::{Cid, Multiaddr};
+use cluster_types::{Cid, Multiaddr};
 use libp2p::multiaddr::Protocol;
 use net::{AddressFilter, MAX_BLOCK_BYTES};
 use parking_lot::Mutex;

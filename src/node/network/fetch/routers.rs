@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cluster_compat::types::{Cid, Multiaddr, PeerId, parse_multiaddr, parse_peer_id};
+use cluster_types::{Cid, Multiaddr, PeerId, parse_multiaddr, parse_peer_id};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use net::Contact;
 use reqwest::{Response, StatusCode, Url};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_compat::config::Embedded;
-use cluster_compat::types::{Cid, Multiaddr, PeerId};
+use cluster_config::Embedded;
+use cluster_types::{Cid, Multiaddr, PeerId};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt as _};

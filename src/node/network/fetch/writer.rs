@@ -2,7 +2,7 @@
 
 use base::task::Tasks;
 use blockstore::Repo;
-use cluster_compat::types::{Block, Cid};
+use cluster_types::{Block, Cid};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};

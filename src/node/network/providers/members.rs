@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
+use cluster_types::PeerId;
 use net::{Network, Scope};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};

@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::Multiaddr;
+use cluster_types::Multiaddr;
+use cluster_types::backoff::Policy;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use sha2::{Digest as _, Sha256};

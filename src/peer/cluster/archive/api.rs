@@ -1,9 +1,9 @@
 //! Implements `ArchiveApi` for [`Cluster`].
 
 use async_trait::async_trait;
-use cluster_compat::api::{ArchiveApi, Result};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{ArchiveState, Scope};
+use cluster_api::{ArchiveApi, Result};
+use cluster_types::go::time::Time;
+use cluster_types::{ArchiveState, Scope};
 use tracing::warn;
 
 use super::record::Record;

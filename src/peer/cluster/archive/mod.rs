@@ -12,8 +12,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::spawn_blocking;
-use cluster_compat::api::Result;
-use cluster_compat::types::{ClusterSettings, PeerId, parse_cid};
+use cluster_api::Result;
+use cluster_types::{ClusterSettings, PeerId, parse_cid};
 use futures::{StreamExt as _, stream};
 use net::rpc::{self, Call};
 use parking_lot::Mutex;
@@ -234,7 +234,7 @@ impl Archives {
         settings
     }
 
-    async fn state_created_at(&self) -> Result<Option<cluster_compat::go::time::Time>> {
+    async fn state_created_at(&self) -> Result<Option<cluster_types::go::time::Time>> {
         let db = Arc::clone(&self.db);
         let read = spawn_blocking(move || kv::read(&*db, archive_runs::state_created_at)).await;
         read.map_err(internal_error)?.map_err(internal_error)

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_compat::go::time::Time;
+use cluster_types::go::time::Time;
 use serde::{Deserialize, Serialize};
 use store::{Kv, KvRead, archive_runs, kv};
 

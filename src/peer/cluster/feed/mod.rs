@@ -21,9 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api::EventFeed;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Event, EventBatch, EventKind, PeerId, Pin, TrackerStatus};
+use cluster_api::EventFeed;
+use cluster_types::go::time::Time;
+use cluster_types::{Event, EventBatch, EventKind, PeerId, Pin, TrackerStatus};
 use futures::{StreamExt as _, stream};
 use parking_lot::{Mutex, MutexGuard};
 use store::events::Extent;

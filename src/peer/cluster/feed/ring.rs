@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use cluster_compat::types::{Event, EventBatch};
+use cluster_types::{Event, EventBatch};
 use store::events::Chunk;
 
 /// Maximum number of events that are published to readers in one batch. A full batch is about
@@ -180,7 +180,7 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::EventKind;
+    use cluster_types::EventKind;
 
     use super::*;
 

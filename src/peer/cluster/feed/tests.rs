@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api::EventFeed;
-use cluster_compat::testing::wait::eventually;
-use cluster_compat::types::{Event, EventKind};
+use cluster_api::EventFeed;
+use cluster_types::testing::wait::eventually;
+use cluster_types::{Event, EventKind};
 use futures::StreamExt as _;
 use store::{Kv, Mem, Table, kv};
 use tokio::time::Instant;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use cluster_compat::api::Result;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_api::Result;
+use cluster_types::{Cid, PeerId};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use net::SharedNetwork;

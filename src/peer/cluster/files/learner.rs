@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_compat::api::Result;
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::{Cid, PeerId, Pin, PinType};
+use cluster_api::Result;
+use cluster_types::backoff::Policy;
+use cluster_types::{Cid, PeerId, Pin, PinType};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use state::Pinset;

@@ -16,11 +16,9 @@ mod records;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::api::{Error, FileInfoApi, Result};
-use cluster_compat::config;
-use cluster_compat::types::{
-    Capacity, Cid, FetchPercentage, FileInfo, FilePin, FileQuery, Page, Pin,
-};
+use cluster_api::{Error, FileInfoApi, Result};
+use cluster_config as config;
+use cluster_types::{Capacity, Cid, FetchPercentage, FileInfo, FilePin, FileQuery, Page, Pin};
 use state::consensus::{Consensus, operation};
 use store::Kv;
 
@@ -52,7 +50,7 @@ pub(super) fn start(
 /// Serves the requests of clients.
 pub(super) struct Files {
     /// Set once during startup.
-    pub(super) public_hosts: std::sync::OnceLock<cluster_compat::api::PublicHosts>,
+    pub(super) public_hosts: std::sync::OnceLock<cluster_api::PublicHosts>,
     pub(super) config: Arc<config::Cluster>,
     pub(super) consensus: Arc<dyn Consensus>,
     pub(super) records: Arc<Records>,
@@ -102,7 +100,7 @@ impl Files {
 
 #[async_trait]
 impl FileInfoApi for Files {
-    fn public_hosts(&self) -> cluster_compat::api::PublicHosts {
+    fn public_hosts(&self) -> cluster_api::PublicHosts {
         self.public_hosts.get().cloned().unwrap_or_default()
     }
 

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::Result;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, FileInfo, Party};
+use cluster_api::Result;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, FileInfo, Party};
 use parking_lot::Mutex;
 use state::files;
 use store::{Kv, KvWrite, kv};

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use cluster_compat::api::SpaceRemedy;
-use cluster_compat::go::size;
-use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{
+use cluster_api::SpaceRemedy;
+use cluster_types::go::size;
+use cluster_types::go::time::{self, Time};
+use cluster_types::{
     Cid, Drain, HealthPeer, HealthProblem, HealthState, HealthSummary, MAX_HEALTH_EXAMPLES, PeerId,
     ProblemKind, Replica, Severity,
 };

@@ -11,8 +11,8 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Pin, PinType};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Pin, PinType};
 
 /// Maximum number of distinct allocations. Pins with further allocations are reported as not
 /// checked.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::{Tasks, spawn_blocking};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::go::time::Time;
 use parking_lot::Mutex;
 use state::Pinset;
 use tokio::sync::{Notify, watch};

@@ -22,9 +22,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::Result;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, HealthSummary, PeerId};
+use cluster_api::Result;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, HealthSummary, PeerId};
 use net::monitor::Monitor;
 use state::consensus::Consensus;
 use store::Storage;

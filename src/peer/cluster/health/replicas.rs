@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use cluster_compat::types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Purpose, Replica};
+use cluster_types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Purpose, Replica};
 
 use super::assess::Facts;
 use super::census::{Allocation, Group};

@@ -8,8 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{Cid, PeerId, Replica, TrackerStatus};
+use cluster_types::go::time::{self, Time};
+use cluster_types::{Cid, PeerId, Replica, TrackerStatus};
 use futures::StreamExt as _;
 use net::rpc::{self, Call, NOTHING};
 use parking_lot::Mutex;
@@ -155,7 +155,7 @@ impl Reports {
     pub(super) async fn own(&self, heads: &[Cid]) -> Report {
         let mut report = Report {
             name: self.name.clone(),
-            build: cluster_compat::build().to_owned(),
+            build: cluster_types::build().to_owned(),
             ..Report::default()
         };
         let db = Arc::clone(&self.db);
@@ -452,7 +452,7 @@ impl Reports {
 }
 
 fn shortened(error: &str) -> String {
-    cluster_compat::types::excerpt(error).into_owned()
+    cluster_types::excerpt(error).into_owned()
 }
 
 /// Keeps the listed pins that are allocated to `peer`, and adds their allocations. Performs

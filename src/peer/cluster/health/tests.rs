@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{
+use cluster_types::go::time::{self, Time};
+use cluster_types::{
     Cid, HealthState, HealthSummary, IpfsRepoStat, PeerId, Pin, PinType, ProblemKind, Replica,
 };
 use wire::health::{FaultKind, Report, StoreFault, StoreReport, Unconfirmed};

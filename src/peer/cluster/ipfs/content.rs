@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_compat::api::{Error, Items, Result};
-use cluster_compat::types::{ContentEntry, ContentFormat, ContentPath, Pin, PinType, Scope, Token};
+use cluster_api::{Error, Items, Result};
+use cluster_types::{ContentEntry, ContentFormat, ContentPath, Pin, PinType, Scope, Token};
 use ipld::read::{BlockSource, NewFilter};
 
 use super::daemons::Daemons;

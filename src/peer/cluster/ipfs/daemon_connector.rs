@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::types::{Multiaddr, PeerId};
+use cluster_types::{Multiaddr, PeerId};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
 use libp2p::multiaddr::Protocol;

@@ -4,15 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::memory::{Memory, Share};
-use crate::placement::{MFS_ROOT_QUERY, Placement};
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_compat::api::{DaemonResponse, Error, Result};
-use cluster_compat::config;
-use cluster_compat::http::admission::TRANSFER_BYTES;
-use cluster_compat::types::ContentState;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_api::{DaemonResponse, Error, Result};
+use cluster_config as config;
+use cluster_http::admission::TRANSFER_BYTES;
+use cluster_types::{Cid, ContentState, PeerId};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -28,6 +25,8 @@ use crate::cluster::internal_error;
 use crate::cluster::membership::PING;
 use crate::cluster::membership::members::MemberClient;
 use crate::cluster::transfers::{Transfer, Transfers, holding};
+use crate::memory::{Memory, Share};
+use crate::placement::{MFS_ROOT_QUERY, Placement};
 
 /// The commands that a trusted peer may run on this peer's daemon with any options. None of them
 /// changes anything.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::types::{Cid, Pin};
+use cluster_types::{Cid, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::adder::TempPinBuilder;
 use kubo::GcLock;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::{Error, Items};
-use cluster_compat::config;
-use cluster_compat::types::{Orphan, PeerId};
+use cluster_api::{Error, Items};
+use cluster_config as config;
+use cluster_types::{Orphan, PeerId};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc;

@@ -9,11 +9,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_compat::api::{self, CONTENT_DENIED, ErrorKind, Items};
-use cluster_compat::byte_text;
-use cluster_compat::go::query::path_escape_raw;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Block, Cid, ContentEntry, ContentFormat, ContentPath, FileKind};
+use cluster_api::{self as api, CONTENT_DENIED, ErrorKind, Items};
+use cluster_types::go::query::path_escape_raw;
+use cluster_types::go::time::Time;
+use cluster_types::{Block, Cid, ContentEntry, ContentFormat, ContentPath, FileKind, byte_text};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use ipld::pb::PbLink;
 use ipld::read::car::{self, ExportScope, ExportSpec};

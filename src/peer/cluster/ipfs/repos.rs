@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::Result;
-use cluster_compat::config;
-use cluster_compat::types::{GlobalRepoGc, IpfsRepoStat, PeerId, RepoGc, TrackerStatus};
+use cluster_api::Result;
+use cluster_config as config;
+use cluster_types::{GlobalRepoGc, IpfsRepoStat, PeerId, RepoGc, TrackerStatus};
 use futures::{StreamExt as _, future, stream};
 use net::rpc;
 use net::rpc::{Call, NOTHING};

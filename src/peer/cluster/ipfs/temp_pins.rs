@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::types::{PeerId, Pin, PinType};
+use cluster_types::{PeerId, Pin, PinType};
 use kubo::DueTempPin;
 use tracker::Tracker;
 

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api::Result;
-use cluster_compat::types::{Cid, Party, PeerId, Pin};
+use cluster_api::Result;
+use cluster_types::{Cid, Party, PeerId, Pin};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tracing::warn;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_compat::types::{Cid, Event, EventKind, Party, Pin};
+use cluster_types::{Cid, Event, EventKind, Party, Pin};
 use state::consensus::PinsetEvent;
 use tokio::sync::mpsc;
 use tracing::error;

@@ -8,10 +8,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::ErrorKind;
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Party, PeerId, Pin, PinType, REVIEW_EXPIRY, REVIEW_KEY};
+use cluster_api::ErrorKind;
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Party, PeerId, Pin, PinType, REVIEW_EXPIRY, REVIEW_KEY};
 use futures::{StreamExt as _, TryStreamExt as _};
 use net::monitor::Monitor;
 use state::consensus::Consensus;

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_compat::api::Result;
-use cluster_compat::backoff::Policy;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Party, PartyKind, Pin, PinType, PinTypes, Purpose, Threshold};
+use cluster_api::Result;
+use cluster_types::backoff::Policy;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Party, PartyKind, Pin, PinType, PinTypes, Purpose, Threshold};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use state::consensus::Consensus;

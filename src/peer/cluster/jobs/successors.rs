@@ -7,11 +7,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::Result;
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::{
-    Cid, Party, PeerId, Pin, Purpose, REVIEW_KEY, REVIEW_SUCCESSOR, Threshold,
-};
+use cluster_api::Result;
+use cluster_types::backoff::Policy;
+use cluster_types::{Cid, Party, PeerId, Pin, Purpose, REVIEW_KEY, REVIEW_SUCCESSOR, Threshold};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
@@ -171,7 +169,7 @@ impl Successors {
         };
 
         match self.writer.apply(Request::new(cid, party, change)).await {
-            Err(cause) if cause.kind != cluster_compat::api::ErrorKind::NotFound => Err(cause),
+            Err(cause) if cause.kind != cluster_api::ErrorKind::NotFound => Err(cause),
             _ => Ok(()),
         }
     }

@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Error, Items, Result};
-use cluster_compat::config;
-use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{
+use cluster_api::{Error, Items, Result};
+use cluster_config as config;
+use cluster_types::go::time::{self, Time};
+use cluster_types::{
     Cid, Claim, ContentState, Party, PeerId, Pin, PinType, RemovedPin, RestoredPin, VersionClaim,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use base::task::Tasks;
-use cluster_compat::config;
-use cluster_compat::types::{Alert, Event};
+use cluster_config as config;
+use cluster_types::{Alert, Event};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::mpsc;

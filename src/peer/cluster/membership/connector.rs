@@ -10,16 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::backoff::Policy;
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
+use cluster_config as config;
+use cluster_types::backoff::Policy;
+use cluster_types::go::time::Time;
+use cluster_types::{Multiaddr, PeerId, multiaddr_peer};
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, stream};
 use net::SharedNetwork;
 use net::monitor::{Monitor, PING};
-
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tokio::time::Instant;

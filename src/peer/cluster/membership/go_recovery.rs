@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::{PeerId, TrackerStatus};
+use cluster_types::{PeerId, TrackerStatus};
 use futures::TryStreamExt as _;
 use net::rpc::{self, Call};
 use net::{SharedNetwork, rpc::PROTOCOL};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::task::Tasks;
-use cluster_compat::api::Result;
-use cluster_compat::config;
-use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
+use cluster_api::Result;
+use cluster_config as config;
+use cluster_types::{Multiaddr, PeerId, multiaddr_peer};
 use net::SharedNetwork;
 use net::monitor::{Monitor, PING};
 use net::rpc::Call;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_compat::api::Result;
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::Result;
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{
     Cid, Multiaddr, PeerId, PinInfoShort, TrackerStatus, parse_multiaddr, parse_peer_id,
 };
 use futures::{StreamExt as _, stream};
@@ -120,7 +120,7 @@ pub(crate) struct MemberClient {
 impl MemberClient {
     /// Requests a peer's description of itself, which includes its daemon and the members that it
     /// knows.
-    pub(crate) async fn id_of(&self, peer: PeerId) -> Option<cluster_compat::types::Id> {
+    pub(crate) async fn id_of(&self, peer: PeerId) -> Option<cluster_types::Id> {
         let reply = self
             .request(peer, Call::Id, rpc::NOTHING, Some(REQUEST_TIMEOUT))
             .await

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::{Items, Result};
-use cluster_compat::config;
-use cluster_compat::types::{ConnectGraph, Id, IpfsId, Multiaddr, PeerId};
+use cluster_api::{Items, Result};
+use cluster_config as config;
+use cluster_types::{ConnectGraph, Id, IpfsId, Multiaddr, PeerId};
 use futures::{StreamExt as _, stream};
 use net::rpc::{Call, NOTHING};
 use net::{SharedNetwork, rpc};
@@ -334,6 +334,6 @@ async fn read_ids(replies: rpc::Replies) -> Result<Vec<Id>, rpc::Error> {
     Ok(ids)
 }
 
-fn libp2p_suffix(peer: cluster_compat::types::PeerId) -> libp2p::multiaddr::Protocol<'static> {
+fn libp2p_suffix(peer: cluster_types::PeerId) -> libp2p::multiaddr::Protocol<'static> {
     libp2p::multiaddr::Protocol::P2p(peer)
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Metric, Multiaddr, PeerId};
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{Metric, Multiaddr, PeerId};
 use libp2p::multiaddr::Protocol;
 use net::monitor::Monitor;
 use serde::Serialize;
@@ -99,7 +99,7 @@ impl MetricPublisher {
             ipfs_id: ipfs_id.map(|id| id.to_string()).unwrap_or_default(),
             ipfs_addresses: ipfs_addresses.iter().map(Multiaddr::to_string).collect(),
         };
-        let value = String::from_utf8(cluster_compat::go::json::to_vec(&value)).unwrap_or_default();
+        let value = String::from_utf8(cluster_types::go::json::to_vec(&value)).unwrap_or_default();
         let ttl = self
             .config
             .monitor_ping_interval

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api::{Error, Result};
-use cluster_compat::config;
-use cluster_compat::types::{Cid, PeerId};
+use cluster_api::{Error, Result};
+use cluster_config as config;
+use cluster_types::{Cid, PeerId};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
 use net::monitor::Monitor;

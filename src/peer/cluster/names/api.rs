@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::api::{Error, LocalBlocks, NameApi, Publication, Result};
-use cluster_compat::go::time::Duration;
-use cluster_compat::types::{
+use cluster_api::{Error, LocalBlocks, NameApi, Publication, Result};
+use cluster_types::go::time::Duration;
+use cluster_types::{
     CreatedToken, NameVersion, PublishedName, Scope, TokenRequest, check_publishable_names,
     check_published_name, check_token_name,
 };

@@ -6,10 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::task::spawn_blocking;
-use cluster_compat::api::Result;
-use cluster_compat::types::{
-    Cid, NameVersion, Party, Pin, PublishedName, VersionClaim, VersionState,
-};
+use cluster_api::Result;
+use cluster_types::{Cid, NameVersion, Party, Pin, PublishedName, VersionClaim, VersionState};
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use state::consensus::Consensus;

@@ -2,10 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use cluster_compat::api::{Error, Result};
-use cluster_compat::types::{
-    DEFAULT_KEEP, MAX_KEEP, NameVersion, Pin, PinMode, PinOptions, VersionClaim,
-};
+use cluster_api::{Error, Result};
+use cluster_types::{DEFAULT_KEEP, MAX_KEEP, NameVersion, Pin, PinMode, PinOptions, VersionClaim};
 use state::consensus::operation;
 
 use super::publisher::{Publisher, now_micros};

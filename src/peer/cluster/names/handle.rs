@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use cluster_compat::types::NameVersion;
+use cluster_types::NameVersion;
 use tokio::sync::watch;
 
 use super::directory::{CurrentVersions, NameDirectory};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Error, ErrorKind, Result};
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{Error, ErrorKind, Result};
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{
     NameVersion, Pin, PinOptions, PublishedName, VersionClaim, VersionState, check_published_name,
 };
 use parking_lot::Mutex;

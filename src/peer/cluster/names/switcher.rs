@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::Result;
-use cluster_compat::types::{
+use cluster_api::Result;
+use cluster_types::{
     NameVersion, Party, PeerId, PublishedName, Purpose, Threshold, VersionClaim, VersionState,
 };
 use futures::stream::{FuturesUnordered, StreamExt as _};

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::Result;
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Choice, Cid, Metric, PeerId, Pin, PinOptions};
+use cluster_api::Result;
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{Choice, Cid, Metric, PeerId, Pin, PinOptions};
 use net::monitor::Monitor;
 
 use super::choices::ChoiceLog;

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Items, Result};
-use cluster_compat::backup::{Encoder, Line};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::PeerId;
+use cluster_api::{Items, Result};
+use cluster_types::PeerId;
+use cluster_types::backup::{Encoder, Line};
+use cluster_types::go::time::Time;
 use futures::stream;
 use futures::stream::StreamExt as _;
 use state::consensus::Consensus;

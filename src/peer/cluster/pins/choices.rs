@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Choice, Cid, Metric, PeerId};
+use cluster_types::go::time::Time;
+use cluster_types::{Choice, Cid, Metric, PeerId};
 use parking_lot::Mutex;
 
 /// Maximum number of allocations in the log. Consecutive allocations with equal metrics share one

@@ -4,10 +4,8 @@
 //! leaves a root without its parts. A part stays while another sharded pin or a running upload
 //! needs it.
 
-use cluster_compat::api::{ErrorKind, Result};
-use cluster_compat::types::{
-    Cid, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors,
-};
+use cluster_api::{ErrorKind, Result};
+use cluster_types::{Cid, Party, Pin, PinEdit, PinOptions, PinType, is_mark, larger_factors};
 use tracing::{info, warn};
 
 use crate::cluster::writes::{Change, PinWriter, Request};

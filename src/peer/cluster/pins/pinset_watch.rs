@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use base::task::Tasks;
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
+use cluster_config as config;
+use cluster_types::go::time::Time;
 use futures::StreamExt as _;
 use tokio::time::Instant;
 use tracing::error;
@@ -24,7 +24,7 @@ struct NextRun(AtomicI64);
 impl NextRun {
     fn set_after(&self, delay: std::time::Duration) {
         let nanos = i64::try_from(delay.as_nanos()).unwrap_or(i64::MAX);
-        let at = Time::now().add(cluster_compat::go::time::Duration(nanos));
+        let at = Time::now().add(cluster_types::go::time::Duration(nanos));
         self.0.store(at.unix_nanos(), Ordering::Relaxed);
     }
 

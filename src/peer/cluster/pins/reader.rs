@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::{Error, Items, Result};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{Error, Items, Result};
+use cluster_types::go::time::Time;
+use cluster_types::{
     Cid, FileQuery, MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinTypes, Shortlist,
     USUAL_PIN_BYTES,
 };

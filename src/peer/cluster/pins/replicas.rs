@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::Result;
-use cluster_compat::types::{
+use cluster_api::Result;
+use cluster_types::{
     Cid, GlobalPinInfo, MAX_COUNTED_PINS, Pin, PinType, Purpose, ReplicaCount, Threshold,
 };
 use futures::future::{BoxFuture, FutureExt as _};

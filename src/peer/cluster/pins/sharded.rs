@@ -8,8 +8,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{DaemonResponse, Error, Result};
-use cluster_compat::types::{Cid, PeerId, Pin, PinInfo, PinType, PinTypes};
+use cluster_api::{DaemonResponse, Error, Result};
+use cluster_types::{Cid, PeerId, Pin, PinInfo, PinType, PinTypes};
 use futures::future::{self, BoxFuture, Either, FutureExt as _};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::adder::shard_links;

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use cluster_compat::api::{Error, Items};
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{Error, Items};
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{
     AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, Purpose,
     TrackerStatus, parse_peer_id,
 };

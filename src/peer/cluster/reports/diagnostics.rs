@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::{Items, Result};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{Items, Result};
+use cluster_types::go::time::Time;
+use cluster_types::{
     Activity, Cid, Fetching, PeerId, Pin, PinType, Summary, TrackerStatus, Why, WhyPeer,
 };
 use futures::{StreamExt as _, stream};

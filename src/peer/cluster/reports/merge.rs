@@ -8,7 +8,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::task::{Context, Poll};
 
-use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, PinInfo, PinInfoShort};
+use cluster_types::{Cid, GlobalPinInfo, PeerId, PinInfo, PinInfoShort};
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use tracing::error;
@@ -299,8 +299,8 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
 mod tests {
     use std::time::Duration;
 
-    use cluster_compat::go::time::Time;
-    use cluster_compat::types::{TrackerStatus, parse_cid, parse_peer_id};
+    use cluster_types::go::time::Time;
+    use cluster_types::{TrackerStatus, parse_cid, parse_peer_id};
     use futures::channel::mpsc;
     use futures::{FutureExt as _, Stream};
 

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_compat::api::{Error, Items, Result};
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{Error, Items, Result};
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{
     Cid, GlobalPinInfo, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus,
 };
 use futures::stream::BoxStream;

@@ -9,9 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use base::task::Tasks;
-use cluster_compat::api;
-use cluster_compat::api::{ErrorKind, Items, LocalBlocks, Upload};
-use cluster_compat::types::{
+use cluster_api::{self as api, ErrorKind, Items, LocalBlocks, Upload};
+use cluster_types::{
     AddParams, Cid, FileInfo, ImportEvent, ImportOptions, MAX_FILE_NAMES, Party, PeerId, Pin,
     PinOptions, PinType,
 };

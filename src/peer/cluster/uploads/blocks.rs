@@ -10,8 +10,8 @@ use std::time::Duration;
 use base::observe::metrics;
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_compat::config;
-use cluster_compat::types::PeerId;
+use cluster_config as config;
+use cluster_types::PeerId;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -451,7 +451,7 @@ fn log_failure(peer: &PeerId, cause: &DestinationError) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::api::is_no_space;
+    use cluster_api::is_no_space;
 
     use super::*;
 

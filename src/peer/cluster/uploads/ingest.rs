@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use ipld::adder::{Batch, TempPinBuilder};
 use kubo::{AwaitedPins, Error, GcLock, TempPinGuard};
 use parking_lot::Mutex;

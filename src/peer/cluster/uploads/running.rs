@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use cluster_compat::types::{Party, PeerId};
+use cluster_types::{Party, PeerId};
 use parking_lot::Mutex;
 
 /// Names the uploads of this peer, so that it recognises the claims of those that did not end, also

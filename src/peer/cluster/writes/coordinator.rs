@@ -15,8 +15,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Error, PIN_NOT_FOUND, Result};
-use cluster_compat::types::{Cid, PeerId, Pin};
+use cluster_api::{Error, PIN_NOT_FOUND, Result};
+use cluster_types::{Cid, PeerId, Pin};
 use futures::future;
 use net::rpc::Call;
 use net::{SharedNetwork, rpc};

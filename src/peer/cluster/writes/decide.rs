@@ -3,10 +3,9 @@
 mod budget;
 mod claim;
 
-use cluster_compat::api::{Error, Result};
-use cluster_compat::go::time::Duration;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{Error, Result};
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{
     Cid, Claim, Party, PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType, VersionClaim,
     is_mark, larger_factors, later_expiry,
 };
@@ -344,7 +343,7 @@ fn new_claim(party: &Party, options: PinOptions, facts: Facts<'_>) -> Claim {
     let mut claim = Claim::new(party.clone(), options);
     if matches!(party.kind(), PartyKind::Mfs | PartyKind::MfsLink) {
         facts.peername.clone_into(&mut claim.peername);
-        claim.options.name = cluster_compat::types::mfs_pin_name(facts.peername);
+        claim.options.name = cluster_types::mfs_pin_name(facts.peername);
     }
     claim
 }

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api::{Error, FetchLimits, FetchProgress, Items, Result};
-use cluster_compat::rpc::lines::documents;
-use cluster_compat::types::{Cid, PeerId, Pin, Purpose, Threshold, TrackerStatus};
+use cluster_api::rpc::lines::documents;
+use cluster_api::{Error, FetchLimits, FetchProgress, Items, Result};
+use cluster_types::{Cid, PeerId, Pin, Purpose, Threshold, TrackerStatus};
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
 use kubo::IpfsPinStatus;

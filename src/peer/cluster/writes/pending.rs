@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use cluster_compat::types::{Cid, Party, Pin};
+use cluster_types::{Cid, Party, Pin};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::pin_pb;
@@ -176,7 +176,7 @@ fn unseen_claims(
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::{Claim, PinOptions};
+    use cluster_types::{Claim, PinOptions};
 
     use super::*;
 

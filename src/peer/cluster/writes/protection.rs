@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api::{Error, Result};
-use cluster_compat::types::{Cid, Pin, PinType};
+use cluster_api::{Error, Result};
+use cluster_types::{Cid, Pin, PinType};
 use kubo::LocalContent;
 use state::consensus::Consensus;
 use tracker::Tracker;

@@ -1,10 +1,8 @@
 //! The one type of request that changes a pin, and its authorisation.
 
-use cluster_compat::api::{Error, Result};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
-    CLAIM_PREFIX, Cid, Party, Pin, PinEdit, REVIEW_KEY, is_mark, is_reserved,
-};
+use cluster_api::{Error, Result};
+use cluster_types::go::time::Time;
+use cluster_types::{CLAIM_PREFIX, Cid, Party, Pin, PinEdit, REVIEW_KEY, is_mark, is_reserved};
 
 use super::protection::Protection;
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::{Error, ErrorKind, Result};
-use cluster_compat::config;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Party, PartyKind, PeerId, Pin, PinType, Purpose, Threshold};
+use cluster_api::{Error, ErrorKind, Result};
+use cluster_config as config;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Party, PartyKind, PeerId, Pin, PinType, Purpose, Threshold};
 use futures::future::BoxFuture;
 use state::Stored;
 use state::consensus::{self, Consensus, Replacement, operation};

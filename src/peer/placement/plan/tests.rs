@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster_compat::testing::chance::{Chance, histories};
-use cluster_compat::testing::samples::pin;
-use cluster_compat::types::Metric;
+use cluster_types::Metric;
+use cluster_types::testing::chance::{Chance, histories};
+use cluster_types::testing::samples::pin;
 
 use super::super::failure_detector::MassFailure;
 use super::super::view::PeerView;

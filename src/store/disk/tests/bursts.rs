@@ -4,8 +4,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cluster_compat::testing::chance::{Chance, histories};
-use cluster_compat::testing::wait::eventually;
+use cluster_types::testing::chance::{Chance, histories};
+use cluster_types::testing::wait::eventually;
 use tempfile::TempDir;
 
 use super::*;

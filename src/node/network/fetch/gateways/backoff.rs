@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, SystemTime};
 
-use cluster_compat::backoff::Policy;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::backoff::Policy;
 use tokio::time::Instant;
 
 /// The delays of a block or of the provider.

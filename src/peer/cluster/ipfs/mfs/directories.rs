@@ -3,9 +3,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use cluster_compat::api::{Error, Result};
-use cluster_compat::go::query::escape;
-use cluster_compat::types::{Cid, ContentState, parse_cid};
+use cluster_api::{Error, Result};
+use cluster_types::go::query::escape;
+use cluster_types::{Cid, ContentState, parse_cid};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ipld::adder::{DirectoryEntry, directory_of};

@@ -1,7 +1,7 @@
 //! What a peer remembers about the roots of its daemon's MFS. It releases only the roots that it
 //! has pinned itself, and only for a root that it knows to be newer.
 
-use cluster_compat::types::{Cid, parse_cid};
+use cluster_types::{Cid, parse_cid};
 use serde::{Deserialize, Serialize};
 
 /// Number of past roots by which a daemon that was restored from an older image is recognised.

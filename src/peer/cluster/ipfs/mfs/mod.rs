@@ -15,10 +15,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_compat::api::{Error, ErrorKind, MfsWrite, Result};
-use cluster_compat::backoff::Policy;
-use cluster_compat::config;
-use cluster_compat::types::{
+use cluster_api::{Error, ErrorKind, MfsWrite, Result};
+use cluster_config as config;
+use cluster_types::backoff::Policy;
+use cluster_types::{
     CLAIM_PREFIX, Cid, Claim, Party, PartyKind, Pin, PinOptions, PinQuery, Purpose, Threshold,
 };
 use futures::TryStreamExt as _;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::{Error, Result, Upload};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{Error, Result, Upload};
+use cluster_types::go::time::Time;
+use cluster_types::{
     AddParams, Claim, Format, ImportOptions, Party, PartyKind, Pin, PinOptions, PinType,
 };
 use futures::{TryStreamExt as _, future};
@@ -115,7 +115,7 @@ fn revive(pin: &mut Pin, now: Time) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::Cid;
+    use cluster_types::Cid;
 
     use super::*;
 

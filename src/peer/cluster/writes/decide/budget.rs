@@ -2,8 +2,8 @@
 //! party's metadata can make another's request fail, and together they stay below the size that
 //! peers can replicate.
 
-use cluster_compat::api::{Error, Result};
-use cluster_compat::types::{Claim, Party, PartyKind, Pin};
+use cluster_api::{Error, Result};
+use cluster_types::{Claim, Party, PartyKind, Pin};
 use wire::pin_pb::MAX_NEW_PIN_BYTES;
 
 /// Each token or secret may have a claim of this size, however large the claims of the others are.

@@ -1,9 +1,9 @@
 //! Decides what a claim does to a pin, in three steps: the options of the claim, the shape of the
 //! pin, and its allocation. Go: `cluster.go`, `pin`.
 
-use cluster_compat::api::{Error, Result};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{Error, Result};
+use cluster_types::go::time::Time;
+use cluster_types::{
     Claim, Party, PartyKind, Pin, PinMode, PinOptions, PinType, larger_factors, later_expiry,
 };
 

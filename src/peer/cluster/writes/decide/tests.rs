@@ -1,8 +1,8 @@
 //! Tests of what each kind of request does to the claims of a pin.
 
-use cluster_compat::go::query::Query;
-use cluster_compat::testing::samples::peer;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::go::query::Query;
+use cluster_types::testing::samples::peer;
 
 use super::super::request::Options;
 use super::*;
