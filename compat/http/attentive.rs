@@ -63,6 +63,7 @@ impl<S> Attentive<S> {
         if error.raw_os_error().is_none() {
             return error;
         }
+
         let cause = error_text(&error);
         let text = if self.ends.is_empty() {
             cause
@@ -84,6 +85,7 @@ impl<S: AsyncWrite + Unpin> Attentive<S> {
             // read wakes the task and ends the connection.
             return Poll::Pending;
         }
+
         match write(Pin::new(&mut self.stream), cx) {
             Poll::Ready(Err(error))
                 if matches!(
@@ -95,7 +97,7 @@ impl<S: AsyncWrite + Unpin> Attentive<S> {
                 cx.waker().wake_by_ref();
                 Poll::Pending
             }
-            write_state => write_state.map_err(|error| self.with_addresses("write", error)),
+            polled => polled.map_err(|error| self.with_addresses("write", error)),
         }
     }
 }
@@ -112,6 +114,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Attentive<S> {
         if has_data {
             self.has_received.store(true, Ordering::Relaxed);
         }
+
+        // The first read after a failed write takes the error, and reports it if nothing arrived.
         if matches!(self.write_state, WriteState::Failed(_))
             && let WriteState::Failed(error) =
                 std::mem::replace(&mut self.write_state, WriteState::ErrorConsumed)
@@ -119,6 +123,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Attentive<S> {
         {
             return Poll::Ready(Err(error));
         }
+
         Poll::Ready(read.map_err(|error| self.with_addresses("read", error)))
     }
 }

@@ -70,6 +70,7 @@ impl Client {
             // ignored here.
             let _ = connection.with_upgrades().await;
         });
+
         let response = sender.send_request(to_origin(request)).await;
         let response =
             response.map_err(|cause| Error::lost(cause, has_received.load(Ordering::Relaxed)))?;
@@ -103,6 +104,7 @@ impl<B: Outgoing> Client<B> {
                 .path_and_query(path_and_query)
                 .build();
         };
+
         let mut parts = http::uri::Parts::default();
         parts.scheme = Some(Scheme::HTTP);
         parts.authority = Some(authority.clone());
@@ -123,6 +125,7 @@ impl<B: Outgoing> Client<B> {
                 Err(SendError::Lost(cause)) => return Err(cause),
             }
         }
+
         self.connect().await?.send(request).await
     }
 
@@ -143,11 +146,13 @@ fn to_origin(mut request: http::Request<ClientBody>) -> http::Request<AnyBody> {
     {
         request.headers_mut().insert(http::header::HOST, host);
     }
+
     let mut parts = http::uri::Parts::default();
     parts.path_and_query = request.uri().path_and_query().cloned();
     if let Ok(origin) = Uri::from_parts(parts) {
         *request.uri_mut() = origin;
     }
+
     request.map(AnyBody)
 }
 

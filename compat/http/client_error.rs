@@ -69,12 +69,14 @@ pub(super) fn error_text(failure: &hyper::Error) -> String {
         None if is_closed(failure) => return "unexpected EOF".into(),
         None => {}
     }
+
     let mut text = failure.to_string();
     let mut source = std::error::Error::source(failure);
     while let Some(error) = source {
         text = format!("{text}: {error}");
         source = error.source();
     }
+
     if failure.is_parse() {
         return format!(
             "net/http: HTTP/1.x transport connection broken: malformed HTTP response: {text}"

@@ -99,6 +99,7 @@ pub async fn serve_with_tls(
                     continue;
                 }
             };
+
             let tls = tls.clone();
             let handler = Arc::clone(&handler);
             let stop = stop.child_token();
@@ -106,6 +107,7 @@ pub async fn serve_with_tls(
                 ends: stream.ends(),
                 ..options
             };
+
             let serve = move |shared| async move {
                 let Some(tls) = tls else {
                     return serve_shared(stream, peer, handler, options, stop, shared).await;
@@ -124,6 +126,7 @@ pub async fn serve_with_tls(
             limiter.admit(serve).await;
         }
     };
+
     stop.run_until_cancelled(accept_all).await;
     drop(listener);
     limiter.shut_down().await;
@@ -142,14 +145,8 @@ pub async fn serve_streams<S>(
     let mut streams = std::pin::pin!(streams.take_until(stop.cancelled()));
     while let Some((stream, peer)) = streams.next().await {
         let serve = |shared| {
-            serve_shared(
-                stream,
-                peer,
-                Arc::clone(&handler),
-                options,
-                stop.child_token(),
-                shared,
-            )
+            let handler = Arc::clone(&handler);
+            serve_shared(stream, peer, handler, options, stop.child_token(), shared)
         };
         stop.run_until_cancelled(limiter.admit(serve)).await;
     }
@@ -185,6 +182,7 @@ async fn serve_shared<S>(
         let exchange = shared.exchange();
         handle_request(request, exchange, peer.clone(), Arc::clone(&handler))
     });
+
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(None)
@@ -194,6 +192,7 @@ async fn serve_shared<S>(
         .serve_connection(TokioIo::new(wire), service)
         .with_upgrades();
     let mut connection = std::pin::pin!(connection);
+
     let served = async {
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
@@ -223,40 +222,34 @@ async fn handle_request(
     if relay != Relay::default() {
         request.extensions_mut().insert(relay);
     }
+
     if version == Version::HTTP_11 {
         remove_injected_te(request.headers_mut());
     }
     if let Some(raw) = &exchange.raw_target {
         request.extensions_mut().insert(RawTarget(raw.clone()));
     }
+
     let unread = UnreadBody::default();
     if request.body().is_end_stream() {
         unread.0.finished.cancel();
     }
-    let expects = request
-        .headers()
-        .get(EXPECT)
-        .is_some_and(|value| !value.is_empty());
-    let expects_continue = request
-        .headers()
-        .get(EXPECT)
-        .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
+    let expectation = Expectation::of(request.headers());
     let request = request.map(|body| RequestBody {
         inner: Inner::Incoming(body),
         unread: Some(unread.clone()),
     });
 
-    let mut response = if expects && !expects_continue {
+    let mut response = if expectation == Expectation::Unsupported {
         let mut response = respond::empty(StatusCode::EXPECTATION_FAILED);
-        response
-            .headers_mut()
-            .insert(CONNECTION, HeaderValue::from_static("close"));
+        close_after(&mut response);
         response
     } else if request.method() == Method::OPTIONS && request.uri() == "*" {
         respond::empty(StatusCode::OK)
     } else {
         handler(request, peer).await
     };
+
     // This must precede everything that polls the response body or reads the request body.
     if let Some(cutoff) = response.extensions_mut().remove::<Cutoff>() {
         exchange.set_cutoff(cutoff);
@@ -269,31 +262,57 @@ async fn handle_request(
 
     // If `100 Continue` was never sent, the client may or may not send the body, so the connection
     // cannot be reused.
-    let is_reusable = if expects_continue {
+    let is_reusable = if expectation == Expectation::Continue {
         !unread.has_body()
     } else {
         unread.drain().await
     };
     if unread.is_broken() || !is_reusable {
-        response
-            .headers_mut()
-            .insert(CONNECTION, HeaderValue::from_static("close"));
+        close_after(&mut response);
     }
+
     set_reason_phrase(&mut response);
     let status = response.status();
     exchange.set_upgraded(
         status == StatusCode::SWITCHING_PROTOCOLS || (is_connect && status.is_success()),
     );
+
     let is_subscription = response.extensions().get::<Subscription>().is_some();
     exchange.set_subscribed(is_subscription);
     if let Some(rewrite) = order_headers(&mut response, is_head, version) {
         exchange.set_rewrite(rewrite);
     }
+
     Ok(response.map(|body| ResponseBody {
         body,
         gate: Gate::new(is_subscription),
         exchange,
     }))
+}
+
+/// What the `Expect` header of a request asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Expectation {
+    Nothing,
+    Continue,
+    Unsupported,
+}
+
+impl Expectation {
+    fn of(headers: &HeaderMap) -> Self {
+        match headers.get(EXPECT).map(HeaderValue::as_bytes) {
+            None | Some([]) => Self::Nothing,
+            Some(value) if value.eq_ignore_ascii_case(b"100-continue") => Self::Continue,
+            Some(_) => Self::Unsupported,
+        }
+    }
+}
+
+/// Makes `response` the last one on its connection.
+fn close_after(response: &mut Response) {
+    response
+        .headers_mut()
+        .insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
 /// Sets Go's reason phrase on a response if it differs from hyper's.
@@ -321,6 +340,7 @@ fn remove_injected_te(headers: &mut HeaderMap) {
     } else {
         headers.get_all(TE).iter().skip(1).cloned().collect()
     };
+
     headers.remove(TE);
     for value in own {
         headers.append(TE, value);
@@ -331,32 +351,57 @@ fn remove_injected_te(headers: &mut HeaderMap) {
 /// would otherwise drop that header or the trailers. Returns the [`Rewrite`] that undoes this
 /// change in the bytes that hyper writes.
 fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Option<Rewrite> {
-    let status = response.status();
-    let has_chunked_body = !is_head
-        && version != Version::HTTP_10
-        && !matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    let announces = response.headers().contains_key(TRAILER);
-    let rewrite = if announces && !has_chunked_body {
-        Some(Rewrite::RestoreTrailer)
-    } else if !announces
-        && has_chunked_body
-        && response.extensions().get::<UnannouncedTrailers>().is_some()
-    {
-        response
-            .headers_mut()
-            .insert(TRAILER, HeaderValue::from_static(HIDDEN_TRAILER));
-        Some(Rewrite::RemoveTrailer)
-    } else {
-        None
-    };
+    let rewrite = prepare_trailer_header(response, is_head, version);
+    let renames_trailer = rewrite == Some(Rewrite::RestoreTrailer);
+
     let is_sorted = response
         .headers()
         .keys()
         .is_sorted_by(|one, next| one.as_str() <= next.as_str());
-    if is_sorted && rewrite != Some(Rewrite::RestoreTrailer) {
+    if is_sorted && !renames_trailer {
         return rewrite;
     }
-    let headers = std::mem::take(response.headers_mut());
+
+    let lines = sorted_lines(std::mem::take(response.headers_mut()));
+    let mut sorted = HeaderMap::with_capacity(lines.len());
+    for (mut name, value) in lines {
+        if renames_trailer && name == TRAILER {
+            name = HeaderName::from_static(RENAMED_TRAILER);
+        }
+        sorted.append(name, value);
+    }
+    *response.headers_mut() = sorted;
+    rewrite
+}
+
+/// Returns the [`Rewrite`] that the `Trailer` header of a response needs, if any. Adds the
+/// placeholder that [`Rewrite::RemoveTrailer`] removes.
+fn prepare_trailer_header(
+    response: &mut Response,
+    is_head: bool,
+    version: Version,
+) -> Option<Rewrite> {
+    let status = response.status();
+    let has_chunked_body = !is_head
+        && version != Version::HTTP_10
+        && !matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+
+    if response.headers().contains_key(TRAILER) {
+        // hyper drops this header unless the body is chunked.
+        return (!has_chunked_body).then_some(Rewrite::RestoreTrailer);
+    }
+
+    if has_chunked_body && response.extensions().get::<UnannouncedTrailers>().is_some() {
+        response
+            .headers_mut()
+            .insert(TRAILER, HeaderValue::from_static(HIDDEN_TRAILER));
+        return Some(Rewrite::RemoveTrailer);
+    }
+    None
+}
+
+/// Returns one line for each header value, sorted by name. Values of one name keep their order.
+fn sorted_lines(headers: HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
     let mut lines: Vec<(HeaderName, HeaderValue)> = Vec::with_capacity(headers.len());
     for (name, value) in headers {
         // `HeaderMap::into_iter` yields a header's name only with its first value.
@@ -367,21 +412,9 @@ fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Op
         };
         lines.push((name, value));
     }
+
     lines.sort_by(|(one, _), (other, _)| one.as_str().cmp(other.as_str()));
-    let mut sorted = HeaderMap::with_capacity(lines.len());
-    for (name, value) in lines {
-        let is_renamed = rewrite == Some(Rewrite::RestoreTrailer) && name == TRAILER;
-        sorted.append(
-            if is_renamed {
-                HeaderName::from_static(RENAMED_TRAILER)
-            } else {
-                name
-            },
-            value,
-        );
-    }
-    *response.headers_mut() = sorted;
-    rewrite
+    lines
 }
 
 /// Passes a request body that a handler dropped back to the connection, which drains it.
@@ -422,6 +455,7 @@ impl UnreadBody {
         if body.size_hint().lower() > MAX_DRAIN as u64 {
             return false;
         }
+
         let all = async {
             let mut read = 0;
             while let Some(frame) =
@@ -435,6 +469,7 @@ impl UnreadBody {
             }
             true
         };
+
         tokio::time::timeout(DRAIN_TIMEOUT, all)
             .await
             .unwrap_or(false)
@@ -476,12 +511,16 @@ impl http_body::Body for RequestBody {
         match &mut this.inner {
             Inner::Incoming(body) => {
                 let polled = Pin::new(&mut *body).poll_frame(cx);
-                if let Some(unread) = &this.unread
-                    && (matches!(polled, Poll::Ready(None | Some(Err(_)))) || body.is_end_stream())
-                {
+                let Some(unread) = &this.unread else {
+                    return polled;
+                };
+
+                let has_failed = matches!(polled, Poll::Ready(Some(Err(_))));
+                let has_ended = matches!(polled, Poll::Ready(None)) || body.is_end_stream();
+                if has_failed || has_ended {
                     unread.0.finished.cancel();
                 }
-                if let (Poll::Ready(Some(Err(_))), Some(unread)) = (&polled, &this.unread) {
+                if has_failed {
                     unread.0.is_broken.store(true, Ordering::Release);
                 }
                 polled
@@ -546,6 +585,7 @@ impl http_body::Body for ResponseBody {
         {
             return Poll::Ready(end.err().map(|cause| Err(cause.into())));
         }
+
         let Self { body, gate, .. } = &mut *self;
         gate.poll_frame(body, cx)
     }

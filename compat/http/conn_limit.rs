@@ -58,27 +58,28 @@ impl Connection {
     /// Returns the cost of evicting this connection, or `None` if it must stay open.
     fn eviction_cost(&self, now: Instant) -> Option<EvictionCost> {
         let shared = self.shared.upgrade()?;
+
         let blocked_since = *shared.blocked_since.lock();
-        if blocked_since.is_some_and(|since| now >= since + GRACE)
-            || shared
-                .admission
-                .waiting_since()
-                .is_some_and(|since| now >= since + MAX_WAIT)
-            || shared.is_subscribed.load(Ordering::Acquire)
-        {
+        let is_blocked = blocked_since.is_some_and(|since| now >= since + GRACE);
+        let waiting_since = shared.admission.waiting_since();
+        let has_waited_too_long = waiting_since.is_some_and(|since| now >= since + MAX_WAIT);
+        if is_blocked || has_waited_too_long || shared.is_subscribed.load(Ordering::Acquire) {
             return Some(EvictionCost::Low);
         }
+
         let is_idle = blocked_since.is_none()
             && shared.in_flight.load(Ordering::Acquire) == 0
             && shared.mode.load(Ordering::Acquire) == MODE_HTTP;
+        if !is_idle {
+            return None;
+        }
+
         let has_been_served = shared.has_been_served.load(Ordering::Acquire);
-        is_idle.then(|| {
-            if has_been_served || now >= self.opened_at + GRACE {
-                EvictionCost::Low
-            } else {
-                EvictionCost::High
-            }
-        })
+        if has_been_served || now >= self.opened_at + GRACE {
+            Some(EvictionCost::Low)
+        } else {
+            Some(EvictionCost::High)
+        }
     }
 }
 
@@ -108,10 +109,12 @@ impl ConnectionLimiter {
                 log_panic(ended);
             }
         }
+
         if self.connections.len() > self.tasks.len().saturating_mul(2).max(PRUNE_THRESHOLD) {
             self.connections
                 .retain(|connection| !connection.task.is_finished());
         }
+
         let shared = Arc::new(Shared::default());
         let weak = Arc::downgrade(&shared);
         let task = self.tasks.spawn(serve(shared));
@@ -130,6 +133,7 @@ impl ConnectionLimiter {
                 .position(|one| one.eviction_cost(now) == Some(cost))
         };
         let found = oldest(EvictionCost::Low).or_else(|| oldest(EvictionCost::High));
+
         if let Some(connection) = found.and_then(|at| self.connections.remove(at)) {
             connection.task.abort();
         }
@@ -151,6 +155,7 @@ impl ConnectionLimiter {
             }
         };
         let _ = tokio::time::timeout(STOP_GRACE, all_ended).await;
+
         self.tasks.shutdown().await;
     }
 }

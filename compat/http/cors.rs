@@ -64,11 +64,8 @@ impl Cors {
         let mut all_origins = options.allowed_origins.is_empty();
         let mut origins = Vec::new();
         let mut patterns = Vec::new();
-        for origin in options
-            .allowed_origins
-            .iter()
-            .map(|origin| origin.to_lowercase())
-        {
+        for origin in &options.allowed_origins {
+            let origin = origin.to_lowercase();
             match origin.split_once('*') {
                 _ if origin == "*" => all_origins = true,
                 _ if origin == NO_ORIGIN => {}
@@ -76,10 +73,12 @@ impl Cors {
                 None => origins.push(origin),
             }
         }
+
         let methods = match &options.allowed_methods[..] {
             [] => ["GET", "POST", "HEAD"].map(String::from).to_vec(),
             methods => methods.to_vec(),
         };
+
         let mut headers: Vec<String> = match &options.allowed_headers[..] {
             [] => ["accept", "content-type", "x-requested-with"]
                 .map(String::from)
@@ -88,11 +87,13 @@ impl Cors {
         };
         headers.sort();
         headers.dedup();
+
         let exposed: Vec<String> = options
             .exposed_headers
             .iter()
             .map(|name| canonical_name(name))
             .collect();
+
         Self {
             all_origins,
             origins,
@@ -128,6 +129,7 @@ impl Cors {
                 let response = cors.preflight(request.headers());
                 return Box::pin(async move { response });
             }
+
             let method = request.method().clone();
             let origin = request.headers().get(ORIGIN).cloned();
             let cors = Arc::clone(&cors);
@@ -148,6 +150,7 @@ impl Cors {
         if !self.allows_origin(origin) || !self.allows_method(method.as_str()) {
             return;
         }
+
         self.allow_origin(origin, headers);
         if let Some(exposed) = &self.exposed {
             headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed.clone());
@@ -169,12 +172,14 @@ impl Cors {
                 "Origin, Access-Control-Request-Method, Access-Control-Request-Headers",
             ),
         );
+
         let Some(origin) = request.get(ORIGIN).filter(|origin| !origin.is_empty()) else {
             return response;
         };
         let Some(method) = request.get(ACCESS_CONTROL_REQUEST_METHOD) else {
             return response;
         };
+
         let requested: Vec<&HeaderValue> = request
             .get_all(ACCESS_CONTROL_REQUEST_HEADERS)
             .iter()
@@ -187,6 +192,7 @@ impl Cors {
         if !is_allowed {
             return response;
         }
+
         self.allow_origin(origin, headers);
         headers.insert(ACCESS_CONTROL_ALLOW_METHODS, method.clone());
         if requested.first().is_some_and(|first| !first.is_empty()) {
@@ -235,6 +241,7 @@ impl Cors {
         if self.all_origins {
             return true;
         }
+
         let origin = String::from_utf8_lossy(origin.as_bytes()).to_lowercase();
         self.origins.contains(&origin)
             || self.patterns.iter().any(|(before, after)| {
@@ -258,6 +265,7 @@ impl Cors {
                 let Some(item) = trim_one_blank(item) else {
                     return false;
                 };
+
                 if item.is_empty() {
                     n_empty += 1;
                     if n_empty > MAX_EMPTY_ITEMS {
@@ -265,7 +273,9 @@ impl Cors {
                     }
                     continue;
                 }
-                match self.headers[next..]
+
+                let remaining = &self.headers[next..];
+                match remaining
                     .iter()
                     .position(|allowed| allowed.as_bytes() == item)
                 {
@@ -296,24 +306,24 @@ fn trim_one_blank(item: &[u8]) -> Option<&[u8]> {
         [rest @ .., last] if is_blank(last) => rest,
         item => item,
     };
+
     let has_more = item.first().is_some_and(is_blank) || item.last().is_some_and(is_blank);
     if has_more { None } else { Some(item) }
 }
 
 /// Returns a header name in Go's canonical form: `x-stream-output` becomes `X-Stream-Output`.
 pub fn canonical_name(name: &str) -> String {
-    let mut starts = true;
-    name.chars()
-        .map(|c| {
-            let c = if starts {
-                c.to_ascii_uppercase()
-            } else {
-                c.to_ascii_lowercase()
-            };
-            starts = c == '-';
-            c
-        })
-        .collect()
+    let mut canonical = String::with_capacity(name.len());
+    let mut starts_word = true;
+    for c in name.chars() {
+        if starts_word {
+            canonical.push(c.to_ascii_uppercase());
+        } else {
+            canonical.push(c.to_ascii_lowercase());
+        }
+        starts_word = c == '-';
+    }
+    canonical
 }
 
 #[cfg(test)]

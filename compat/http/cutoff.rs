@@ -54,6 +54,7 @@ impl Cutoff {
         {
             *state = State::Due(reason);
         }
+
         match &*state {
             State::Due(reason) => Poll::Ready(reason.clone()),
             State::Waiting(_) | State::Lifted => Poll::Pending,

@@ -71,6 +71,7 @@ impl Error {
         } else {
             error_text(&self.cause)
         };
+
         match &self.step {
             Step::Lookup(name) => format!("lookup {name}: {cause}"),
             Step::Connect(..) if is_timeout => cause,
@@ -155,11 +156,10 @@ pub fn endpoint(address: &Multiaddr) -> Result<Endpoint, super::Error> {
     let mut parts = address.iter();
     let host = parts.next().ok_or_else(refused)?;
     if let Protocol::Unix(path) = &host {
-        return Ok(Endpoint::Unix(PathBuf::from(format!(
-            "/{}",
-            path.trim_start_matches('/')
-        ))));
+        let path = format!("/{}", path.trim_start_matches('/'));
+        return Ok(Endpoint::Unix(PathBuf::from(path)));
     }
+
     let Some(Protocol::Tcp(port)) = parts.next() else {
         return Err(refused());
     };
@@ -194,13 +194,14 @@ pub async fn connect(endpoint: &Endpoint) -> Result<Stream, Error> {
         }
         Endpoint::Tls(inner, tls) => {
             let stream = Box::pin(connect(inner)).await?;
-            let handshake = timeout(TLS_TIMEOUT, tls::dial(tls, &inner.host(), stream)).await;
-            let late =
-                || io::Error::new(io::ErrorKind::TimedOut, "net/http: TLS handshake timeout");
-            let handshake = handshake
-                .map_err(|_| late())
-                .and_then(|handshake| handshake.map_err(io::Error::other));
-            handshake.map_err(|cause| Error {
+            let cause = match timeout(TLS_TIMEOUT, tls::dial(tls, &inner.host(), stream)).await {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(cause)) => io::Error::other(cause),
+                Err(_elapsed) => {
+                    io::Error::new(io::ErrorKind::TimedOut, "net/http: TLS handshake timeout")
+                }
+            };
+            Err(Error {
                 step: Step::Handshake,
                 cause,
             })
@@ -221,6 +222,7 @@ pub async fn tcp(host: &str, port: u16, wants_v6: Option<bool>) -> Result<TcpStr
     if let Ok(ip) = host.parse() {
         return any(&[SocketAddr::new(ip, port)]).await;
     }
+
     let deadline = Instant::now() + DIAL_TIMEOUT;
     let found = lookup(host, port, wants_v6, deadline).await?;
     race(&found, deadline).await
@@ -246,10 +248,12 @@ async fn lookup(
         cause,
     };
     let no_host = || failed(io::Error::new(io::ErrorKind::NotFound, "no such host"));
+
     let found = timeout_at(deadline, tokio::net::lookup_host((name, port)))
         .await
         .map_err(|_| failed(io::ErrorKind::TimedOut.into()))?
         .map_err(|_| no_host())?;
+
     let found: Vec<SocketAddr> = found
         .filter(|found| wants_v6.is_none_or(|wants_v6| found.is_ipv6() == wants_v6))
         .collect();
@@ -269,44 +273,50 @@ pub async fn any(addresses: &[SocketAddr]) -> Result<TcpStream, Error> {
 async fn race(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, Error> {
     let mut waiting = interleave_families(addresses).into_iter().enumerate();
     let mut attempts = FuturesUnordered::new();
+    // The error of the earliest address that has failed, with its position.
     let mut failure: Option<(usize, Error)> = None;
+
     loop {
         if let Some((n, address)) = waiting.next() {
-            attempts.push(async move {
-                let connected = match timeout_at(deadline, TcpStream::connect(address)).await {
-                    Ok(connected) => connected,
-                    Err(_) => Err(io::ErrorKind::TimedOut.into()),
-                };
-                (
-                    n,
-                    connected.map_err(|cause| refused("tcp", address.to_string(), cause)),
-                )
-            });
+            attempts.push(async move { (n, connect_until(address, deadline).await) });
         }
+
+        // The next attempt starts when this one fails or takes too long.
         let ended = tokio::select! {
             ended = attempts.next() => ended,
             () = tokio::time::sleep(FALLBACK_DELAY), if waiting.len() > 0 => continue,
         };
-        match ended {
+        let (n, error) = match ended {
             Some((_, Ok(stream))) => {
                 set_socket_options(&stream);
                 return Ok(stream);
             }
-            Some((n, Err(error))) => {
-                if failure.as_ref().is_none_or(|(first, _)| n < *first) {
-                    failure = Some((n, error));
-                }
-                if waiting.len() > 0 || !attempts.is_empty() {
-                    continue;
-                }
-            }
-            None => {}
+            Some((n, Err(error))) => (n, error),
+            None => break,
+        };
+
+        if failure.as_ref().is_none_or(|(first, _)| n < *first) {
+            failure = Some((n, error));
         }
-        return Err(match failure {
-            Some((_, error)) => error,
-            None => refused("tcp", String::new(), io::ErrorKind::AddrNotAvailable.into()),
-        });
+        let has_more = waiting.len() > 0 || !attempts.is_empty();
+        if !has_more {
+            break;
+        }
     }
+
+    Err(match failure {
+        Some((_, error)) => error,
+        None => refused("tcp", String::new(), io::ErrorKind::AddrNotAvailable.into()),
+    })
+}
+
+/// Makes one connection attempt, which times out at `deadline`.
+async fn connect_until(address: SocketAddr, deadline: Instant) -> Result<TcpStream, Error> {
+    let connected = match timeout_at(deadline, TcpStream::connect(address)).await {
+        Ok(connected) => connected,
+        Err(_) => Err(io::ErrorKind::TimedOut.into()),
+    };
+    connected.map_err(|cause| refused("tcp", address.to_string(), cause))
 }
 
 /// Interleaves IPv4 and IPv6 addresses, starting with the family of the first address.
@@ -314,6 +324,7 @@ fn interleave_families(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
     let is_first = |address: &&SocketAddr| address.is_ipv6() == addresses[0].is_ipv6();
     let mut first = addresses.iter().filter(is_first);
     let mut second = addresses.iter().filter(|address| !is_first(address));
+
     let mut order = Vec::with_capacity(addresses.len());
     while order.len() < addresses.len() {
         order.extend(first.next());

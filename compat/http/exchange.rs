@@ -87,16 +87,14 @@ impl Shared {
     /// Fails if the latest request has lost its authorisation. Otherwise the task is woken when
     /// that happens.
     pub(super) fn check_cutoff(&self, cx: &mut Context<'_>) -> io::Result<()> {
-        match self
-            .cutoff
-            .lock()
-            .as_ref()
-            .map(|cutoff| cutoff.poll_due(cx))
-        {
-            Some(Poll::Ready(reason)) => {
-                Err(io::Error::new(io::ErrorKind::PermissionDenied, reason))
-            }
-            _ => Ok(()),
+        let latest = self.cutoff.lock();
+        let Some(cutoff) = latest.as_ref() else {
+            return Ok(());
+        };
+
+        match cutoff.poll_due(cx) {
+            Poll::Ready(reason) => Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)),
+            Poll::Pending => Ok(()),
         }
     }
 

@@ -98,6 +98,7 @@ pub(super) fn end_of_head(input: &[u8], scanned: usize) -> Option<usize> {
             [b'\r', b'\n', ..] => return Some(lf + 3),
             _ => at = lf + 1,
         }
+
         // An empty first line is returned as a complete head, which `read` then rejects.
         if lf == 0 || (lf == 1 && input[0] == b'\r') {
             return Some(lf + 1);
@@ -120,92 +121,27 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
     let mut lines = head
         .split(|byte| *byte == b'\n')
         .map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+
     let request_line = lines.next().unwrap_or_default();
     let (method, rest) = split_at_space(request_line)?;
     let (target, version) = split_at_space(rest)?;
     if method.is_empty() || !method.iter().all(|byte| is_token(*byte)) {
         return Err(BAD_REQUEST);
     }
-    let minor = match version {
-        b"HTTP/1.1" => 1,
-        b"HTTP/1.0" => 0,
-        [
-            b'H',
-            b'T',
-            b'T',
-            b'P',
-            b'/',
-            major @ b'0'..=b'9',
-            b'.',
-            b'0'..=b'9',
-        ] if *major != b'1' => {
-            return Err(BAD_VERSION);
-        }
-        _ => return Err(BAD_REQUEST),
-    };
+    let minor = minor_version(version)?;
     check_target(method, target)?;
 
-    let mut hosts = 0;
-    let mut length: Option<u64> = None;
-    let mut encodings = 0;
-    let mut upgrade = method == b"CONNECT";
+    let mut summary = HeaderSummary::default();
     for (n, line) in lines.take_while(|line| !line.is_empty()).enumerate() {
         if n == MAX_LINES {
             return Err(TOO_LARGE);
         }
-        let colon = line
-            .iter()
-            .position(|byte| *byte == b':')
-            .ok_or(BAD_REQUEST)?;
-        let name = &line[..colon];
-        let value = line[colon + 1..].trim_ascii();
-        if name.is_empty() || !name.iter().all(|byte| is_token(*byte)) {
-            return Err(if name.first().is_none_or(u8::is_ascii_whitespace) {
-                BAD_REQUEST
-            } else {
-                BAD_NAME
-            });
-        }
-        if value
-            .iter()
-            .any(|byte| (*byte < b' ' && *byte != b'\t') || *byte == 0x7f)
-        {
-            return Err(BAD_VALUE);
-        }
-        if name.eq_ignore_ascii_case(b"host") {
-            hosts += 1;
-        } else if name.eq_ignore_ascii_case(b"content-length") {
-            let this = parse_length(value)?;
-            if length.is_some_and(|length| length != this) {
-                return Err(BAD_REQUEST);
-            }
-            length = Some(this);
-        } else if name.eq_ignore_ascii_case(b"transfer-encoding") {
-            encodings += 1;
-            if encodings > 1 || !value.eq_ignore_ascii_case(b"chunked") {
-                return Err(BAD_ENCODING);
-            }
-        } else if name.eq_ignore_ascii_case(b"upgrade") {
-            upgrade = true;
-        }
+        let (name, value) = split_header(line)?;
+        summary.add(name, value)?;
     }
-    if hosts > 1 {
-        return Err(BAD_REQUEST);
-    }
-    if minor == 1 && hosts == 0 {
-        return Err(NO_HOST);
-    }
-    if minor == 0 && encodings > 0 {
-        return Err(BAD_REQUEST);
-    }
+    summary.check(minor)?;
 
-    let framing = if encodings > 0 {
-        Framing::Chunked
-    } else {
-        Framing::Length(length.unwrap_or(0))
-    };
     let escaped = escape_target(target);
-    let raw_target = escaped.as_ref().map(|_| Bytes::copy_from_slice(target));
     let mut bytes = BytesMut::with_capacity(head.len() + TE_LINE.len() + 64);
     bytes.extend_from_slice(method);
     bytes.extend_from_slice(b" ");
@@ -213,20 +149,110 @@ pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
     bytes.extend_from_slice(b" ");
     bytes.extend_from_slice(version);
     bytes.extend_from_slice(b"\r\n");
+
     if minor == 1 {
         bytes.extend_from_slice(TE_LINE);
     }
-    let first_line = head
+    let headers_start = head
         .iter()
         .position(|byte| *byte == b'\n')
         .map_or(head.len(), |lf| lf + 1);
-    bytes.extend_from_slice(&head[first_line..]);
+    bytes.extend_from_slice(&head[headers_start..]);
+
     Ok(Head {
         bytes,
-        framing,
-        upgrade,
-        raw_target,
+        framing: summary.framing(),
+        upgrade: method == b"CONNECT" || summary.has_upgrade,
+        raw_target: escaped.as_ref().map(|_| Bytes::copy_from_slice(target)),
     })
+}
+
+/// What the headers of a request say about its host, its body and an upgrade.
+#[derive(Default)]
+struct HeaderSummary {
+    n_hosts: usize,
+    length: Option<u64>,
+    is_chunked: bool,
+    has_upgrade: bool,
+}
+
+impl HeaderSummary {
+    /// Records one header. Fails if its value is unsupported or conflicts with an earlier one.
+    fn add(&mut self, name: &[u8], value: &[u8]) -> Result<(), HeadError> {
+        if name.eq_ignore_ascii_case(b"host") {
+            self.n_hosts += 1;
+        } else if name.eq_ignore_ascii_case(b"content-length") {
+            let length = parse_length(value)?;
+            if self.length.is_some_and(|earlier| earlier != length) {
+                return Err(BAD_REQUEST);
+            }
+            self.length = Some(length);
+        } else if name.eq_ignore_ascii_case(b"transfer-encoding") {
+            if self.is_chunked || !value.eq_ignore_ascii_case(b"chunked") {
+                return Err(BAD_ENCODING);
+            }
+            self.is_chunked = true;
+        } else if name.eq_ignore_ascii_case(b"upgrade") {
+            self.has_upgrade = true;
+        }
+        Ok(())
+    }
+
+    /// Checks the complete headers of a request with the version `HTTP/1.{minor}`.
+    fn check(&self, minor: u8) -> Result<(), HeadError> {
+        if self.n_hosts > 1 {
+            return Err(BAD_REQUEST);
+        }
+        if minor == 1 && self.n_hosts == 0 {
+            return Err(NO_HOST);
+        }
+        if minor == 0 && self.is_chunked {
+            return Err(BAD_REQUEST);
+        }
+        Ok(())
+    }
+
+    fn framing(&self) -> Framing {
+        if self.is_chunked {
+            Framing::Chunked
+        } else {
+            Framing::Length(self.length.unwrap_or(0))
+        }
+    }
+}
+
+/// Returns the last digit of `HTTP/1.1` or `HTTP/1.0`, and rejects every other version.
+fn minor_version(version: &[u8]) -> Result<u8, HeadError> {
+    match version.strip_prefix(b"HTTP/") {
+        Some([b'1', b'.', b'1']) => Ok(1),
+        Some([b'1', b'.', b'0']) => Ok(0),
+        Some([b'0' | b'2'..=b'9', b'.', b'0'..=b'9']) => Err(BAD_VERSION),
+        _ => Err(BAD_REQUEST),
+    }
+}
+
+/// Validates a header line, and returns its name and its trimmed value.
+fn split_header(line: &[u8]) -> Result<(&[u8], &[u8]), HeadError> {
+    let colon = line
+        .iter()
+        .position(|byte| *byte == b':')
+        .ok_or(BAD_REQUEST)?;
+    let name = &line[..colon];
+    let value = line[colon + 1..].trim_ascii();
+
+    if name.first().is_none_or(u8::is_ascii_whitespace) {
+        return Err(BAD_REQUEST);
+    }
+    if !name.iter().all(|byte| is_token(*byte)) {
+        return Err(BAD_NAME);
+    }
+    if value
+        .iter()
+        .any(|byte| byte.is_ascii_control() && *byte != b'\t')
+    {
+        return Err(BAD_VALUE);
+    }
+    Ok((name, value))
 }
 
 fn split_at_space(text: &[u8]) -> Result<(&[u8], &[u8]), HeadError> {
@@ -247,6 +273,7 @@ fn parse_length(value: &[u8]) -> Result<u64, HeadError> {
     if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
         return Err(BAD_REQUEST);
     }
+
     let text = std::str::from_utf8(value).map_err(|_| BAD_REQUEST)?;
     let length = text.parse::<u64>().map_err(|_| BAD_REQUEST)?;
     if length > i64::MAX as u64 {
@@ -259,30 +286,21 @@ fn parse_length(value: &[u8]) -> Result<u64, HeadError> {
 /// Checks a request target as Go's URL parser does: it must be `*`, a path or an absolute URL, with
 /// valid percent-escapes in the path.
 fn check_target(method: &[u8], target: &[u8]) -> Result<(), HeadError> {
-    if target.is_empty() || target.iter().any(|byte| *byte < b' ' || *byte == 0x7f) {
+    if target.is_empty() || target.iter().any(u8::is_ascii_control) {
         return Err(BAD_REQUEST);
     }
     if target == b"*" || method == b"CONNECT" {
         return Ok(());
     }
+
     let path = target
         .split(|byte| *byte == b'?')
         .next()
         .unwrap_or_default();
-    let is_absolute = path
-        .split(|byte| *byte == b':')
-        .next()
-        .is_some_and(|scheme| {
-            scheme.first().is_some_and(u8::is_ascii_alphabetic)
-                && scheme.len() < path.len()
-                && scheme
-                    .iter()
-                    .all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte))
-        })
-        && path.windows(3).any(|window| window == b"://");
-    if path.first() != Some(&b'/') && !is_absolute {
+    if path.first() != Some(&b'/') && !is_absolute_url(path) {
         return Err(BAD_REQUEST);
     }
+
     let mut rest = path;
     while let Some(percent) = rest.iter().position(|byte| *byte == b'%') {
         match &rest[percent + 1..] {
@@ -295,13 +313,33 @@ fn check_target(method: &[u8], target: &[u8]) -> Result<(), HeadError> {
     Ok(())
 }
 
+/// Returns whether `text` starts with a scheme and a colon, and contains `://`.
+fn is_absolute_url(text: &[u8]) -> bool {
+    let Some(colon) = text.iter().position(|byte| *byte == b':') else {
+        return false;
+    };
+
+    let scheme = &text[..colon];
+    let is_scheme_valid = scheme.first().is_some_and(u8::is_ascii_alphabetic)
+        && scheme
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte));
+    is_scheme_valid && text.windows(3).any(|window| window == b"://")
+}
+
 /// Percent-encodes the bytes of a target that `http::Uri` rejects or truncates at (`#`). Returns
 /// `None` if there are none.
 fn escape_target(target: &[u8]) -> Option<Vec<u8>> {
-    let is_plain = |byte: u8| matches!(byte, b'!' | b'$'..=b';' | b'=' | b'?'..=b'[' | b']' | b'_' | b'a'..=b'z' | b'~');
+    let is_plain = |byte: u8| {
+        matches!(
+            byte,
+            b'!' | b'$'..=b';' | b'=' | b'?'..=b'[' | b']' | b'_' | b'a'..=b'z' | b'~'
+        )
+    };
     if target.iter().all(|byte| is_plain(*byte)) {
         return None;
     }
+
     let mut escaped = Vec::with_capacity(target.len() + 16);
     for byte in target {
         if is_plain(*byte) {

@@ -44,6 +44,7 @@ impl Inflate {
                 break;
             }
         }
+
         Ok(std::mem::take(self.decoder.get_mut()).into())
     }
 

@@ -86,6 +86,7 @@ fn go_address(address: &Multiaddr) -> String {
         Some(Protocol::Unix(path)) => return format!("unix /{}", path.trim_start_matches('/')),
         _ => return address.to_string(),
     };
+
     match parts.next() {
         Some(Protocol::Tcp(port)) => format!("tcp{version} {host}:{port}"),
         Some(Protocol::Udp(port)) => format!("udp{version} {host}:{port}"),

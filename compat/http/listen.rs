@@ -48,6 +48,7 @@ impl Listener {
             address: address.clone(),
             source,
         };
+
         let (socket, address) = match endpoint(address)? {
             Endpoint::Unix(path) => {
                 remove_stale_socket(&path).await.map_err(failed)?;
@@ -64,10 +65,11 @@ impl Listener {
                 let found = found
                     .filter(|found| wants_v6.is_none_or(|wants_v6| found.is_ipv6() == wants_v6))
                     .min();
-                Self::bind_tcp(found.ok_or_else(|| Error::NoAddress(address.clone()))?)
-                    .map_err(failed)?
+                let found = found.ok_or_else(|| Error::NoAddress(address.clone()))?;
+                Self::bind_tcp(found).map_err(failed)?
             }
         };
+
         Ok(Self { socket, address })
     }
 
@@ -77,6 +79,7 @@ impl Listener {
             socket2::Type::STREAM,
             Some(socket2::Protocol::TCP),
         )?;
+
         if address.is_ipv6() {
             // An IPv6 socket must not accept IPv4, so that `/ip4/0.0.0.0` can be bound to the same
             // port.
@@ -86,6 +89,7 @@ impl Listener {
         socket.set_nonblocking(true)?;
         socket.bind(&address.into())?;
         socket.listen(BACKLOG)?;
+
         let listener = TcpListener::from_std(socket.into())?;
         let address = tcp_multiaddr(listener.local_addr()?);
         Ok((Socket::Tcp(listener), address))
@@ -102,6 +106,7 @@ impl Listener {
         match &self.socket {
             Socket::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
+
                 // Responses are written in complete pieces, so Nagle's algorithm would only delay
                 // them.
                 let _ = stream.set_nodelay(true);
@@ -112,6 +117,7 @@ impl Listener {
                 // client looks stalled.
                 #[cfg(target_os = "linux")]
                 let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
+
                 Ok((Stream::Tcp(stream), PeerAddr::Ip(peer.ip())))
             }
             Socket::Unix(listener, _) => {

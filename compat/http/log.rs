@@ -63,10 +63,10 @@ impl AccessLog {
     pub fn open(file: Option<&Path>, facility: Facility) -> io::Result<Self> {
         let sink = match file {
             None => Sink::Facility(facility),
-            Some(path) => Sink::File(Mutex::new(open_private(
-                File::options().append(true),
-                path,
-            )?)),
+            Some(path) => {
+                let file = open_private(File::options().append(true), path)?;
+                Sink::File(Mutex::new(file))
+            }
         };
         Ok(Self(Arc::new(sink)))
     }
@@ -78,6 +78,7 @@ impl AccessLog {
             let (mut line, user_field) = start_of_line(&peer, &request);
             let is_poll = is_poll(&request);
             let pending = handler(request, peer);
+
             Box::pin(async move {
                 let response = pending.await;
                 let status = response.status().as_u16();
@@ -85,6 +86,7 @@ impl AccessLog {
                     let name = name.replace(|c: char| !c.is_ascii_graphic() || c == '"', "_");
                     line.replace_range(user_field, &name);
                 }
+
                 response.map(|body| {
                     body.on_finish(move |bytes| {
                         let _ = writeln!(line, " {status} {bytes}");
@@ -139,28 +141,37 @@ fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
         .authority()
         .and_then(|authority| authority.as_str().rsplit_once('@'))
         .map_or("-", |(user, _)| user.split(':').next().unwrap_or_default());
+
     // The capacity includes space for the status and size that are appended later.
     let mut line = String::with_capacity(160 + request.uri().path().len());
     let _ = write!(line, "{host} - {user}");
     let user_field = line.len() - user.len()..line.len();
+
     line.push_str(" [");
     with_timestamp(|at| line.push_str(at));
     let _ = write!(line, "] \"{} ", request.method());
-    let target_start = line.len();
-    let is_origin = request.uri().scheme().is_none() && request.uri().authority().is_none();
-    match (
-        request.extensions().get::<RawTarget>(),
-        request.uri().path_and_query(),
-    ) {
-        (Some(RawTarget(raw)), _) => escape(&mut line, raw),
-        (None, Some(target)) if is_origin => escape(&mut line, target.as_str().as_bytes()),
-        (None, _) => escape(&mut line, request.uri().to_string().as_bytes()),
-    }
-    if let Cow::Owned(redacted) = redact(&line[target_start..]) {
-        line.replace_range(target_start.., &redacted);
-    }
+    push_target(&mut line, request);
     let _ = write!(line, " {:?}\"", request.version());
     (line, user_field)
+}
+
+/// Appends the request target as the client sent it, but escaped and without secrets.
+fn push_target(line: &mut String, request: &Request) {
+    let start = line.len();
+    let uri = request.uri();
+    let is_origin = uri.scheme().is_none() && uri.authority().is_none();
+    match (
+        request.extensions().get::<RawTarget>(),
+        uri.path_and_query(),
+    ) {
+        (Some(RawTarget(raw)), _) => escape(line, raw),
+        (None, Some(target)) if is_origin => escape(line, target.as_str().as_bytes()),
+        (None, _) => escape(line, uri.to_string().as_bytes()),
+    }
+
+    if let Cow::Owned(redacted) = redact(&line[start..]) {
+        line.replace_range(start.., &redacted);
+    }
 }
 
 thread_local! {
@@ -193,6 +204,7 @@ fn escape(line: &mut String, text: &[u8]) {
     {
         return line.push_str(text);
     }
+
     for chunk in text.utf8_chunks() {
         for c in chunk.valid().chars() {
             match c {
@@ -212,6 +224,7 @@ fn escape(line: &mut String, text: &[u8]) {
                 c => line.push(c),
             }
         }
+
         for byte in chunk.invalid() {
             let _ = write!(line, "\\x{byte:02x}");
         }

@@ -30,6 +30,7 @@ pub(super) fn parse(text: &[u8]) -> Result<MediaType, &'static str> {
         .unwrap_or(text.len());
     let essence = text[..semicolon].trim_ascii().to_ascii_lowercase();
     check_essence(&essence)?;
+
     let mut params = Params::new();
     let mut extended: BTreeMap<String, Params> = BTreeMap::new();
     let mut rest = &text[semicolon..];
@@ -46,6 +47,7 @@ pub(super) fn parse(text: &[u8]) -> Result<MediaType, &'static str> {
             return Err(INVALID_PARAMETER);
         };
         rest = after;
+
         let pieces = match key.split_once('*') {
             None => &mut params,
             Some((name, _)) => extended.entry(name.to_owned()).or_default(),
@@ -56,12 +58,14 @@ pub(super) fn parse(text: &[u8]) -> Result<MediaType, &'static str> {
         }
         pieces.insert(key, value);
     }
+
     // An RFC 2231 parameter overrides the plain parameter of the same name.
     for (name, pieces) in extended {
         if let Some(value) = joined(&name, &pieces) {
             params.insert(name, value);
         }
     }
+
     // Tokens are ASCII, so each byte is one character.
     Ok(MediaType {
         essence: essence.into_iter().map(char::from).collect(),
@@ -77,6 +81,7 @@ fn check_essence(text: &[u8]) -> Result<(), &'static str> {
     if rest.is_empty() {
         return Ok(());
     }
+
     let Some(rest) = rest.strip_prefix(b"/") else {
         return Err("mime: expected slash after first token");
     };
@@ -94,16 +99,15 @@ fn parameter(text: &[u8]) -> Option<(String, Vec<u8>, &[u8])> {
     if key.is_empty() {
         return None;
     }
+
     let rest = rest
         .trim_ascii_start()
         .strip_prefix(b"=")?
         .trim_ascii_start();
     let (value, rest) = value(rest)?;
-    Some((
-        String::from_utf8_lossy(key).to_ascii_lowercase(),
-        value,
-        rest,
-    ))
+
+    let key = String::from_utf8_lossy(key).to_ascii_lowercase();
+    Some((key, value, rest))
 }
 
 fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
@@ -115,6 +119,7 @@ fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
             Some((value.to_vec(), rest))
         };
     };
+
     let mut value = Vec::new();
     loop {
         let plain = rest
@@ -123,6 +128,7 @@ fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
         let (start, after) = rest.split_at(plain.unwrap_or(rest.len()));
         value.extend_from_slice(start);
         rest = after;
+
         match rest {
             [b'"', after @ ..] => return Some((value, after)),
             // A backslash only escapes special characters. Before a letter it is kept, because it
@@ -146,6 +152,7 @@ fn joined(name: &str, pieces: &Params) -> Option<Vec<u8>> {
     if let Some(value) = pieces.get(&format!("{name}*")) {
         return extended(value);
     }
+
     let mut value = None;
     for n in 0..pieces.len() {
         let plain = format!("{name}*{n}");
@@ -164,22 +171,28 @@ fn joined(name: &str, pieces: &Params) -> Option<Vec<u8>> {
 /// ASCII.
 fn extended(value: &[u8]) -> Option<Vec<u8>> {
     let mut pieces = value.splitn(3, |byte| *byte == b'\'');
-    let (charset, _, text) = (pieces.next()?, pieces.next()?, pieces.next()?);
+    let charset = pieces.next()?;
+    let _language = pieces.next()?;
+    let text = pieces.next()?;
+
     let is_known =
         charset.eq_ignore_ascii_case(b"utf-8") || charset.eq_ignore_ascii_case(b"us-ascii");
-    is_known.then(|| unescaped(text)).flatten()
+    if is_known { unescaped(text) } else { None }
 }
 
 /// Decodes percent-escapes. Returns `None` if a `%` is not followed by two hexadecimal digits.
 fn unescaped(text: &[u8]) -> Option<Vec<u8>> {
-    let is_valid_escape = |at: usize| {
-        text.get(at + 1..at + 3)
-            .is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit))
-    };
-    let mut escapes = text.iter().enumerate().filter(|(_, byte)| **byte == b'%');
-    escapes
-        .all(|(at, _)| is_valid_escape(at))
-        .then(|| percent_encoding::percent_decode(text).collect())
+    for (at, byte) in text.iter().enumerate() {
+        if *byte != b'%' {
+            continue;
+        }
+        let digits = text.get(at + 1..at + 3)?;
+        if !digits.iter().all(u8::is_ascii_hexdigit) {
+            return None;
+        }
+    }
+
+    Some(percent_encoding::percent_decode(text).collect())
 }
 
 fn token(text: &[u8]) -> (&[u8], &[u8]) {

@@ -52,6 +52,7 @@ fn multipart_type(headers: &HeaderMap) -> Option<media_type::MediaType> {
     );
     is_multipart.then_some(parsed)
 }
+
 /// The error message for a body that ends before its closing boundary.
 const TRUNCATED: &str = "multipart: NextPart: EOF";
 
@@ -99,6 +100,7 @@ where
     pub fn new(headers: &HeaderMap, body: B) -> std::result::Result<(Self, Started), &'static str> {
         let parsed = multipart_type(headers).ok_or(NOT_MULTIPART)?;
         let boundary = parsed.param("boundary").ok_or(NO_BOUNDARY)?;
+
         let dash_boundary = [b"--", boundary].concat();
         let (started, when_started) = oneshot::channel();
         let multipart = Self {
@@ -133,6 +135,7 @@ where
             if data.is_empty() {
                 continue;
             }
+
             self.buffer = if self.buffer.is_empty() {
                 data
             } else {
@@ -158,12 +161,14 @@ where
             if let Some(at) = found.filter(|at| *at <= limit) {
                 return Ok(self.buffer.split_to(at + 1));
             }
+
             searched = self.buffer.len();
             // The line length is also checked before the line is complete, so that the result does
             // not depend on how the body is split into pieces.
             if searched > limit {
                 return Err(Error::internal("multipart: NextPart: bufio: buffer full"));
             }
+
             if !self.fill().await? {
                 return Ok(std::mem::take(&mut self.buffer));
             }
@@ -178,6 +183,7 @@ where
         if self.state == State::End {
             return Ok(false);
         }
+
         let mut expects_part = false;
         loop {
             let line = self.line(MAX_LINE).await?;
@@ -188,6 +194,7 @@ where
                 }
                 return Err(Error::internal(TRUNCATED));
             }
+
             if self.is_boundary(&line) {
                 self.n_parts += 1;
                 self.state = State::Part { is_fresh: true };
@@ -197,12 +204,14 @@ where
                 self.state = State::End;
                 return Ok(false);
             }
+
             if expects_part {
                 let line = quoted(&line);
                 return Err(Error::internal(format!(
                     "multipart: expecting a new Part; got line {line}"
                 )));
             }
+
             // Lines before the first boundary are the preamble, which is ignored.
             if self.n_parts == 0 {
                 continue;
@@ -218,10 +227,12 @@ where
         }
     }
 
+    /// Returns whether `line` starts a part. The first such line also sets the line ending.
     fn is_boundary(&mut self, line: &[u8]) -> bool {
         let Some(rest) = line.strip_prefix(&self.dash_boundary[..]) else {
             return false;
         };
+
         let rest = trim_blanks(rest);
         if self.n_parts == 0 && rest == b"\n" {
             // Some clients end lines with a bare line feed.
@@ -231,11 +242,15 @@ where
         rest == self.line_end
     }
 
+    /// Returns whether `line` is the closing boundary.
     fn is_final(&self, line: &[u8]) -> bool {
-        line.strip_prefix(&self.dash_boundary[..])
-            .and_then(|rest| rest.strip_prefix(b"--"))
-            .map(trim_blanks)
-            .is_some_and(|rest| rest.is_empty() || rest == self.line_end)
+        let after_boundary = line.strip_prefix(&self.dash_boundary[..]);
+        let Some(rest) = after_boundary.and_then(|rest| rest.strip_prefix(b"--")) else {
+            return false;
+        };
+
+        let rest = trim_blanks(rest);
+        rest.is_empty() || rest == self.line_end
     }
 
     /// Reads the headers of the current part.
@@ -244,6 +259,7 @@ where
         let mut length = 0;
         // The current header field, including its folded continuation lines.
         let mut field = Vec::new();
+
         loop {
             let line = self.line(MAX_PART_HEAD).await?;
             length += line.len();
@@ -258,8 +274,10 @@ where
                     _ => Error::internal(TRUNCATED),
                 });
             }
+
             let text = line.trim_ascii();
-            if matches!(line[0], b' ' | b'\t') {
+            let is_continuation = matches!(line[0], b' ' | b'\t');
+            if is_continuation {
                 if field.is_empty() {
                     let line = quoted(&line);
                     return Err(Error::internal(format!(
@@ -270,12 +288,14 @@ where
                 field.extend_from_slice(text);
                 continue;
             }
+
             if !field.is_empty() {
                 head.add(&field)?;
             }
             if text.is_empty() {
                 return Ok(head);
             }
+
             field.clear();
             field.extend_from_slice(text);
         }
@@ -289,6 +309,7 @@ where
             let Some(decoder) = &mut self.decoder else {
                 return Ok(piece);
             };
+
             let plain = match &piece {
                 Some(piece) => decoder.feed(piece)?,
                 None => decoder.finish()?,
@@ -296,6 +317,7 @@ where
             if piece.is_none() {
                 self.decoder = None;
             }
+
             if !plain.is_empty() {
                 return Ok(Some(plain.into()));
             }
@@ -308,23 +330,24 @@ where
             let State::Part { is_fresh } = self.state else {
                 return Ok(None);
             };
+
             // In an empty part, the boundary may follow the headers without a preceding line
             // ending.
             if is_fresh {
                 let n = self.dash_boundary.len();
-                while self.buffer.len() < n + 2
-                    && self.dash_boundary.starts_with(head_of(&self.buffer, n))
-                {
+                while self.buffer.len() < n + 2 && self.may_start_with_boundary() {
                     if !self.fill().await? {
                         break;
                     }
                 }
+
                 self.state = State::Part { is_fresh: false };
                 if self.buffer.starts_with(&self.dash_boundary) && self.ends_here(n) == Some(true) {
                     self.state = State::Between;
                     return Ok(None);
                 }
             }
+
             match self.split() {
                 Split::Data(n) => return Ok(Some(self.buffer.split_to(n))),
                 Split::End => {
@@ -341,6 +364,12 @@ where
         }
     }
 
+    /// Returns whether the buffer agrees with the boundary, as far as both go.
+    fn may_start_with_boundary(&self) -> bool {
+        let start = head_of(&self.buffer, self.dash_boundary.len());
+        self.dash_boundary.starts_with(start)
+    }
+
     /// Decides how much of the buffer is content of the current part.
     fn split(&self) -> Split {
         let delimiter = self.delimiter.needle();
@@ -354,9 +383,11 @@ where
                 Some(false) => from = at + 1,
             }
         }
+
         if self.is_ended && self.buffer.is_empty() {
             return Split::More;
         }
+
         // The end of the buffer may be the start of a delimiter, so that suffix is held back.
         let tail = self
             .buffer
@@ -427,6 +458,7 @@ impl PartHeaders {
                 "malformed MIME header: missing colon: {line}"
             )));
         };
+
         let name = &line[..colon];
         let value = line[colon + 1..].trim_ascii();
         let slot = match &name.to_ascii_lowercase()[..] {
@@ -437,6 +469,7 @@ impl PartHeaders {
             b"content-transfer-encoding" => &mut self.transfer_encoding,
             _ => return Ok(()),
         };
+
         slot.get_or_insert_with(|| value.to_vec());
         Ok(())
     }
@@ -457,16 +490,19 @@ impl PartHeaders {
             Some("application/symlink") => EntryKind::Symlink(Vec::new()),
             _ => EntryKind::File,
         };
+
         let disposition = media_type::parse(self.disposition.as_deref().unwrap_or_default())
             .map_err(|error| {
                 Error::bad_request(format!(
                     "multipart: a part has no Content-Disposition that can be read: {error}"
                 ))
             })?;
+
         form_name.clear();
         if disposition.essence == "form-data" {
             form_name.extend_from_slice(disposition.param("name").unwrap_or_default());
         }
+
         let name = disposition.param("filename").unwrap_or_default();
         let name = try_unescape(name).unwrap_or_else(|_| name.to_vec());
         let mut path = clean_bytes(&[b"/", &name[..]].concat());
@@ -474,6 +510,7 @@ impl PartHeaders {
             path.pop();
         }
         let path = path.get(1..).unwrap_or_default().to_vec();
+
         Ok(Entry {
             path,
             kind,
@@ -513,9 +550,11 @@ where
         if !self.next_part().await? {
             return Ok(None);
         }
+
         let head = self.read_part_headers().await?;
         let mut entry = head.entry(&mut self.form_name)?;
         self.decoder = head.is_quoted_printable().then(Decoder::default);
+
         if let EntryKind::Symlink(target) = &mut entry.kind {
             while let Some(piece) = self.read_decoded().await? {
                 target.extend_from_slice(&piece);
@@ -527,6 +566,7 @@ where
                 }
             }
         }
+
         if let Some(started) = self.started.take() {
             // Sending fails only if the `Started` receiver was dropped, which is harmless.
             let _ = started.send(());
@@ -550,6 +590,7 @@ fn metadata_of(form_name: &[u8]) -> FileMetadata {
     let Some(at) = memchr::memchr(b'?', form_name) else {
         return FileMetadata::default();
     };
+
     let query = Query::parse(&String::from_utf8_lossy(&form_name[at + 1..]));
     let seconds = if query.contains("mtime") {
         query.get("mtime").parse::<i64>().ok()
@@ -557,13 +598,12 @@ fn metadata_of(form_name: &[u8]) -> FileMetadata {
         Some(0)
     };
     let nanos: i64 = query.get("mtime-nsecs").parse().unwrap_or(0);
+
     FileMetadata {
         mode: u32::from_str_radix(query.get("mode"), 8).unwrap_or(0),
         mtime: seconds.map(|seconds| {
-            (
-                seconds.wrapping_add(nanos.div_euclid(NANOS)),
-                nanos.rem_euclid(NANOS) as u32,
-            )
+            let seconds = seconds.wrapping_add(nanos.div_euclid(NANOS));
+            (seconds, nanos.rem_euclid(NANOS) as u32)
         }),
     }
 }

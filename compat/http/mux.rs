@@ -82,19 +82,8 @@ pub enum Found<'a, T> {
 impl<T> Mux<T> {
     /// Compiles a route table. The order of `routes` is the order of matching.
     pub fn new(routes: impl IntoIterator<Item = Route<T>>) -> Self {
-        let compile = |route: Route<T>| Compiled {
-            method: route.method,
-            prefix: route.pattern.split('{').next().unwrap_or_default(),
-            segments: route
-                .pattern
-                .split('/')
-                .skip(1)
-                .map(Segment::parse)
-                .collect(),
-            target: route.target,
-        };
         Self {
-            routes: routes.into_iter().map(compile).collect(),
+            routes: routes.into_iter().map(Compiled::new).collect(),
             first_added: usize::MAX,
         }
     }
@@ -116,15 +105,16 @@ impl<T> Mux<T> {
     pub fn find(&self, method: &Method, path: &[u8]) -> Found<'_, T> {
         let mut is_known_path = false;
         for (at, route) in self.routes.iter().enumerate() {
-            let is_method = route.method == method.as_str();
-            match (route.captures(path), is_method) {
-                (Some(params), true) => return Found::Route(&route.target, params),
-                _ if at >= self.first_added => {}
-                (Some(_), false) => is_known_path = true,
-                (None, true) => is_known_path = false,
-                (None, false) => {}
+            let is_same_method = route.method == method.as_str();
+            let is_go_route = at < self.first_added;
+            match route.captures(path) {
+                Some(params) if is_same_method => return Found::Route(&route.target, params),
+                Some(_) if is_go_route => is_known_path = true,
+                None if is_go_route && is_same_method => is_known_path = false,
+                _ => {}
             }
         }
+
         if is_known_path {
             Found::MethodNotAllowed
         } else {
@@ -141,6 +131,7 @@ impl Segment {
         else {
             return Self::Literal(text);
         };
+
         match inner.split_once(':') {
             None => Self::Any(inner),
             Some((name, ".*")) => Self::Rest(name, false),
@@ -151,10 +142,22 @@ impl Segment {
 }
 
 impl<T> Compiled<T> {
+    fn new(route: Route<T>) -> Self {
+        let segments = route.pattern.split('/').skip(1).map(Segment::parse);
+        Self {
+            method: route.method,
+            prefix: route.pattern.split('{').next().unwrap_or_default(),
+            segments: segments.collect(),
+            target: route.target,
+        }
+    }
+
+    /// Returns the path parameters if `path` matches the pattern.
     fn captures(&self, path: &[u8]) -> Option<Params> {
         if !path.starts_with(self.prefix.as_bytes()) {
             return None;
         }
+
         let mut rest = path.strip_prefix(b"/")?;
         let mut params = Params::default();
         for (i, segment) in self.segments.iter().enumerate() {
@@ -167,12 +170,14 @@ impl<T> Compiled<T> {
                 params.0.push((*name, lossy(rest)));
                 return Some(params);
             }
+
             let is_last = i + 1 == self.segments.len();
             let (this, next) = match rest.iter().position(|byte| *byte == b'/') {
                 Some(slash) if !is_last => (&rest[..slash], &rest[slash + 1..]),
                 None if is_last => (rest, &[][..]),
                 _ => return None,
             };
+
             match segment {
                 Segment::Literal(text) if this == text.as_bytes() => {}
                 Segment::Any(name) if !this.is_empty() => params.0.push((*name, lossy(this))),
@@ -244,12 +249,15 @@ fn slash_redirect_to(method: &Method, uri: &Uri, query: &[u8]) -> Option<Respons
     if shorter.is_empty() {
         return None;
     }
+
     let origin = origin(uri);
     let mut location = escape_path(shorter);
-    if origin.is_empty() && (!location.starts_with("//") || location.starts_with("///")) {
+    let looks_like_host = location.starts_with("//") && !location.starts_with("///");
+    if origin.is_empty() && !looks_like_host {
         location = clean(&location);
     }
     let location = format!("{origin}{location}{}", String::from_utf8_lossy(query));
+
     let body = match *method {
         Method::GET => Body::whole(format!(
             "<a href=\"{}\">Temporary Redirect</a>.\n\n",
@@ -265,6 +273,7 @@ fn slash_redirect_to(method: &Method, uri: &Uri, query: &[u8]) -> Option<Respons
             .headers_mut()
             .insert(http::header::CONTENT_TYPE, html);
     }
+
     // The Go implementation escapes non-ASCII bytes in the `Location` of a 307, but not in that of
     // a 301.
     let location: Vec<u8> = location.bytes().flat_map(escape_beyond_ascii).collect();
@@ -290,6 +299,7 @@ fn clean_redirect_to(uri: &Uri, query: &[u8]) -> Option<Response> {
     if is_clean(&path) {
         return None;
     }
+
     let mut response = respond::empty(StatusCode::MOVED_PERMANENTLY);
     let location = format!("{}{}", origin(uri), escape_path(&clean_bytes(&path)));
     insert_location(&mut response, &[location.as_bytes(), query].concat());
@@ -333,6 +343,7 @@ pub(super) fn clean_bytes(path: &[u8]) -> Vec<u8> {
             segment => segments.push(segment),
         }
     }
+
     let mut cleaned = Vec::with_capacity(path.len() + 1);
     for segment in &segments {
         cleaned.push(b'/');

@@ -56,6 +56,7 @@ impl Paced {
         {
             self.state = State::Active(Stream::Tcp(TcpStream::from_std(socket)?));
         }
+
         match &mut self.state {
             State::Active(stream) => Ok(Pin::new(stream)),
             State::Paused(..) | State::Closed => Err(io::ErrorKind::NotConnected.into()),
@@ -90,19 +91,20 @@ impl AsyncRead for Paced {
             if let State::Paused(_, pause) = &mut self.state {
                 ready!(pause.as_mut().poll(cx));
             }
+
             let n_before = buf.filled().len();
             let read = self.resume()?.poll_read(cx, buf);
             self.n_until_pause = self
                 .n_until_pause
                 .saturating_sub(buf.filled().len() - n_before);
+
             // A task that has used up its budget must yield, although the socket may have more
             // data.
-            if read.is_ready()
-                || self.n_until_pause > 0
-                || !tokio::task::coop::has_budget_remaining()
-            {
+            let is_pause_due = read.is_pending() && self.n_until_pause == 0;
+            if !is_pause_due || !tokio::task::coop::has_budget_remaining() {
                 return read;
             }
+
             self.pause()?;
         }
     }

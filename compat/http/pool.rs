@@ -123,6 +123,7 @@ impl<B: Outgoing> Pool<B> {
 
     fn put(&self, mut http: Box<Http1<B>>) {
         http.idle_since = Instant::now();
+
         let mut idle = self.idle.lock();
         // The oldest connections are at the front, so the expired ones form a prefix.
         let n_old = idle
@@ -130,6 +131,7 @@ impl<B: Outgoing> Pool<B> {
             .take_while(|old| old.idle_since.elapsed() >= MAX_IDLE_TIME)
             .count();
         drop(idle.drain(..n_old));
+
         if idle.len() < MAX_IDLE {
             idle.push(http);
         }
@@ -197,13 +199,13 @@ impl<B: Outgoing> Link<B> {
         let stream = Attentive::between(Paced::new(stream), ends);
         let has_received = stream.has_received();
         let (sender, connection) = handshake(stream).await?;
-        let idle_since = Instant::now();
+
         let http = Http1 {
             sender,
             connection,
             has_ended: false,
             has_received,
-            idle_since,
+            idle_since: Instant::now(),
         };
         Ok(Self {
             http: Box::new(http),
@@ -228,14 +230,17 @@ impl<B: Outgoing> Link<B> {
     ) -> Result<Response<Reply<B>>, SendError<B>> {
         let http = &mut *self.http;
         http.has_received.store(false, Ordering::Relaxed);
+
         // If the task has used up its Tokio budget, a response that has arrived would look pending,
         // and so look lost.
         let mut response = std::pin::pin!(tokio::task::unconstrained(
             http.sender.try_send_request(request)
         ));
+
         let connection = &mut http.connection;
         let has_ended = &mut http.has_ended;
         let mut cause = None;
+        // The outcome is `None` if the connection ends while the response is still pending.
         let outcome = std::future::poll_fn(|cx| {
             if !*has_ended && let Poll::Ready(ended) = Pin::new(&mut *connection).poll(cx) {
                 *has_ended = true;
@@ -248,26 +253,23 @@ impl<B: Outgoing> Link<B> {
             }
         })
         .await;
+
         let response = match outcome {
             Some(Ok(response)) => response,
             Some(Err(mut refused)) => {
-                return Err(match refused.take_message() {
-                    Some(request) => SendError::NotSent(
-                        Box::new(request),
-                        self.http.failure(refused.into_error()),
-                    ),
-                    None => SendError::Lost(
-                        self.http
-                            .failure(cause.unwrap_or_else(|| refused.into_error())),
-                    ),
-                });
+                if let Some(request) = refused.take_message() {
+                    let error = self.http.failure(refused.into_error());
+                    return Err(SendError::NotSent(Box::new(request), error));
+                }
+                let cause = cause.unwrap_or_else(|| refused.into_error());
+                return Err(SendError::Lost(self.http.failure(cause)));
             }
             None => {
-                return Err(SendError::Lost(
-                    cause.map_or(Error::Ended, |cause| self.http.failure(cause)),
-                ));
+                let error = cause.map_or(Error::Ended, |cause| self.http.failure(cause));
+                return Err(SendError::Lost(error));
             }
         };
+
         let (head, body) = response.into_parts();
         let mut reply = Reply {
             body,
@@ -342,6 +344,8 @@ impl<B: Outgoing> Body for Reply<B> {
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = &mut *self;
         let mut polled = Pin::new(&mut this.body).poll_frame(cx);
+
+        // The body gets its data only while the connection is polled.
         let mut cause = None;
         if polled.is_pending()
             && let Some(link) = &mut this.link
@@ -354,6 +358,7 @@ impl<B: Outgoing> Body for Reply<B> {
                 return Poll::Ready(Some(Err("unexpected EOF".into())));
             }
         }
+
         match polled {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Some(Err(failure))) => {

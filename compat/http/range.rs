@@ -27,10 +27,13 @@ impl ByteRange {
             size,
             is_complete: true,
         };
-        let range = headers.get(RANGE).and_then(|value| value.to_str().ok());
-        let Some(range) = range.filter(|_| size > 0 && if_range_matches(headers, etag)) else {
+        if size == 0 || !if_range_matches(headers, etag) {
+            return Some(full);
+        }
+        let Some(range) = headers.get(RANGE).and_then(|value| value.to_str().ok()) else {
             return Some(full);
         };
+
         match range_of(range, size) {
             Ok(Some(range)) => Some(Self {
                 range,
@@ -48,6 +51,7 @@ impl ByteRange {
         let headers = response.headers_mut();
         headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         headers.insert(CONTENT_LENGTH, (self.range.end - self.range.start).into());
+
         if !self.is_complete {
             let last = self.range.end.saturating_sub(1);
             let text = format!("bytes {}-{last}/{}", self.range.start, self.size);
@@ -85,6 +89,7 @@ fn range_of(text: &str, size: u64) -> Result<Option<Range<u64>>, ()> {
     let Some(specs) = text.strip_prefix("bytes=") else {
         return Ok(None);
     };
+
     for spec in specs.split(',') {
         let Some((from, to)) = spec.trim().split_once('-') else {
             return Ok(None);
@@ -95,6 +100,7 @@ fn range_of(text: &str, size: u64) -> Result<Option<Range<u64>>, ()> {
             (Err(_), Ok(last)) if from.is_empty() && last > 0 => size.saturating_sub(last)..size,
             _ => return Ok(None),
         };
+
         if range.start < size {
             return Ok(Some(range));
         }

@@ -15,58 +15,72 @@ const API_AUTH: &str = "api-auth=";
 /// Returns the request target with each scoped token and each `api-auth` value replaced by
 /// `REDACTED`.
 pub fn redact(target: &str) -> Cow<'_, str> {
-    let mut text = Cow::Borrowed(target);
-    // The parameter's name may be percent-encoded.
-    if let Some((path, query)) = target.split_once('?')
-        && query.split('&').any(is_api_auth)
-    {
-        let pairs = query.split('&').map(|pair| match pair.split_once('=') {
-            Some((_, secret)) if is_api_auth(pair) => Cow::Owned(format!("{API_AUTH}{secret}")),
-            _ => Cow::Borrowed(pair),
-        });
-        text = Cow::Owned(format!("{path}?{}", pairs.collect::<Vec<_>>().join("&")));
-    }
+    let mut text = decode_api_auth_name(target);
     for marker in [API_AUTH, TOKEN_PREFIX] {
-        let Some((start, rest)) = text.split_once(marker) else {
-            continue;
-        };
-        let mut redacted = start.to_owned();
-        for part in rest.split(marker) {
-            let is_end = |c: char| {
-                if marker == API_AUTH {
-                    c == '&'
-                } else {
-                    !c.is_ascii_hexdigit() && c != '_'
-                }
-            };
-            let (secret, after) = part.split_at(part.find(is_end).unwrap_or(part.len()));
-            redacted.extend([
-                marker,
-                if secret.is_empty() { "" } else { "REDACTED" },
-                after,
-            ]);
+        if let Some(redacted) = redact_after(marker, &text) {
+            text = Cow::Owned(redacted);
         }
-        text = Cow::Owned(redacted);
     }
     text
+}
+
+/// Spells out the name of each `api-auth` parameter, which may be percent-encoded.
+fn decode_api_auth_name(target: &str) -> Cow<'_, str> {
+    let Some((path, query)) = target.split_once('?') else {
+        return Cow::Borrowed(target);
+    };
+    if !query.split('&').any(is_api_auth) {
+        return Cow::Borrowed(target);
+    }
+
+    let pairs = query.split('&').map(|pair| match pair.split_once('=') {
+        Some((_, secret)) if is_api_auth(pair) => Cow::Owned(format!("{API_AUTH}{secret}")),
+        _ => Cow::Borrowed(pair),
+    });
+    Cow::Owned(format!("{path}?{}", pairs.collect::<Vec<_>>().join("&")))
+}
+
+/// Replaces the secret after each `marker`. Returns `None` if `text` has no such marker.
+fn redact_after(marker: &str, text: &str) -> Option<String> {
+    let (start, rest) = text.split_once(marker)?;
+    let ends_secret = |c: char| {
+        if marker == API_AUTH {
+            c == '&'
+        } else {
+            !c.is_ascii_hexdigit() && c != '_'
+        }
+    };
+
+    let mut redacted = start.to_owned();
+    for part in rest.split(marker) {
+        let (secret, after) = part.split_at(part.find(ends_secret).unwrap_or(part.len()));
+        redacted.push_str(marker);
+        if !secret.is_empty() {
+            redacted.push_str("REDACTED");
+        }
+        redacted.push_str(after);
+    }
+    Some(redacted)
 }
 
 /// Removes `api-auth` from the query of a request. The `Authorization` header has the same secret,
 /// and daemons and other peers may log the query.
 pub fn remove_api_auth<B>(request: &mut http::Request<B>) {
     let uri = request.uri();
-    let Some(query) = uri
-        .query()
-        .filter(|query| query.split('&').any(is_api_auth))
-    else {
+    let Some(query) = uri.query() else {
         return;
     };
+    if !query.split('&').any(is_api_auth) {
+        return;
+    }
+
     let kept: Vec<&str> = query.split('&').filter(|pair| !is_api_auth(pair)).collect();
     let separator = if kept.is_empty() { "" } else { "?" };
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = format!("{}{separator}{}", uri.path(), kept.join("&"))
         .parse()
         .ok();
+
     // Removing parameters cannot make a target invalid. If it did, the default target would not
     // match a route.
     *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();

@@ -90,11 +90,14 @@ impl Relay {
         let drops_trailers = headers.contains_key(X_DROPS_TRAILERS) || is_from_nginx(headers);
         let is_proxied =
             drops_trailers || PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
-        let max_held_bytes = match is_proxied {
-            true => MAX_COLLECTED_BYTES,
-            false if prefers(headers, HALF_DUPLEX) => MAX_PREFERRED_BYTES,
-            false => 0,
+        let max_held_bytes = if is_proxied {
+            MAX_COLLECTED_BYTES
+        } else if prefers(headers, HALF_DUPLEX) {
+            MAX_PREFERRED_BYTES
+        } else {
+            0
         };
+
         let wants_end_line = prefers(headers, STREAM_END);
         Self {
             max_held_bytes,
@@ -109,10 +112,12 @@ impl Relay {
         if response.status() != StatusCode::OK || response.body().size_hint().exact().is_some() {
             return;
         }
+
         if self.max_held_bytes > 0 && !request_read.is_cancelled() {
             let body = std::mem::take(response.body_mut());
             *response.body_mut() = hold(body, self.max_held_bytes, request_read).await;
         }
+
         let headers = response.headers();
         let is_json = headers
             .get(CONTENT_TYPE)
@@ -143,13 +148,11 @@ pub fn prefers(headers: &HeaderMap, preference: &str) -> bool {
 /// own `Connection: close` before the client's headers, whereas Go, Python and curl write
 /// `User-Agent` first.
 fn is_from_nginx(headers: &HeaderMap) -> bool {
-    headers
+    let closes = headers
         .get(CONNECTION)
-        .is_some_and(|value| value == "close")
-        && headers
-            .keys()
-            .skip_while(|name| **name != CONNECTION)
-            .any(|name| *name == USER_AGENT)
+        .is_some_and(|value| value == "close");
+    let mut from_connection_on = headers.keys().skip_while(|name| **name != CONNECTION);
+    closes && from_connection_on.any(|name| *name == USER_AGENT)
 }
 
 /// Buffers `body` until the request has been read, the body has ended, or `max_bytes` are buffered.
@@ -166,6 +169,7 @@ async fn hold(mut body: Body, max_bytes: usize, request_read: &CancellationToken
             Some(last) => return Body::frames(stream::iter(held.into_iter().chain(last))),
         }
     }
+
     Body::frames(stream::iter(held).chain(BodyStream::new(body)))
 }
 
@@ -176,27 +180,26 @@ fn with_end_line(body: Body) -> Body {
         Body(Body),
         Trailers(Option<HeaderMap>),
     }
+
     Body::frames(stream::unfold(Next::Body(body), |next| async move {
         let trailers = match next {
             Next::Trailers(trailers) => {
                 return Some((Ok(Frame::trailers(trailers?)), Next::Trailers(None)));
             }
-            Next::Body(mut body) => match body
-                .frame()
-                .await
-                .map(|frame| frame.map(Frame::into_trailers))
-            {
-                Some(Ok(Err(data))) => return Some((Ok(data), Next::Body(body))),
+            Next::Body(mut body) => match body.frame().await {
+                Some(Ok(frame)) => match frame.into_trailers() {
+                    Ok(trailers) => Some(trailers),
+                    Err(data) => return Some((Ok(data), Next::Body(body))),
+                },
                 Some(Err(cause)) => return Some((Err(cause), Next::Trailers(None))),
-                Some(Ok(Ok(trailers))) => Some(trailers),
                 None => None,
             },
         };
+
+        // The data has ended, with or without trailers.
         let end = StreamEnd::from_trailers(trailers.as_ref().unwrap_or(&HeaderMap::new()));
-        Some((
-            Ok(Frame::data(Lines::default().line(&end))),
-            Next::Trailers(trailers),
-        ))
+        let line = Frame::data(Lines::default().line(&end));
+        Some((Ok(line), Next::Trailers(trailers)))
     }))
 }
 
@@ -205,9 +208,18 @@ fn with_end_line(body: Body) -> Body {
 fn aborting_on_error(body: Body) -> Body {
     Body::frames(BodyStream::new(body).then(|frame| async move {
         let frame = frame?;
-        let errors = frame.trailers_ref().map(|trailers| StreamEnd::from_trailers(trailers).errors.join("; "));
-        let Some(errors) = errors.filter(|errors| !errors.is_empty()) else { return Ok(frame) };
-        warn!(target: "restapi", "aborting a response, because the reverse proxy would drop its error: {errors}");
+        let errors = match frame.trailers_ref() {
+            Some(trailers) => StreamEnd::from_trailers(trailers).errors.join("; "),
+            None => String::new(),
+        };
+        if errors.is_empty() {
+            return Ok(frame);
+        }
+
+        warn!(
+            target: "restapi",
+            "aborting a response, because the reverse proxy would drop its error: {errors}"
+        );
         // hyper discards its write buffer on a failure. This lets it send the earlier output first.
         tokio::task::yield_now().await;
         Err::<_, BodyError>(errors.into())

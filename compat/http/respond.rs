@@ -86,15 +86,12 @@ impl Body {
     /// Returns a buffered body, which is sent with `Content-Length`.
     pub fn whole(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
+        if bytes.is_empty() {
+            return Self::empty();
+        }
+
         let length = bytes.len() as u64;
-        Self::new(
-            if bytes.is_empty() {
-                Inner::Empty
-            } else {
-                Inner::Buffered(bytes)
-            },
-            length,
-        )
+        Self::new(Inner::Buffered(bytes), length)
     }
 
     /// Returns a streaming body. Each data frame is sent as one chunk, and a trailers frame ends
@@ -200,6 +197,7 @@ impl http_body::Body for Body {
             Inner::Frames(frames) => frames.poll_next_unpin(cx),
             Inner::Upstream(body) => http_body::Body::poll_frame(Pin::new(&mut **body), cx),
         };
+
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {
                 self.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
@@ -242,7 +240,12 @@ pub fn empty(status: StatusCode) -> Response {
 /// Builds a response without a body but with a JSON content type, as the Go APIs do for 202
 /// and 204.
 pub fn empty_json(status: StatusCode) -> Response {
-    let mut response = empty(status);
+    with_json_body(status, Body::empty())
+}
+
+fn with_json_body(status: StatusCode, body: Body) -> Response {
+    let mut response = HttpResponse::new(body);
+    *response.status_mut() = status;
     response
         .headers_mut()
         .insert(CONTENT_TYPE, APPLICATION_JSON);
@@ -257,12 +260,7 @@ pub fn document(status: StatusCode, document: impl Into<Bytes>) -> Response {
     } else {
         Body::whole(document)
     };
-    let mut response = HttpResponse::new(body);
-    *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, APPLICATION_JSON);
-    response
+    with_json_body(status, body)
 }
 
 /// Builds a response whose body is `value` as JSON, followed by a line feed.
@@ -287,31 +285,23 @@ where
         Some(Err(error)) => {
             let status = StatusCode::INTERNAL_SERVER_ERROR;
             let document = error_document(status, &error.message);
-            let mut response = HttpResponse::new(Body::frames(stream::once(async move {
-                Ok(Frame::data(document))
-            })));
-            *response.status_mut() = status;
-            response
-                .headers_mut()
-                .insert(CONTENT_TYPE, APPLICATION_JSON);
-            response
+            let frames = stream::once(async move { Ok(Frame::data(document)) });
+            with_json_body(status, Body::frames(frames))
         }
         Some(Ok(first)) => {
             let mut lines = Lines::default();
             let first = lines.document(&first);
-            let mut response = HttpResponse::new(Body::frames(Stream {
+            let frames = Stream {
                 first: Some(first),
                 items,
                 lines,
                 errors: vec![],
                 is_done: false,
-            }));
-            response
-                .headers_mut()
-                .insert(CONTENT_TYPE, APPLICATION_JSON);
-            response
+            };
+            with_json_body(StatusCode::OK, Body::frames(frames))
         }
     };
+
     response
         .headers_mut()
         .insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
@@ -338,6 +328,7 @@ impl<T: Document> futures::Stream for Stream<T> {
         if let Some(first) = this.first.take() {
             return Poll::Ready(Some(Ok(Frame::data(first))));
         }
+
         while !this.is_done {
             match this.items.poll_next_unpin(cx) {
                 Poll::Pending => return Poll::Pending,
@@ -389,6 +380,7 @@ impl Lines {
         self.scratch.clear();
         write(&mut self.scratch);
         self.scratch.push(b'\n');
+
         if self.buffer.capacity() < self.scratch.len() {
             self.buffer = BytesMut::with_capacity(LINES_BLOCK.max(self.scratch.len()));
         }
@@ -426,16 +418,17 @@ where
         let this = &mut *self;
         loop {
             if this.buffer.len() >= MAX_LENGTH {
-                return Poll::Ready(Some(Ok(Frame::data(
-                    this.buffer.split_to(MAX_LENGTH).freeze(),
-                ))));
+                let chunk = this.buffer.split_to(MAX_LENGTH).freeze();
+                return Poll::Ready(Some(Ok(Frame::data(chunk))));
             }
+
             let Some(frames) = &mut this.frames else {
                 if this.buffer.is_empty() {
                     return Poll::Ready(this.last.take().map(Ok));
                 }
                 return Poll::Ready(Some(Ok(Frame::data(this.buffer.split().freeze()))));
             };
+
             match frames.poll_next_unpin(cx) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(None) => this.frames = None,
@@ -466,6 +459,7 @@ pub fn header_safe(message: &str) -> HeaderValue {
         })
         .filter(|byte| *byte == b'\t' || (*byte >= b' ' && *byte != 0x7f))
         .collect();
+
     HeaderValue::from_bytes(bytes.trim_ascii()).unwrap_or(HeaderValue::from_static(""))
 }
 
@@ -475,11 +469,13 @@ pub fn add_custom(response: &mut Response, custom: &[(HeaderName, HeaderValue)])
     if custom.is_empty() {
         return;
     }
+
     let own = std::mem::take(response.headers_mut());
     let headers = response.headers_mut();
     for (name, value) in custom {
         headers.append(name.clone(), value.clone());
     }
+
     let mut current = None;
     for (name, value) in own {
         current = name.or(current);

@@ -80,6 +80,7 @@ impl Stream {
                 .map(|path| format!("unix @->{}", path.display()))
                 .unwrap_or_default();
         }
+
         self.ends()
             .map(|(local, remote)| format!("tcp {local}->{remote}"))
             .unwrap_or_default()

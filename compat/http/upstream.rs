@@ -62,6 +62,12 @@ impl Upstream {
         }
     }
 
+    /// Returns whether the task should yield for more data before it forwards the buffered bytes.
+    fn should_wait_for_more(&self, is_bulk: bool) -> bool {
+        let has_enough = is_bulk && self.joined.len() >= LARGE;
+        self.n_yields < MAX_YIELDS && !has_enough
+    }
+
     fn take(&mut self) -> Poll<Piece> {
         self.n_yields = 0;
         Poll::Ready(Some(Ok(Frame::data(self.joined.split().freeze()))))
@@ -82,18 +88,21 @@ impl Body for Upstream {
                 ready!(pause.as_mut().poll(cx));
                 this.pause = None;
             }
+
             let is_bulk = this.n_received > BULK_BYTES;
             let (large, max_joined) = if is_bulk {
                 (MAX_JOINED, MAX_JOINED_IN_BULK)
             } else {
                 (LARGE, MAX_JOINED)
             };
+
             let polled = Pin::new(&mut this.body).poll_frame(cx);
             if let Poll::Ready(Some(Ok(frame))) = &polled {
                 this.n_received = this
                     .n_received
                     .saturating_add(frame.data_ref().map_or(0, Bytes::len));
             }
+
             match polled {
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
                     Ok(data) if this.joined.is_empty() && data.len() >= large => {
@@ -113,14 +122,13 @@ impl Body for Upstream {
                 },
                 Poll::Ready(end) => this.next = Some(end),
                 Poll::Pending if this.joined.is_empty() => return Poll::Pending,
-                Poll::Pending
-                    if this.n_yields < MAX_YIELDS && !(is_bulk && this.joined.len() >= LARGE) =>
-                {
+                Poll::Pending if this.should_wait_for_more(is_bulk) => {
                     this.n_yields += 1;
                     this.pause = Some(Box::pin(tokio::task::yield_now()));
                 }
                 Poll::Pending => return this.take(),
             }
+
             if this.next.is_some() && !this.joined.is_empty() {
                 return this.take();
             }

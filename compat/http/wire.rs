@@ -40,6 +40,7 @@ const HEAD_READ: usize = 8192;
 const LINGER: Duration = Duration::from_millis(500);
 /// How long to wait for the rest of a TLS ClientHello before responding with 400.
 const TLS_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The state of a connection's input, which determines how the next bytes are treated.
 enum Input {
     /// Reading a request head, of which `scanned` bytes have been searched for its end.
@@ -69,6 +70,15 @@ enum Timeout {
     Body,
     Linger,
     HalfClosed,
+}
+
+/// What the reader does after a step of reading a request head.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HeadStep {
+    /// It continues in the current [`Input`] state.
+    Continue,
+    /// It reports the end of input to hyper.
+    EndOfInput,
 }
 
 /// A socket wrapper that adds the request validation and the timeouts of Go's HTTP server.
@@ -126,12 +136,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             self.timer = None;
             return Poll::Pending;
         };
+
         let sleep = match &mut self.timer {
             Some((current, sleep)) if *current == limit => sleep,
             timer => {
-                &mut timer
-                    .insert((limit, Box::pin(tokio::time::sleep_until(at))))
-                    .1
+                let (_, sleep) = timer.insert((limit, Box::pin(tokio::time::sleep_until(at))));
+                sleep
             }
         };
         sleep.as_mut().poll(cx)
@@ -147,29 +157,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Poll::Ready(Ok(self.buffer.len() - before))
     }
 
-    /// Continues reading and validating the request line and headers. Returns true to continue and
-    /// false to report end of input.
-    fn poll_head(&mut self, cx: &mut Context<'_>, scanned: usize) -> Poll<io::Result<bool>> {
+    /// Continues reading and validating the request line and headers.
+    fn poll_head(&mut self, cx: &mut Context<'_>, scanned: usize) -> Poll<io::Result<HeadStep>> {
         match self.shared.mode.load(Ordering::Acquire) {
             MODE_RAW => {
                 self.input = Input::Raw;
                 self.timer = None;
-                return Poll::Ready(Ok(true));
+                return Poll::Ready(Ok(HeadStep::Continue));
             }
             MODE_UPGRADE_PENDING => return self.poll_upgrade_pending(cx),
             _ => {}
         }
+
         if let Some(end) = head::end_of_head(&self.buffer, scanned) {
-            if end > self.max_head() {
-                self.input = Input::Refused(head::TOO_LARGE);
-                return Poll::Ready(Ok(true));
-            }
-            match head::read(&self.buffer[..end]) {
-                Ok(head) => self.hand_over(head, end),
-                Err(refusal) => self.input = Input::Refused(refusal),
-            }
-            return Poll::Ready(Ok(true));
+            self.on_complete_head(end);
+            return Poll::Ready(Ok(HeadStep::Continue));
         }
+
+        // The head is incomplete, but it may already be invalid, or be a TLS ClientHello.
         let hello_left = tls_hello::missing_bytes(&self.buffer);
         let refusal = match hello_left {
             Some(0) => Some(head::BAD_REQUEST),
@@ -179,34 +184,46 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         };
         if let Some(refusal) = refusal {
             self.input = Input::Refused(refusal);
-            return Poll::Ready(Ok(true));
+            return Poll::Ready(Ok(HeadStep::Continue));
         }
+
         self.input = Input::Head {
             scanned: self.buffer.len(),
         };
         if self.half_closed.is_some() {
             return self.poll_half_closed(cx);
         }
+
         match self.poll_fill(cx) {
             Poll::Ready(Ok(0)) => self.poll_half_closed(cx),
-            Poll::Ready(Ok(_)) => Poll::Ready(Ok(true)),
+            Poll::Ready(Ok(_)) => Poll::Ready(Ok(HeadStep::Continue)),
             Poll::Ready(Err(e)) => Poll::Ready(Err(e)),
             Poll::Pending if hello_left.is_some() => {
-                ready!(self.poll_timeout(
-                    cx,
-                    Timeout::Hello,
-                    Some(Instant::now() + TLS_HELLO_TIMEOUT)
-                ));
+                let at = Instant::now() + TLS_HELLO_TIMEOUT;
+                ready!(self.poll_timeout(cx, Timeout::Hello, Some(at)));
                 self.input = Input::Refused(head::BAD_REQUEST);
-                Poll::Ready(Ok(true))
+                Poll::Ready(Ok(HeadStep::Continue))
             }
             Poll::Pending => self.poll_head_timeouts(cx),
         }
     }
 
+    /// Refuses the request head in the first `end` bytes of the buffer, or hands it to hyper.
+    fn on_complete_head(&mut self, end: usize) {
+        if end > self.max_head() {
+            self.input = Input::Refused(head::TOO_LARGE);
+            return;
+        }
+
+        match head::read(&self.buffer[..end]) {
+            Ok(head) => self.hand_over(head, end),
+            Err(refusal) => self.input = Input::Refused(refusal),
+        }
+    }
+
     /// Withholds the end of input from hyper while a response is in flight and still making
     /// progress.
-    fn poll_half_closed(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+    fn poll_half_closed(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<HeadStep>> {
         let grace = self.options.half_closed_grace;
         while self.shared.in_flight.load(Ordering::Acquire) > 0 {
             let since = *self.half_closed.get_or_insert_with(Instant::now);
@@ -218,7 +235,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
                 break;
             }
         }
-        Poll::Ready(Ok(false))
+        Poll::Ready(Ok(HeadStep::EndOfInput))
     }
 
     fn max_head(&self) -> usize {
@@ -227,35 +244,39 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     /// Enforces the idle timeout and the header timeout. Both are suspended while a response is in
     /// flight.
-    fn poll_head_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+    fn poll_head_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<HeadStep>> {
         if self.shared.in_flight.load(Ordering::Acquire) > 0 {
             self.timer = None;
             return Poll::Pending;
         }
+
         let now = Instant::now();
         if self.buffer.is_empty() && !self.is_first {
             let limit = first_set(&[self.options.idle_timeout, self.options.read_timeout]);
             ready!(self.poll_timeout(cx, Timeout::Idle, limit.map(|limit| now + limit)));
-            return Poll::Ready(Ok(false));
+            return Poll::Ready(Ok(HeadStep::EndOfInput));
         }
+
         if !matches!(self.timer, Some((Timeout::Head, _))) && !self.is_first {
             self.head_since = now;
         }
         let limit = first_set(&[self.options.read_header_timeout, self.options.read_timeout]);
         let since = self.head_since;
         ready!(self.poll_timeout(cx, Timeout::Head, limit.map(|limit| since + limit)));
+
         if self.buffer.is_empty() || self.buffer.contains(&b'\n') {
-            return Poll::Ready(Ok(false));
+            return Poll::Ready(Ok(HeadStep::EndOfInput));
         }
         self.input = Input::Refused(head::BAD_REQUEST);
-        Poll::Ready(Ok(true))
+        Poll::Ready(Ok(HeadStep::Continue))
     }
 
     /// Watches for the end of input, without parsing, while an upgrade request awaits its response.
-    fn poll_upgrade_pending(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+    fn poll_upgrade_pending(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<HeadStep>> {
         if self.buffer.len() >= self.max_head() {
             return Poll::Pending;
         }
+
         while self.half_closed.is_none() {
             if ready!(self.poll_fill(cx))? == 0 {
                 break;
@@ -271,24 +292,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         let rest = self.buffer.split_off(end);
         self.buffer = head.bytes;
         self.buffer.unsplit(rest);
+
         self.input = match head.framing {
             Framing::Length(0) => Input::Head { scanned: 0 },
             Framing::Length(length) => Input::Sized(length),
             Framing::Chunked => Input::Chunked(ChunkScanner::START),
         };
-        if self.is_first || !matches!(self.timer, Some((Timeout::Head, _))) {
-            // `read_timeout` counts from the start of the request head, or from the accept for the
-            // first request.
-            self.head_since = if self.is_first {
-                self.head_since
-            } else {
-                Instant::now()
-            };
+
+        // `read_timeout` counts from the start of the request head, or from the accept for the
+        // first request.
+        if !self.is_first && !matches!(self.timer, Some((Timeout::Head, _))) {
+            self.head_since = Instant::now();
         }
         self.is_first = false;
         self.timer = None;
         self.write_timer = first_set(&[self.options.write_timeout])
             .map(|limit| Box::pin(tokio::time::sleep(limit)));
+
         self.shared.targets.lock().push_back(head.raw_target);
         self.shared.in_flight.fetch_add(1, Ordering::AcqRel);
         if head.upgrade {
@@ -302,9 +322,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     fn poll_body(&mut self, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = out.filled().len();
         let polled = Pin::new(&mut self.io).poll_read(cx, out);
-        self.shared
-            .admission
-            .set_paused(polled.is_pending() && !matches!(self.input, Input::Raw));
+        let is_paused = polled.is_pending() && !matches!(self.input, Input::Raw);
+        self.shared.admission.set_paused(is_paused);
         match polled {
             Poll::Pending => {
                 let at =
@@ -318,6 +337,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             Poll::Ready(Err(e)) => return Poll::Ready(Err(e)),
             Poll::Ready(Ok(())) => {}
         }
+
         let read = &out.filled()[before..];
         let consumed = match &mut self.input {
             Input::Sized(left) => {
@@ -328,6 +348,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             Input::Chunked(chunks) => chunks.advance(read),
             _ => read.len(),
         };
+
         // Bytes after the end of the body belong to the next request.
         self.buffer.extend_from_slice(&read[consumed..]);
         out.set_filled(before + consumed);
@@ -367,6 +388,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         let Input::Ending { left, closed } = &mut self.input else {
             return Poll::Ready(Ok(()));
         };
+
         while !left.is_empty() {
             let n = ready!(Pin::new(&mut self.io).poll_write(cx, left))?;
             if n == 0 {
@@ -374,10 +396,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             }
             left.advance(n);
         }
+
         if !*closed {
             ready!(Pin::new(&mut self.io).poll_shutdown(cx))?;
             *closed = true;
         }
+
         let mut sink = [0_u8; 4096];
         loop {
             let mut read = ReadBuf::new(&mut sink);
@@ -391,6 +415,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
                 }
             }
         }
+
         self.input = Input::Closed;
         Poll::Ready(Ok(()))
     }
@@ -401,11 +426,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         if self.shared.mode.load(Ordering::Acquire) == MODE_RAW {
             return authorised;
         }
+
         // After the cutoff, only a client that keeps reading gets the refusal or the end of its
         // subscription.
         if self.is_stalled {
             authorised?;
         }
+
         match &mut self.write_timer {
             Some(timer) => match timer.as_mut().poll(cx) {
                 Poll::Ready(()) => Err(io::Error::new(io::ErrorKind::TimedOut, "i/o timeout")),
@@ -431,8 +458,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     /// Records since when writes have been blocked. The listener uses that time to choose a
     /// connection to evict.
     fn note_progress<T>(&mut self, polled: Poll<T>) -> Poll<T> {
-        if std::mem::replace(&mut self.is_stalled, polled.is_pending()) != polled.is_pending() {
-            *self.shared.blocked_since.lock() = polled.is_pending().then(Instant::now);
+        let was_stalled = std::mem::replace(&mut self.is_stalled, polled.is_pending());
+        if was_stalled != self.is_stalled {
+            *self.shared.blocked_since.lock() = self.is_stalled.then(Instant::now);
         }
         polled
     }
@@ -454,6 +482,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     ) -> Poll<io::Result<usize>> {
         let was_blocked = self.write_blocked;
         self.write_blocked = !matches!(polled, Poll::Ready(Ok(n)) if n >= given);
+
         if matches!(polled, Poll::Ready(Ok(1..))) {
             self.extend_half_closed_grace();
         }
@@ -472,6 +501,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.shared.reader.register(cx.waker());
+
         loop {
             // A request head that is ready belongs to the next request, to which the cutoff does
             // not apply.
@@ -480,6 +510,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
             {
                 this.shared.check_cutoff(cx)?;
             }
+
             if this.ready > 0 {
                 let n = this.ready.min(out.remaining());
                 out.put_slice(&this.buffer[..n]);
@@ -487,10 +518,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
                 this.ready -= n;
                 return Poll::Ready(Ok(()));
             }
+
             match &this.input {
                 Input::Head { scanned } => {
                     let scanned = *scanned;
-                    if !ready!(this.poll_head(cx, scanned))? {
+                    if ready!(this.poll_head(cx, scanned))? == HeadStep::EndOfInput {
                         return Poll::Ready(Ok(()));
                     }
                 }
@@ -524,6 +556,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         let this = self.get_mut();
         this.check_writable(cx)?;
         ready!(this.poll_output(cx))?;
+
         if let Some((from, to)) = Rewrite::from_bits(this.shared.rewrite.load(Ordering::Acquire)) {
             if let Some(at) = find(bytes, from) {
                 this.shared.rewrite.store(0, Ordering::Release);
@@ -535,11 +568,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
                     _ => Poll::Ready(Ok(bytes.len())),
                 };
             }
+
             // This write does not contain the response header that must be rewritten. Buffer the
             // bytes unchanged and look for the header again in the next write.
             this.output.extend_from_slice(bytes);
             return Poll::Ready(Ok(bytes.len()));
         }
+
         let polled = Pin::new(&mut this.io).poll_write(cx, bytes);
         this.record_write(polled, bytes.len())
     }
@@ -556,6 +591,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
                 .map_or(&[][..], |slice| &**slice);
             return self.poll_write(cx, first);
         }
+
         let this = self.get_mut();
         this.check_writable(cx)?;
         let given = slices.iter().map(|slice| slice.len()).sum();

@@ -84,14 +84,14 @@ impl Client {
         memory: Option<Pool>,
         running: Option<Running>,
     ) {
-        let began_at = Some(Instant::now());
         let request = RequestState {
             principal,
-            began_at,
+            began_at: Some(Instant::now()),
             memory,
             reservations: Vec::new(),
             _running: running,
         };
+
         let earlier = std::mem::replace(&mut *self.0.admission.request.lock(), request);
         drop(earlier);
     }
@@ -133,6 +133,7 @@ impl Client {
             .iter()
             .position(|share| share.ticket_in(pool).is_some());
         let share = at.map(|at| request.reservations.swap_remove(at));
+
         drop(request);
         drop(share);
     }

@@ -28,16 +28,19 @@ const START_TIMEOUT: Duration = Duration::from_secs(2);
 /// Starts a download only when there is memory for it, so that waiting downloads cost the daemon
 /// nothing.
 pub fn download(mut respond: BoxFuture<'static, Response>) -> BoxFuture<'static, Response> {
-    let Some((memory, client)) =
-        Client::current().and_then(|client| Some((client.memory()?, client)))
-    else {
+    let Some(client) = Client::current() else {
         return respond;
     };
+    let Some(memory) = client.memory() else {
+        return respond;
+    };
+
     Box::pin(async move {
         let _share = memory.reserve(TRANSFER_BYTES).await;
         if let Ok(response) = tokio::time::timeout(START_TIMEOUT, &mut respond).await {
             return response;
         }
+
         client.release(&memory);
         respond.await
     })
@@ -82,16 +85,19 @@ impl Gate {
             self.share = Some(ready!(admitted.poll_unpin(cx)));
             return Poll::Ready(self.delayed.take().map(|(frame, _)| Ok(frame)));
         }
+
         let polled = Pin::new(&mut *body).poll_frame(cx);
         let Some(client) = &self.client else {
             return polled;
         };
+
         match polled {
             Poll::Ready(Some(Ok(frame))) if frame.is_data() && self.share.is_none() => {
                 if self.n_sent < FREE_BYTES {
                     self.n_sent += frame.data_ref().map_or(0, Bytes::len);
                     return Poll::Ready(Some(Ok(frame)));
                 }
+
                 let Some(memory) = client
                     .memory()
                     .filter(|pool| client.reservation_in(pool).is_none())
@@ -99,10 +105,9 @@ impl Gate {
                     self.client = None;
                     return Poll::Ready(Some(Ok(frame)));
                 };
-                self.delayed = Some((
-                    frame,
-                    async move { memory.take(TRANSFER_BYTES).await }.boxed(),
-                ));
+
+                let admitted = async move { memory.take(TRANSFER_BYTES).await }.boxed();
+                self.delayed = Some((frame, admitted));
                 self.poll_frame(body, cx)
             }
             Poll::Pending if self.is_subscription && client.blocked_since().is_none() => {

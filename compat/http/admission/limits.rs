@@ -52,40 +52,43 @@ impl TokenLimiter {
         if max_rate == 0 && max_running == 0 {
             return Ok(None);
         }
-        let refusal = |limit: String| {
-            Err(format!(
-                "too many requests: the token {name:?} may {limit} (api.limits); try again in a \
-                 second"
-            ))
-        };
-        let rate = max_rate as f64;
+
         let mut table = self.usage.lock();
         if table.len() >= MAX_ENTRIES {
             table
                 .retain(|_, usage| usage.n_running() > 0 || (now - usage.filled_at).as_secs() == 0);
         }
-        let unused = || Usage {
+
+        let rate = max_rate as f64;
+        let usage = table.entry(name.to_owned()).or_insert_with(|| Usage {
             n_allowed: rate,
             filled_at: now,
             running: Arc::default(),
-        };
-        let usage = table.entry(name.to_owned()).or_insert_with(unused);
+        });
+
         if max_running > 0 && usage.n_running() >= max_running {
-            return refusal(format!("run {max_running} at a time"));
+            return Err(refusal(name, &format!("run {max_running} at a time")));
         }
+
         if max_rate > 0 {
-            usage.n_allowed =
-                rate.min(usage.n_allowed + (now - usage.filled_at).as_secs_f64() * rate);
+            let n_refilled = (now - usage.filled_at).as_secs_f64() * rate;
+            usage.n_allowed = rate.min(usage.n_allowed + n_refilled);
             usage.filled_at = usage.filled_at.max(now);
             if usage.n_allowed < 1.0 {
-                return refusal(format!("send {max_rate} a second"));
+                return Err(refusal(name, &format!("send {max_rate} a second")));
             }
             usage.n_allowed -= 1.0;
         }
+
         Ok(Some(Running {
             _count: Arc::clone(&usage.running),
         }))
     }
+}
+
+/// Returns the message for a request of the token `name` that exceeds `limit`.
+fn refusal(name: &str, limit: &str) -> String {
+    format!("too many requests: the token {name:?} may {limit} (api.limits); try again in a second")
 }
 
 #[cfg(test)]

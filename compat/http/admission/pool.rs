@@ -83,6 +83,13 @@ struct Claim {
     since: Instant,
 }
 
+/// An admitted request whose client makes no progress.
+struct StalledHolder<'a> {
+    duration: Duration,
+    claim: &'a Claim,
+    client: &'a Client,
+}
+
 /// Marks a client as queued until it is dropped.
 struct Queued<'a>(&'a Client);
 
@@ -126,6 +133,7 @@ impl Pool {
             amount,
             since,
         };
+
         let (admit, mut admitted) = oneshot::channel();
         let ticket = self.0.lock().enqueue(claim, admit);
         // Dropping the share also leaves the queue.
@@ -133,22 +141,24 @@ impl Pool {
         if admitted.try_recv().is_ok() {
             return share;
         }
-        let _queued = client
-            .as_ref()
-            .inspect(|client| client.set_queued(true))
-            .map(Queued);
+
+        if let Some(client) = &client {
+            client.set_queued(true);
+        }
+        let _queued = client.as_ref().map(Queued);
+
         loop {
             let pause = self.0.lock().check();
             if timeout(pause, &mut admitted).await.is_ok() {
                 return share;
             }
+
             // A stalled response has filled its buffers, so it must not keep them while it waits.
-            let is_stalled = |client: &&Client| {
-                client
+            if let Some(client) = &client
+                && client
                     .blocked_since()
                     .is_some_and(|at| at.elapsed() >= MAX_STALL)
-            };
-            if let Some(client) = client.as_ref().filter(is_stalled) {
+            {
                 client.close();
             }
         }
@@ -161,6 +171,7 @@ impl Pool {
         let Some(client) = Client::current() else {
             return self.take(amount).await;
         };
+
         match client.reservation_in(self) {
             Some(ticket) => self.0.lock().raise(ticket, amount),
             None => client.keep(self.take(amount).await),
@@ -206,6 +217,7 @@ impl State {
         claim.amount = claim.amount.clamp(1, self.capacity - self.headroom());
         let ticket = self.next_ticket;
         self.next_ticket += 1;
+
         self.waiting.insert(ticket, claim.principal.clone());
         self.accounts
             .entry(claim.principal.clone())
@@ -231,6 +243,7 @@ impl State {
         let Some(claim) = self.holders.get_mut(&ticket) else {
             return;
         };
+
         let before = std::mem::replace(&mut claim.amount, amount);
         let account = self.accounts.entry(claim.principal.clone()).or_default();
         account.used = account.used - before + amount;
@@ -249,13 +262,15 @@ impl State {
                 claim
             }
         };
-        if self
+
+        let is_account_unused = self
             .accounts
             .get(&claim.principal)
-            .is_some_and(|own| own.used == 0 && own.queue.is_empty())
-        {
+            .is_some_and(|own| own.used == 0 && own.queue.is_empty());
+        if is_account_unused {
             self.accounts.remove(&claim.principal);
         }
+
         self.admit_waiting();
         Some(claim)
     }
@@ -269,6 +284,7 @@ impl State {
             let Some((claim, admit)) = account.queue.remove(&ticket) else {
                 return;
             };
+
             account.used += claim.amount;
             self.used += claim.amount;
             self.holders.insert(
@@ -278,6 +294,7 @@ impl State {
                     ..claim
                 },
             );
+
             // If the request is gone, its share is about to be dropped.
             let _ = admit.send(());
         }
@@ -293,67 +310,53 @@ impl State {
         };
         let least = waiting().map(|account| account.used).min()?;
         let is_evicting = self.evicted_at.is_some_and(|at| at.elapsed() < MAX_STALL);
-        let fitting = waiting()
+
+        waiting()
             .filter(|account| account.used == least)
-            .filter_map(|account| {
-                let next = if is_evicting {
-                    account.queue.last_key_value()
-                } else {
-                    account.queue.first_key_value()
-                };
-                let (ticket, (claim, _)) = next?;
-                let uses_little = least == 0 || least + claim.amount <= self.headroom();
-                let limit = if uses_little {
-                    self.capacity
-                } else {
-                    self.capacity - self.headroom()
-                };
-                (self.used.saturating_add(claim.amount) <= limit).then_some(*ticket)
-            });
-        fitting.min()
+            .filter_map(|account| self.next_if_it_fits(account, is_evicting))
+            .min()
+    }
+
+    /// Returns the ticket of the next request of `account`, if the pool has capacity for it.
+    fn next_if_it_fits(&self, account: &Account, is_evicting: bool) -> Option<u64> {
+        let (ticket, (claim, _)) = if is_evicting {
+            account.queue.last_key_value()?
+        } else {
+            account.queue.first_key_value()?
+        };
+
+        let uses_little = account.used == 0 || account.used + claim.amount <= self.headroom();
+        let limit = if uses_little {
+            self.capacity
+        } else {
+            self.capacity - self.headroom()
+        };
+        (self.used.saturating_add(claim.amount) <= limit).then_some(*ticket)
     }
 
     /// Evicts stalled clients unless that was just tried. Returns how long the caller should wait
     /// before its next call.
     fn check(&mut self) -> Duration {
-        if self
+        let is_due = self
             .checked_at
-            .is_none_or(|at| at.elapsed() >= CHECK_EVERY / 2)
-        {
+            .is_none_or(|at| at.elapsed() >= CHECK_EVERY / 2);
+        if is_due {
             self.checked_at = Some(Instant::now());
             let n_closed = self.evict();
             if n_closed > 0 {
                 self.evicted_at = Some(Instant::now());
             }
         }
+
         let n_waiting = u32::try_from(self.waiting.len()).unwrap_or(u32::MAX);
         (CHECK_EVERY * (1 + n_waiting / WAITERS_PER_CHECK)).min(MIN_STALL)
     }
 
     /// Closes as many stalled connections as the waiting requests need, and returns their number.
     fn evict(&self) -> usize {
-        let mut stalled = Vec::new();
-        let mut freed = 0;
-        for (claim, client) in self
-            .holders
-            .values()
-            .filter_map(|claim| Some((claim, claim.client.as_ref()?)))
-        {
-            // A client may have waited for its admission before it sends more.
-            let duration = client.stalled_for().min(claim.since.elapsed());
-            if client.is_closed() {
-                freed += claim.amount;
-            } else if duration >= MIN_STALL {
-                stalled.push((duration, claim, client));
-            }
-        }
-        stalled.sort_by_key(|(duration, ..)| Reverse(*duration));
-        let used_by = |principal: &Principal| {
-            self.accounts
-                .get(principal)
-                .map_or(0, |account| account.used)
-        };
+        let (mut stalled, mut freed) = self.stalled_holders();
         let mut closed: BTreeMap<&Principal, usize> = BTreeMap::new();
+
         for (principal, account) in &self.accounts {
             let n_queued = u32::try_from(account.queue.len()).unwrap_or(u32::MAX);
             'queue: for (waiter, _) in account.queue.values().rev() {
@@ -362,30 +365,81 @@ impl State {
                 } else {
                     MAX_STALL
                 };
+
                 while freed < waiter.amount {
-                    let victim = stalled.iter().position(|(duration, claim, _)| {
-                        if claim.principal == *principal {
-                            *duration >= own_limit
-                        } else {
-                            *duration >= MAX_STALL && used_by(&claim.principal) > account.used
-                        }
-                    });
-                    let Some(at) = victim else { break 'queue };
-                    let (_, claim, client) = stalled.remove(at);
-                    client.close();
-                    freed += claim.amount;
-                    *closed.entry(&claim.principal).or_default() += 1;
+                    let found = stalled
+                        .iter()
+                        .position(|holder| self.may_close(holder, principal, own_limit));
+                    let Some(at) = found else { break 'queue };
+
+                    let victim = stalled.remove(at);
+                    victim.client.close();
+                    freed += victim.claim.amount;
+                    *closed.entry(&victim.claim.principal).or_default() += 1;
                 }
                 freed -= waiter.amount;
             }
         }
+
         for (principal, n_closed) in &closed {
             let name = principal.name();
             let resource = self.resource;
-            warn!(target: "cluster", "closing {n_closed} stalled connections of {name}, because \
-                other requests wait for {resource}");
+            warn!(
+                target: "cluster",
+                "closing {n_closed} stalled connections of {name}, because other requests wait \
+                 for {resource}"
+            );
         }
         closed.values().sum()
+    }
+
+    /// Returns the stalled holders, longest stall first, and the amount that connections which are
+    /// already closed are about to release.
+    fn stalled_holders(&self) -> (Vec<StalledHolder<'_>>, u64) {
+        let mut stalled = Vec::new();
+        let mut freed = 0;
+        for claim in self.holders.values() {
+            let Some(client) = &claim.client else {
+                continue;
+            };
+
+            // A client may have waited for its admission before it sends more.
+            let duration = client.stalled_for().min(claim.since.elapsed());
+            if client.is_closed() {
+                freed += claim.amount;
+            } else if duration >= MIN_STALL {
+                stalled.push(StalledHolder {
+                    duration,
+                    claim,
+                    client,
+                });
+            }
+        }
+
+        stalled.sort_by_key(|holder| Reverse(holder.duration));
+        (stalled, freed)
+    }
+
+    /// Returns whether a waiting request of `waiter` may close the connection of `holder`.
+    /// `own_limit` is how long the other requests of the same principal may stall.
+    fn may_close(
+        &self,
+        holder: &StalledHolder<'_>,
+        waiter: &Principal,
+        own_limit: Duration,
+    ) -> bool {
+        let owner = &holder.claim.principal;
+        if owner == waiter {
+            return holder.duration >= own_limit;
+        }
+
+        holder.duration >= MAX_STALL && self.used_by(owner) > self.used_by(waiter)
+    }
+
+    fn used_by(&self, principal: &Principal) -> u64 {
+        self.accounts
+            .get(principal)
+            .map_or(0, |account| account.used)
     }
 }
 

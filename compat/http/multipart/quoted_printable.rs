@@ -20,6 +20,7 @@ impl Decoder {
             if self.line.len() + part.len() > MAX_LINE {
                 return Err(Error::internal("bufio: buffer full"));
             }
+
             self.line.extend_from_slice(part);
             if part.ends_with(b"\n") {
                 decode(&self.line, false, &mut plain)?;
@@ -44,6 +45,7 @@ fn decode(line: &[u8], is_last: bool, plain: &mut Vec<u8>) -> Result<()> {
         .rposition(|byte| !is_blank(byte))
         .map_or(0, |at| at + 1);
     let (text, end) = line.split_at(length);
+
     let Some(text) = text.strip_suffix(b"=") else {
         decode_text(text, plain)?;
         if end.ends_with(b"\r\n") {
@@ -53,12 +55,14 @@ fn decode(line: &[u8], is_last: bool, plain: &mut Vec<u8>) -> Result<()> {
         }
         return Ok(());
     };
-    decode_text(text, plain)?;
-    let behind = end.trim_ascii_start();
+
     // A trailing `=` is a soft line break. It is also accepted at the very end of the body.
-    if end.contains(&b'\n') || (behind.is_empty() && is_last && !text.is_empty()) {
+    decode_text(text, plain)?;
+    let ends_body = is_last && !text.is_empty() && end.trim_ascii_start().is_empty();
+    if end.contains(&b'\n') || ends_body {
         return Ok(());
     }
+
     Err(Error::internal(format!(
         "quotedprintable: invalid bytes after =: {:?}",
         String::from_utf8_lossy(end)

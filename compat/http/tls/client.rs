@@ -94,6 +94,7 @@ impl Client {
             roots,
             algorithms: provider.signature_verification_algorithms,
         };
+
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .dangerous()
@@ -108,14 +109,12 @@ impl Client {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let name = match host
-            .trim_start_matches('[')
-            .trim_end_matches(']')
-            .parse::<IpAddr>()
-        {
+        let unbracketed = host.trim_start_matches('[').trim_end_matches(']');
+        let name = match unbracketed.parse::<IpAddr>() {
             Ok(ip) => ServerName::from(ip),
             Err(_) => ServerName::try_from(host.to_owned()).map_err(io::Error::other)?,
         };
+
         TlsConnector::from(Arc::clone(&self.0))
             .connect(name, stream)
             .await
@@ -146,6 +145,7 @@ pub fn error_text(error: &io::Error) -> String {
             _ => error.to_string(),
         };
     };
+
     match cause {
         rustls::Error::InvalidCertificate(cause) => {
             format!(
@@ -241,9 +241,11 @@ impl ServerCertVerifier for CertVerifier {
         let Some(trusted) = &self.trusted else {
             return Ok(ServerCertVerified::assertion());
         };
+
         // As in Go, the name is checked before the chain, because the name error is more useful if
         // both checks fail.
         verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+
         match trusted.verify_server_cert(certificate, chain, name, ocsp, now) {
             // `openssl req -x509` marks its certificate as a CA. webpki refuses that from a server,
             // after it has checked the validity period. Go and curl accept it if the certificate
@@ -254,10 +256,10 @@ impl ServerCertVerifier for CertVerifier {
                 let roots = self
                     .roots
                     .get_or_init(|| rustls_native_certs::load_native_certs().certs);
-                if roots
+                let is_root = roots
                     .iter()
-                    .any(|root| root.as_ref() == certificate.as_ref())
-                {
+                    .any(|root| root.as_ref() == certificate.as_ref());
+                if is_root {
                     Ok(ServerCertVerified::assertion())
                 } else {
                     Err(CertificateError::UnknownIssuer.into())

@@ -26,10 +26,9 @@ pub(crate) async fn dial(tls: &Client, host: &str, stream: Stream) -> Result<Str
         has_read: false,
         is_http: Arc::clone(&is_http),
     };
-    match tls
-        .connect(host, Stream::Given(Given(Box::new(sniffer))))
-        .await
-    {
+    let stream = Stream::Given(Given(Box::new(sniffer)));
+
+    match tls.connect(host, stream).await {
         Ok(stream) => Ok(Stream::Tls(Box::new(stream))),
         Err(error) if is_not_tls(&error) && !is_http.load(Ordering::Relaxed) => {
             Err(NO_TLS.to_owned())
@@ -53,6 +52,7 @@ impl AsyncRead for HttpSniffer {
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+
         let piece = &buf.filled()[before..];
         if !self.has_read && !piece.is_empty() {
             self.has_read = true;

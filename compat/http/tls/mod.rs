@@ -68,6 +68,12 @@ const REQUESTS: [&[u8; HEADER]; 7] = [
 const HEADER: usize = 5;
 /// Length of the start of a ClientHello: message type, length and protocol version.
 const HELLO: usize = 6;
+/// The content type of a TLS record with an alert.
+const ALERT_RECORD: u8 = 21;
+/// The content type of a TLS record with a handshake message.
+const HANDSHAKE_RECORD: u8 = 22;
+/// The message type of a ClientHello.
+const CLIENT_HELLO: u8 = 1;
 /// The length and body of the `protocol_version` alert that clients older than TLS 1.2 get. (Go:
 /// `crypto/tls`)
 const PROTOCOL_VERSION_ALERT: [u8; 4] = [0, 2, 2, 70];
@@ -92,6 +98,7 @@ impl Server {
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, Error> {
         let read = |path| cluster_types::text::read_file(path).map_err(Error::Keys);
         let pair = key_pair(&read(certificate)?, &read(key)?).map_err(Error::Keys)?;
+
         let provider = CryptoProvider {
             cipher_suites: SUITES.to_vec(),
             kx_groups: vec![
@@ -102,6 +109,7 @@ impl Server {
             ],
             ..aws_lc_rs::default_provider()
         };
+
         let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
             .with_no_client_auth()
@@ -136,6 +144,7 @@ impl Server {
         let mut start = [0; HEADER + HELLO];
         let (header, hello) = start.split_at_mut(HEADER);
         stream.read_exact(header).await?;
+
         let refused = |what| Err(io::Error::new(io::ErrorKind::InvalidData, what));
         if !is_record(header) {
             if REQUESTS.iter().any(|request| *header == request[..]) {
@@ -145,22 +154,28 @@ impl Server {
             if header[0] == 0x80 {
                 // An SSL 2 client gets its alert in a TLS 1.0 record, because it sent no record
                 // version to echo.
-                send_and_close(stream, &[&[21, 3, 1], &PROTOCOL_VERSION_ALERT[..]].concat()).await;
+                let alert = version_alert(3, 1);
+                send_and_close(stream, &alert).await;
                 return refused("unsupported SSLv2 handshake received");
             }
             send_and_close(stream, b"").await;
             return refused("first record does not look like a TLS handshake");
         }
+
         let mut length = HEADER;
-        if header[0] == 22 && usize::from(u16::from_be_bytes([header[3], header[4]])) >= HELLO {
+        let record_len = usize::from(u16::from_be_bytes([header[3], header[4]]));
+        if header[0] == HANDSHAKE_RECORD && record_len >= HELLO {
             stream.read_exact(hello).await?;
             length += HELLO;
-            if hello[0] == 1 && hello[4..] < [3, 3][..] {
-                let alert = [&[21, header[1], header[2]], &PROTOCOL_VERSION_ALERT[..]].concat();
+
+            let is_before_tls_1_2 = hello[4..] < [3, 3][..];
+            if hello[0] == CLIENT_HELLO && is_before_tls_1_2 {
+                let alert = version_alert(header[1], header[2]);
                 send_and_close(stream, &alert).await;
                 return refused("client offered only unsupported versions");
             }
         }
+
         let rewound = Rewound {
             start,
             length,
@@ -189,7 +204,14 @@ fn limit(options: &ConnOptions) -> Duration {
 /// Returns whether a header can start a TLS connection: a handshake or alert record with a major
 /// version below 16.
 fn is_record(header: &[u8]) -> bool {
-    matches!(header[0], 21 | 22) && header[1] < 16
+    matches!(header[0], ALERT_RECORD | HANDSHAKE_RECORD) && header[1] < 16
+}
+
+/// Builds a `protocol_version` alert in a record of the given version.
+fn version_alert(major: u8, minor: u8) -> Vec<u8> {
+    let mut record = vec![ALERT_RECORD, major, minor];
+    record.extend_from_slice(&PROTOCOL_VERSION_ALERT);
+    record
 }
 
 /// Sends `message`, then discards input until the client closes or `LINGER` expires. Closing with
@@ -230,6 +252,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Rewound<S> {
             this.n_replayed += n;
             return Poll::Ready(Ok(()));
         }
+
         Pin::new(&mut this.stream).poll_read(cx, buf)
     }
 }

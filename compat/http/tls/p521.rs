@@ -41,6 +41,7 @@ impl ActiveKeyExchange for Exchange {
         if peer.first() != Some(&UNCOMPRESSED) {
             return Err(refused());
         }
+
         agree_ephemeral(
             self.private,
             UnparsedPublicKey::new(&ECDH_P521, peer),
