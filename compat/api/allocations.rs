@@ -18,13 +18,14 @@ pub async fn resolve_allocations(
         .get("user-allocations")
         .split(',')
         .filter(|text| !text.is_empty());
-    if options
+    let are_all_ids = options
         .user_allocations
         .as_ref()
-        .is_none_or(|ids| ids.len() == entries.clone().count())
-    {
+        .is_none_or(|ids| ids.len() == entries.clone().count());
+    if are_all_ids {
         return Ok(());
     }
+
     let names = names_in_pings(&cluster.metrics("ping").await?).collect();
     let mut peers = Vec::new();
     let mut unknown = None;
@@ -37,6 +38,7 @@ pub async fn resolve_allocations(
             }
         }
     }
+
     if let Some(error) = unknown {
         tracing::warn!(target: "cluster", "ignoring an entry of user-allocations: {error}");
     }

@@ -92,6 +92,7 @@ impl User {
             URL_SAFE_NO_PAD.encode(JWT_HEADER),
             URL_SAFE_NO_PAD.encode(claims)
         );
+
         let password = self
             .credentials
             .passwords
@@ -111,6 +112,7 @@ pub fn token(request: &Request) -> Option<Response> {
     struct Token {
         token: String,
     }
+
     let user = request.extensions().get::<User>()?;
     Some(respond::json(
         StatusCode::OK,
@@ -146,6 +148,7 @@ impl Credentials {
         if let Some((user, password)) = basic(line) {
             return self.check(&user, &password).ok_or(Refusal::WrongPassword);
         }
+
         match after_scheme(line, b"bearer ") {
             Some(token) => self.verify(token, now()).map_err(|cause| {
                 debug!("http: a token was refused: {cause}");
@@ -155,15 +158,15 @@ impl Credentials {
         }
     }
 
+    /// Returns the user's name if the password is right. Every configured user is compared.
     fn check(&self, user: &[u8], password: &[u8]) -> Option<String> {
         let user_digest = digest(user);
         let password_digest = digest(password);
-        let is_known =
-            self.digests
-                .iter()
-                .fold(Choice::from(0), |is_known, (one_user, one_password)| {
-                    is_known | (one_user.ct_eq(&user_digest) & one_password.ct_eq(&password_digest))
-                });
+        let mut is_known = Choice::from(0);
+        for (known_user, known_password) in &self.digests {
+            is_known |= known_user.ct_eq(&user_digest) & known_password.ct_eq(&password_digest);
+        }
+
         let is_non_empty = !user.is_empty() && !password.is_empty();
         (bool::from(is_known) && is_non_empty).then(|| String::from_utf8_lossy(user).into_owned())
     }
@@ -176,6 +179,7 @@ impl Credentials {
         };
         let signed = &token[..head.len() + 1 + claims.len()];
         let decode = |part: &[u8]| URL_SAFE.decode(part).map_err(|_| "a segment is not base64");
+
         let head: Option<JwtHeader> =
             serde_json::from_slice(&decode(head)?).map_err(|_| "the head cannot be read")?;
         let claims = String::from_utf8_lossy(&decode(claims)?).into_owned();
@@ -186,17 +190,19 @@ impl Credentials {
             .and_then(Result::ok)
             .ok_or("the claims cannot be read")?;
         let signature = decode(signature)?;
+
         let password = self
             .passwords
             .get(&claims.issuer)
             .ok_or("issuer not found")?;
-        let is_signed = match head.unwrap_or_default().alg.as_str() {
+        let verified = match head.unwrap_or_default().alg.as_str() {
             "HS256" => mac::<Hmac<Sha256>>(password, signed).verify_slice(&signature),
             "HS384" => mac::<Hmac<Sha384>>(password, signed).verify_slice(&signature),
             "HS512" => mac::<Hmac<Sha512>>(password, signed).verify_slice(&signature),
             _ => return Err("unexpected token signing method (not HMAC)"),
         };
-        is_signed.map_err(|_| "signature is invalid")?;
+        verified.map_err(|_| "signature is invalid")?;
+
         if claims.expires_at.is_some_and(|at| now >= at) {
             return Err("token is expired");
         }
@@ -206,6 +212,7 @@ impl Credentials {
         if claims.not_before.is_some_and(|at| now < at) {
             return Err("token is not valid yet");
         }
+
         Ok(claims.issuer)
     }
 }
@@ -220,6 +227,7 @@ pub(crate) fn reject(custom: Arc<[(HeaderName, HeaderValue)]>, document: Documen
             Refusal::BadToken | Refusal::BadScopedToken(_) => &[BAD_TOKEN],
             Refusal::WrongPath | Refusal::Forbidden(_) => &[],
         };
+
         let (status, message) = refusal.status_and_message();
         let mut response = respond::document(status, document(status, &message));
         for challenge in challenges {
@@ -234,8 +242,10 @@ pub(crate) fn reject(custom: Arc<[(HeaderName, HeaderValue)]>, document: Documen
 
 /// The password of a `Basic` header, or the token of a `Bearer` header.
 pub(crate) fn password_or_token(line: &[u8]) -> Option<String> {
-    let secret = basic(line).map(|(_, password)| password);
-    let secret = secret.or_else(|| Some(after_scheme(line, b"bearer ")?.trim_ascii().to_vec()))?;
+    let secret = match basic(line) {
+        Some((_, password)) => password,
+        None => after_scheme(line, b"bearer ")?.trim_ascii().to_vec(),
+    };
     Some(String::from_utf8_lossy(&secret).into_owned())
 }
 
@@ -376,6 +386,7 @@ impl<'de> Deserialize<'de> for Seconds {
         let seconds = seconds
             .ok_or_else(|| serde::de::Error::custom("not a number"))?
             .floor();
+
         #[allow(
             clippy::cast_possible_truncation,
             reason = "within the range of an i64"

@@ -103,15 +103,18 @@ pub async fn composed_why<A: ClusterApi + ?Sized>(api: &A, cid: Cid) -> Result<W
         Err(error) => return Err(error),
     };
     let status = api.status(cid, false).await?;
+
     let members: Vec<Id> = api
         .peers()
         .filter_map(|item| async { item.ok() })
         .collect()
         .await;
+
     let mut metrics = Vec::new();
     for name in api.metric_names().await? {
         metrics.extend(api.metrics(&name).await?);
     }
+
     Ok(Why::compose(cid, pin, &status, &members, metrics))
 }
 
@@ -133,17 +136,21 @@ pub fn import_unpinnable(
     options: ImportOptions,
     upload: Box<dyn Upload>,
 ) -> Items<ImportEvent> {
-    if std::mem::replace(&mut params.no_pin, true) || options.only_hash {
+    let was_no_pin = std::mem::replace(&mut params.no_pin, true);
+    if was_no_pin || options.only_hash {
         return api.import(params, options, upload);
     }
+
     let end = stream::once(async { Err(Error::internal(NOT_UTF8)) });
     let outputs = api.import(params, options, upload).chain(end);
     // The stream ends after the first error.
     outputs
         .scan(false, |has_failed, output| {
-            let output = (!*has_failed).then_some(output);
-            *has_failed |= matches!(output, Some(Err(_)));
-            future::ready(output)
+            if *has_failed {
+                return future::ready(None);
+            }
+            *has_failed = output.is_err();
+            future::ready(Some(output))
         })
         .boxed()
 }
@@ -194,6 +201,7 @@ pub trait ClusterApi: Send + Sync + 'static {
             Err(error) => return Err(error),
         }
         pin.options.expire_at = expire_at;
+
         if request.is_stored {
             self.pin_stored_block(pin).await
         } else {
@@ -307,14 +315,14 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn replica_counts(&self, cids: &[Cid], _purpose: Purpose) -> Result<Vec<ReplicaCount>> {
         let mut counts = Vec::new();
         for cid in cids {
-            match self.allocation(*cid).await {
-                Ok(pin) => counts.push(ReplicaCount::of_statuses(
-                    &pin,
-                    &self.status(*cid, false).await?,
-                )),
-                Err(error) if error.kind == ErrorKind::NotFound => {}
+            let pin = match self.allocation(*cid).await {
+                Ok(pin) => pin,
+                Err(error) if error.kind == ErrorKind::NotFound => continue,
                 Err(error) => return Err(error),
-            }
+            };
+
+            let status = self.status(*cid, false).await?;
+            counts.push(ReplicaCount::of_statuses(&pin, &status));
         }
         Ok(counts)
     }
@@ -608,9 +616,8 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Like [`ClusterApi::tokens`], with the creator of each token. The default implementation
     /// knows no creators.
     async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
-        Ok(self
-            .tokens()
-            .await?
+        let tokens = self.tokens().await?;
+        Ok(tokens
             .into_iter()
             .map(|token| ListedToken::new(token, String::new()))
             .collect())
@@ -685,6 +692,7 @@ pub trait ClusterApi: Send + Sync + 'static {
             let message = "this cluster API supports only the default import options";
             return stream::iter([Err(Error::bad_request(message))]).boxed();
         }
+
         let wraps = params.wrap_with_directory;
         self.add(params, upload)
             .map(move |output| Ok(ImportEvent::of_add(output?, wraps)))

@@ -33,6 +33,7 @@ pub trait NameApi: Send + Sync {
         if check_published_name(name).is_err() {
             return Ok(None);
         }
+
         match self.get(name).await {
             Ok(PublishedName {
                 current: Some(version),

@@ -31,7 +31,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::access::{self, Caller, Guard, Permission, Reject};
+use super::access::{self, Caller, Guard, OwnRoutes, Permission, Reject};
 use crate::ClusterApi;
 
 /// A request that has matched a route.
@@ -110,12 +110,13 @@ impl Server {
         config_dir: &Path,
         site: Site<E>,
     ) -> Result<Self, Error> {
-        let permission =
-            |&(method, pattern, _): &(&'static str, &'static str, E)| match (method, pattern) {
-                ("GET", "/health") => (method, pattern, Permission::Public),
-                _ => (method, pattern, Permission::Needs(Scope::Admin)),
+        let permissions = site.routes.iter().map(|&(method, pattern, _)| {
+            let permission = match (method, pattern) {
+                ("GET", "/health") => Permission::Public,
+                _ => Permission::Needs(Scope::Admin),
             };
-        let permissions = site.routes.iter().map(permission);
+            (method, pattern, permission)
+        });
         Self::with_permissions(config, config_dir, site, None, permissions)
     }
 
@@ -130,20 +131,22 @@ impl Server {
         permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>,
     ) -> Result<Self, Error> {
         let admission = cluster.as_ref().and_then(|cluster| cluster.admission());
+        let own_routes = match site.facility {
+            Facility::RestApi => OwnRoutes::Rest,
+            Facility::PinSvc => OwnRoutes::PinningService,
+            _ => OwnRoutes::None,
+        };
         let guard = Guard::default()
             .with_passwords(config.basic_auth_credentials.clone().map(Credentials::new))
             .with_tokens(cluster, config.require_token)
             .with_names(matches!(site.facility, Facility::RestApi))
-            .with_own_routes(match site.facility {
-                Facility::RestApi => super::access::OwnRoutes::Rest,
-                Facility::PinSvc => super::access::OwnRoutes::PinningService,
-                _ => super::access::OwnRoutes::None,
-            });
+            .with_own_routes(own_routes);
         let permissions = Mux::new(permissions.map(|(method, pattern, target)| Route {
             method,
             pattern,
             target,
         }));
+
         let tls = config
             .tls_paths(config_dir)
             .map(|(certificate, key)| tls::Server::load(&certificate, &key));
@@ -153,6 +156,7 @@ impl Server {
                 path: log_path.unwrap_or_default(),
                 source,
             })?;
+
         let options = ConnOptions {
             read_header_timeout: config.read_header_timeout.to_std(),
             read_timeout: config.read_timeout.to_std(),
@@ -195,6 +199,7 @@ impl Server {
             if !listen::is_local(&listener.local_addr()) {
                 self.warn_of_open_access(&listener.local_addr());
             }
+
             conn::serve_with_tls(
                 listener,
                 self.tls.clone(),
@@ -240,6 +245,7 @@ impl Server {
                  cluster: set api.{section}.basic_auth_credentials or require_token"
             )
         };
+
         match self.facility {
             _ if self.is_authenticated => {}
             Facility::RestApi => warn!(target: "restapi", "{}", text("restapi")),
@@ -276,6 +282,18 @@ fn handler<E: Copy + Send + Sync>(
     admission: Option<Arc<Admission>>,
     permissions: Mux<Permission>,
 ) -> Handler {
+    let custom: Arc<[_]> = custom_headers(config).into();
+    let reject = auth::reject(refusal_headers(config, &custom).into(), site.document);
+    let cors = Arc::new(Cors::new(&cors_options(config)));
+
+    let document = site.document;
+    let error_headers = Arc::clone(&custom);
+    let error = move |status: StatusCode, message: &str| {
+        let mut response = respond::document(status, document(status, message));
+        respond::add_custom(&mut response, &error_headers);
+        response
+    };
+
     let routes = site.routes.iter().map(|&(method, pattern, target)| Route {
         method,
         pattern,
@@ -285,36 +303,6 @@ fn handler<E: Copy + Send + Sync>(
         .routes
         .iter()
         .position(|(_, pattern, _)| *pattern == FIRST_ADDED);
-    let custom: Arc<[_]> = custom_headers(config).into();
-    // The web UI asks for a token instead of a password if it sees this header.
-    let has_only_tokens = config.require_token && config.basic_auth_credentials.is_none();
-    let sign_in = (
-        HeaderName::from_static("x-cluster-sign-in"),
-        HeaderValue::from_static("token"),
-    );
-    let reject = auth::reject(
-        custom
-            .iter()
-            .cloned()
-            .chain(has_only_tokens.then_some(sign_in))
-            .collect(),
-        site.document,
-    );
-    let cors = Arc::new(Cors::new(&CorsOptions {
-        allowed_origins: config.cors_allowed_origins.clone(),
-        allowed_methods: config.cors_allowed_methods.clone(),
-        allowed_headers: config.cors_allowed_headers.clone(),
-        exposed_headers: config.cors_exposed_headers.clone(),
-        allow_credentials: config.cors_allow_credentials,
-        max_age: config.cors_max_age.to_std(),
-    }));
-    let document = site.document;
-    let error_headers = Arc::clone(&custom);
-    let error = move |status: StatusCode, message: &str| {
-        let mut response = respond::document(status, document(status, message));
-        respond::add_custom(&mut response, &error_headers);
-        response
-    };
     let router = Router {
         mux: Mux::new(routes).with_additions_from(first_added.unwrap_or(site.routes.len())),
         answer: site.answer,
@@ -323,15 +311,19 @@ fn handler<E: Copy + Send + Sync>(
         cors: Arc::clone(&cors),
         reject: Arc::clone(&reject),
     };
+
     // A request that matches no route must authenticate before it gets its redirect, 404 or 405.
     // Only OPTIONS requests need no credentials.
-    let permission_of = move |request: &Request| match permissions
-        .find(request.method(), &mux::decoded_path(request.uri()))
-    {
-        Found::Route(permission, _) => *permission,
-        _ if request.method() == Method::OPTIONS => Permission::Public,
-        _ => Permission::Needs(Scope::Read),
+    let permission_of = move |request: &Request| {
+        let path = mux::decoded_path(request.uri());
+        match permissions.find(request.method(), &path) {
+            Found::Route(permission, _) => *permission,
+            _ if request.method() == Method::OPTIONS => Permission::Public,
+            _ => Permission::Needs(Scope::Read),
+        }
     };
+
+    // Each layer wraps the ones above it, so a request passes them from the bottom up.
     let handler = crate::admission::layer(
         Arc::new(move |request, _| router.route(request)),
         admission,
@@ -344,6 +336,35 @@ fn handler<E: Copy + Send + Sync>(
         Some(front) => front(handler),
     };
     access::host_layer(handler, &config.allowed_hosts, reject)
+}
+
+fn cors_options(config: &HttpApi) -> CorsOptions {
+    CorsOptions {
+        allowed_origins: config.cors_allowed_origins.clone(),
+        allowed_methods: config.cors_allowed_methods.clone(),
+        allowed_headers: config.cors_allowed_headers.clone(),
+        exposed_headers: config.cors_exposed_headers.clone(),
+        allow_credentials: config.cors_allow_credentials,
+        max_age: config.cors_max_age.to_std(),
+    }
+}
+
+/// Returns the headers of a response to a refused request, which include the `custom` ones.
+fn refusal_headers(
+    config: &HttpApi,
+    custom: &[(HeaderName, HeaderValue)],
+) -> Vec<(HeaderName, HeaderValue)> {
+    let mut headers = custom.to_vec();
+
+    let has_only_tokens = config.require_token && config.basic_auth_credentials.is_none();
+    if has_only_tokens {
+        // The web UI asks for a token instead of a password if it sees this header.
+        headers.push((
+            HeaderName::from_static("x-cluster-sign-in"),
+            HeaderValue::from_static("token"),
+        ));
+    }
+    headers
 }
 
 /// Parses the configured response headers. Invalid names and values are skipped, as Go's server
@@ -372,6 +393,7 @@ impl<E: Copy> Router<E> {
         if let Some(redirect) = mux::redirect_of(&request) {
             return async { redirect }.boxed();
         }
+
         let (endpoint, params) = match self
             .mux
             .find(request.method(), &mux::decoded_path(request.uri()))
@@ -385,6 +407,7 @@ impl<E: Copy> Router<E> {
             }
             Found::MethodNotAllowed => return async { mux::method_not_allowed() }.boxed(),
         };
+
         if let Err(refusal) = access::refuse_cross_origin_writes(&request, &self.cors) {
             let response = (self.reject)(refusal);
             return async { response }.boxed();
@@ -392,6 +415,7 @@ impl<E: Copy> Router<E> {
         if !request.method().is_safe() {
             Caller::record_write(&request);
         }
+
         let query = Query::parse(request.uri().query().unwrap_or_default());
         let answer = (self.answer)(
             endpoint,
@@ -401,23 +425,29 @@ impl<E: Copy> Router<E> {
                 request,
             },
         );
+
         let custom = Arc::clone(&self.custom);
         async move {
             let mut response = answer.await;
-            if response.extensions().get::<ReplacesConfigured>().is_some() {
-                let own = response.headers().clone();
-                respond::add_custom(&mut response, &custom);
-                let headers = response.headers_mut();
-                own.into_iter().for_each(|(name, value)| {
-                    if let Some(name) = name {
-                        headers.insert(name, value);
-                    }
-                });
-            } else {
-                respond::add_custom(&mut response, &custom);
-            }
+            add_configured_headers(&mut response, &custom);
             response
         }
         .boxed()
+    }
+}
+
+/// Adds the `custom` headers to a handler's response, and honours [`ReplacesConfigured`].
+fn add_configured_headers(response: &mut Response, custom: &[(HeaderName, HeaderValue)]) {
+    if response.extensions().get::<ReplacesConfigured>().is_none() {
+        respond::add_custom(response, custom);
+        return;
+    }
+
+    let own = response.headers().clone();
+    respond::add_custom(response, custom);
+    for (name, value) in own {
+        if let Some(name) = name {
+            response.headers_mut().insert(name, value);
+        }
     }
 }

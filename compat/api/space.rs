@@ -13,12 +13,13 @@ pub async fn explain(api: &dyn ClusterApi, message: &mut String) {
     if !is_certain && !message.contains(NOT_ENOUGH_PEERS) {
         return;
     }
+
     let health = api.health_summary().await.ok();
-    if is_certain
+    let is_for_lack_of_space = is_certain
         || health
             .as_ref()
-            .is_some_and(|health| lacks_only_space(message, &health.peers))
-    {
+            .is_some_and(|health| lacks_only_space(message, &health.peers));
+    if is_for_lack_of_space {
         tracing::warn!(target: "cluster", "a write has failed for lack of space: {message}");
         *message = no_space_message(health.as_ref());
     }

@@ -64,25 +64,24 @@ pub fn rpc_permission(request: &Request) -> Permission {
     // Only a CORS preflight needs no credentials. Other OPTIONS requests are checked, because an
     // IPFS proxy in front of this server sends them to test its client's credentials.
     let has = |name| request.headers().contains_key(name);
-    if request.method() == Method::OPTIONS
-        && has(ORIGIN)
-        && has(ACCESS_CONTROL_REQUEST_METHOD)
-        && !has(AUTHORIZATION)
-    {
+    let is_preflight =
+        request.method() == Method::OPTIONS && has(ORIGIN) && has(ACCESS_CONTROL_REQUEST_METHOD);
+    if is_preflight && !has(AUTHORIZATION) {
         return Permission::Public;
     }
+
     let path = mux::lossy(&mux::decoded_path(request.uri()));
-    let scope = path.strip_prefix("/api/v0/").and_then(|command| {
-        // `pin/add`, `pin/rm` and `pin/ls` accept their argument as a final path segment. After any
-        // other command, an extra segment may be a subcommand, which must not inherit the scope.
-        let parent = command.rsplit_once('/').map(|(parent, _)| parent);
-        command_scope(
-            parent
-                .filter(|parent| matches!(*parent, "pin/add" | "pin/rm" | "pin/ls"))
-                .unwrap_or(command),
-        )
-    });
-    Permission::Needs(scope.unwrap_or(Scope::Admin))
+    let Some(command) = path.strip_prefix("/api/v0/") else {
+        return Permission::Needs(Scope::Admin);
+    };
+
+    // `pin/add`, `pin/rm` and `pin/ls` accept their argument as a final path segment. After any
+    // other command, an extra segment may be a subcommand, which must not inherit the scope.
+    let command = match command.rsplit_once('/') {
+        Some((parent @ ("pin/add" | "pin/rm" | "pin/ls"), _)) => parent,
+        _ => command,
+    };
+    Permission::Needs(command_scope(command).unwrap_or(Scope::Admin))
 }
 
 /// Builds the response to a refused request in Kubo's format: status 403 and one line of text.
@@ -93,15 +92,15 @@ pub fn rpc_refusal(refusal: &Refusal) -> Response {
         }
         Refusal::BadScopedToken(_) | Refusal::Forbidden(_) => refusal.status_and_message().1,
     };
+
     let mut response = Response::new(Body::whole(message + "\n"));
     *response.status_mut() = StatusCode::FORBIDDEN;
-    response.headers_mut().insert(
+    let headers = response.headers_mut();
+    headers.insert(
         CONTENT_TYPE,
         HeaderValue::from_static("text/plain; charset=utf-8"),
     );
-    response
-        .headers_mut()
-        .insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }
 

@@ -19,6 +19,7 @@ pub fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handl
     if allowed.is_empty() {
         return handler;
     }
+
     let allowed: Vec<String> = allowed
         .iter()
         .map(|host| host.to_ascii_lowercase())
@@ -28,6 +29,7 @@ pub fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handl
         if !matches!(peer, PeerAddr::Ip(_)) || is_host_allowed(&host, &allowed) {
             return handler(request, peer);
         }
+
         let response = reject(Refusal::Forbidden(format!(
             "the host {} is not in allowed_hosts",
             quote(&host)
@@ -50,54 +52,64 @@ pub fn requested_host(request: &Request) -> String {
 /// about what any other text means, so a reverse proxy could take it for another host than this
 /// peer does.
 pub fn is_host_well_formed(host: &str) -> bool {
-    let (name, port) = host
-        .rsplit_once(':')
-        .filter(|_| !host.ends_with(']'))
-        .unwrap_or((host, ""));
-    let is_label = |label: &str| {
-        !label.is_empty()
-            && label
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    let (name, port) = match host.rsplit_once(':') {
+        Some(parts) if !host.ends_with(']') => parts,
+        _ => (host, ""),
     };
-    let is_valid = match name
+
+    let bracketed = name
         .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'))
-    {
+        .and_then(|rest| rest.strip_suffix(']'));
+    let is_name_valid = match bracketed {
         Some(address) => {
             let (address, zone) = address.split_once('%').unwrap_or((address, "0"));
             address.parse::<Ipv6Addr>().is_ok() && zone.split('.').all(is_label)
         }
-        None => name
-            .strip_suffix('.')
-            .unwrap_or(name)
-            .split('.')
-            .all(is_label),
+        None => {
+            let name = name.strip_suffix('.').unwrap_or(name);
+            name.split('.').all(is_label)
+        }
     };
-    is_valid && port.bytes().all(|byte| byte.is_ascii_digit())
+
+    is_name_valid && port.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns whether `text` can stand between the dots of a host name.
+fn is_label(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    !text.is_empty() && text.bytes().all(is_allowed)
 }
 
 /// Checks a request's host against `allowed`. Both must be in lower case. An entry without a port
 /// matches every port. An empty host is allowed, because browsers always send one.
 pub fn is_host_allowed(host: &str, allowed: &[String]) -> bool {
-    let Some(authority) = host
-        .parse::<Authority>()
-        .ok()
-        .filter(|_| is_host_well_formed(host))
-    else {
-        return host.is_empty();
+    if host.is_empty() {
+        return true;
+    }
+    if !is_host_well_formed(host) {
+        return false;
+    }
+    let Ok(authority) = host.parse::<Authority>() else {
+        return false;
     };
+
     let name = authority.host().trim_end_matches('.');
-    let matches = |entry: &String| {
-        [name, host].iter().any(|one| {
-            entry
-                .strip_prefix('*')
-                .map_or(one == entry, |suffix| one.ends_with(suffix))
-        })
-    };
-    name == "localhost"
-        || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        || allowed.iter().any(matches)
+    let is_ip_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    if name == "localhost" || is_ip_address {
+        return true;
+    }
+
+    allowed
+        .iter()
+        .any(|entry| entry_matches(entry, name) || entry_matches(entry, host))
+}
+
+/// Compares `host` with an entry of `allowed_hosts`, in which a leading `*` matches any prefix.
+fn entry_matches(entry: &str, host: &str) -> bool {
+    match entry.strip_prefix('*') {
+        Some(suffix) => host.ends_with(suffix),
+        None => host == entry,
+    }
 }
 
 #[cfg(test)]

@@ -31,12 +31,13 @@ use std::sync::Arc;
 pub use self::refusal::{Refusal, Reject};
 use crate::auth::{self, Credentials, Document, User};
 use cluster_config::Authorizations;
-use cluster_http::conn::{Handler, Request};
+use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_http::cutoff::Cutoff;
 use cluster_http::log::LoggedUser;
 use cluster_http::mux;
 pub use cluster_http::redact::redact;
 use cluster_http::redact::remove_api_auth;
+use cluster_http::respond::Response;
 use cluster_types::{Party, Scope, TOKEN_PREFIX};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
@@ -121,6 +122,8 @@ impl Caller {
         Some(Cutoff::new(session.api.session_ended()))
     }
 
+    /// Checks that this caller may send a request for `path` that needs the scope `needed`.
+    ///
     /// `name` is the published name that the request reads, publishes or rolls back, if it does. It
     /// is empty for the list of names, which its handler filters.
     fn authorise(
@@ -131,9 +134,10 @@ impl Caller {
         is_own_route: impl FnOnce() -> bool,
     ) -> Result<(), Refusal> {
         match self {
-            // On a follower, every token has the scope `read`.
             Self::Token(Session { token, api }) if api.is_limited_to_own_pins() => {
-                if is_own_route() && (token.scope > Scope::Read || needed == Scope::Read) {
+                // On a follower, every token has the scope `read`.
+                let has_scope = token.scope > Scope::Read || needed == Scope::Read;
+                if is_own_route() && has_scope {
                     Ok(())
                 } else {
                     Err(Refusal::Forbidden(format!(
@@ -145,9 +149,10 @@ impl Caller {
             }
             Self::Token(Session { token, api }) if !api.publishable_names().is_empty() => {
                 let names = api.publishable_names();
-                if name.is_some_and(|name| {
+                let is_allowed = name.is_some_and(|name| {
                     name.is_empty() || names.iter().any(|allowed| allowed == name)
-                }) {
+                });
+                if is_allowed {
                     Ok(())
                 } else {
                     Err(Refusal::Forbidden(format!(
@@ -183,9 +188,8 @@ impl Caller {
     fn logged_name(&self) -> Option<LoggedUser> {
         match self {
             Self::Anonymous => None,
-            Self::User(user) => {
-                (!user.name().is_empty()).then(|| LoggedUser(user.name().to_owned()))
-            }
+            Self::User(user) if user.name().is_empty() => None,
+            Self::User(user) => Some(LoggedUser(user.name().to_owned())),
             Self::Secret(secret) => Some(LoggedUser(format!("secret:{}", secret.name))),
             Self::Token(session) => Some(LoggedUser(format!("token:{}", session.token.name))),
         }
@@ -222,14 +226,19 @@ impl Secret {
     /// basic-auth password. An empty token gives no secrets.
     pub fn of_api_token(token: &str) -> Vec<Self> {
         use base64::prelude::{BASE64_STANDARD, Engine as _};
+
+        if token.is_empty() {
+            return Vec::new();
+        }
+
         let basic = |text: String| format!("Basic {}", BASE64_STANDARD.encode(text));
         let headers = [
             format!("Bearer {token}"),
             basic(format!(":{token}")),
             basic(token.to_owned()),
         ];
-        let headers = headers.iter().filter(|_| !token.is_empty());
         headers
+            .iter()
             .map(|header| Self::new("api_token", header, vec![String::new()]))
             .collect()
     }
@@ -317,10 +326,11 @@ impl Guard {
     /// Returns the name that a request reads, publishes or rolls back, or an empty one if it lists
     /// the names.
     fn published_name<'a>(&self, method: &Method, path: &'a [u8]) -> Option<&'a str> {
-        let rest = str::from_utf8(path)
-            .ok()?
-            .strip_prefix("/names")
-            .filter(|_| self.serves_names)?;
+        if !self.serves_names {
+            return None;
+        }
+
+        let rest = str::from_utf8(path).ok()?.strip_prefix("/names")?;
         let name = match *method {
             Method::GET if rest.is_empty() => return Some(""),
             Method::GET => rest,
@@ -349,12 +359,14 @@ impl Guard {
         let guard = Arc::new(self);
         Arc::new(move |mut request, peer| {
             remove_api_auth(&mut request);
+
             if guard.is_open() && !request.headers().contains_key(AUTHORIZATION) {
                 return handler(request, peer);
             }
             let Permission::Needs(scope) = permission_of(&request) else {
                 return handler(request, peer);
             };
+
             let guard = Arc::clone(&guard);
             let handler = Arc::clone(&handler);
             let reject = Arc::clone(&reject);
@@ -363,38 +375,13 @@ impl Guard {
                     Ok(caller) => caller,
                     Err(refusal) => return reject(refusal),
                 };
+
                 let name = caller.logged_name();
-                let verdict = {
-                    let path = mux::decoded_path(request.uri());
-                    caller.authorise(
-                        scope,
-                        &path,
-                        guard.published_name(request.method(), &path),
-                        || guard.own_routes.allow(request.method(), &path),
-                    )
-                };
-                let mut response = match verdict {
-                    Ok(()) => {
-                        if let Caller::User(user) = &caller {
-                            request.extensions_mut().insert(user.clone());
-                        }
-                        let cutoff = caller.cutoff();
-                        request.extensions_mut().insert(caller);
-                        match cutoff {
-                            None => handler(request, peer).await,
-                            Some(cutoff) => {
-                                request.extensions_mut().insert(cutoff.clone());
-                                let handled = cutoff.run(handler(request, peer)).await;
-                                let mut response = handled.unwrap_or_else(|reason| {
-                                    reject(Refusal::BadScopedToken(reason))
-                                });
-                                response.extensions_mut().insert(cutoff);
-                                response
-                            }
-                        }
-                    }
+                let mut response = match guard.authorise(&caller, scope, &request) {
+                    Ok(()) => handle_as(caller, request, peer, &handler, &reject).await,
                     Err(refusal) => reject(refusal),
                 };
+
                 if let Some(name) = name {
                     response.extensions_mut().insert(name);
                 }
@@ -408,24 +395,24 @@ impl Guard {
         let line = headers
             .get(AUTHORIZATION)
             .map_or(&b""[..], HeaderValue::as_bytes);
+
         let digest = Sha256::digest(line);
-        if let Some(secret) = self
-            .secrets
-            .iter()
-            .find(|secret| secret.digest.ct_eq(&digest[..]).into())
-        {
-            return Ok(Caller::Secret(Arc::clone(secret)));
+        for secret in &self.secrets {
+            if bool::from(secret.digest.ct_eq(&digest[..])) {
+                return Ok(Caller::Secret(Arc::clone(secret)));
+            }
         }
-        let refusal = match self
-            .passwords
-            .as_ref()
-            .map(|passwords| passwords.authenticate(headers))
-        {
-            Some(Ok(user)) => return Ok(Caller::User(user)),
-            Some(Err(refusal)) => refusal,
+
+        // This refusal applies only if the header has no scoped token either.
+        let refusal = match &self.passwords {
+            Some(passwords) => match passwords.authenticate(headers) {
+                Ok(user) => return Ok(Caller::User(user)),
+                Err(refusal) => refusal,
+            },
             None if line.is_empty() => Refusal::Missing,
             None => Refusal::BadToken,
         };
+
         let token = auth::password_or_token(line).filter(|secret| secret.starts_with(TOKEN_PREFIX));
         match (token, &self.cluster) {
             (Some(token), Some(cluster)) => {
@@ -441,6 +428,40 @@ impl Guard {
             (None, _) => Err(refusal),
         }
     }
+
+    /// Checks that `caller` may send `request`, whose route needs the scope `needed`.
+    fn authorise(&self, caller: &Caller, needed: Scope, request: &Request) -> Result<(), Refusal> {
+        let method = request.method();
+        let path = mux::decoded_path(request.uri());
+        let name = self.published_name(method, &path);
+        caller.authorise(needed, &path, name, || self.own_routes.allow(method, &path))
+    }
+}
+
+/// Passes an authorised request to `handler`. If the caller's token is revoked or expires
+/// meanwhile, the request is refused.
+async fn handle_as(
+    caller: Caller,
+    mut request: Request,
+    peer: PeerAddr,
+    handler: &Handler,
+    reject: &Reject,
+) -> Response {
+    if let Caller::User(user) = &caller {
+        request.extensions_mut().insert(user.clone());
+    }
+    let cutoff = caller.cutoff();
+    request.extensions_mut().insert(caller);
+
+    let Some(cutoff) = cutoff else {
+        return handler(request, peer).await;
+    };
+
+    request.extensions_mut().insert(cutoff.clone());
+    let handled = cutoff.run(handler(request, peer)).await;
+    let mut response = handled.unwrap_or_else(|reason| reject(Refusal::BadScopedToken(reason)));
+    response.extensions_mut().insert(cutoff);
+    response
 }
 
 impl Credentials {
@@ -463,6 +484,7 @@ impl Credentials {
                 Permission::Needs(Scope::Admin)
             }
         };
+
         Guard::default().with_passwords(Some(self)).layer(
             handler,
             permission_of,

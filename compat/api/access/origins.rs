@@ -20,16 +20,15 @@ use tower_http::csrf::CsrfLayer;
 /// origin and method.
 pub(crate) fn refuse_cross_origin_writes(request: &Request, cors: &Cors) -> Result<(), Refusal> {
     let method = request.method();
-    let origin = request.headers().get(ORIGIN);
-    if method.is_safe()
-        || !is_cross_origin(request.headers())
-        || origin.is_some_and(|origin| cors.allows_write(origin, method))
-    {
+    if method.is_safe() || !is_cross_origin(request.headers()) {
         return Ok(());
     }
-    let origin = origin.map_or("another origin".to_owned(), |origin| {
-        quote(&String::from_utf8_lossy(origin.as_bytes()))
-    });
+
+    let origin = match request.headers().get(ORIGIN) {
+        Some(origin) if cors.allows_write(origin, method) => return Ok(()),
+        Some(origin) => quote(&String::from_utf8_lossy(origin.as_bytes())),
+        None => "another origin".to_owned(),
+    };
     Err(Refusal::Forbidden(format!(
         "a web page of {origin} may not send {method} requests; cors_allowed_origins and \
          cors_allowed_methods can allow it"
@@ -42,11 +41,13 @@ pub fn is_cross_origin(headers: &HeaderMap) -> bool {
     if !headers.contains_key(ORIGIN) && !headers.contains_key("sec-fetch-site") {
         return false;
     }
+
     // The headers are tested on a dummy POST request, because `CsrfLayer` allows every GET while
     // the IPFS proxy accepts writes by GET.
     let mut probe = http::Request::new(());
     *probe.method_mut() = Method::POST;
     *probe.headers_mut() = headers.clone();
+
     let accept = service_fn(|_| std::future::ready(Ok::<_, Infallible>(http::Response::new(()))));
     let response = CsrfLayer::new().layer(accept).oneshot(probe).now_or_never();
     !matches!(response, Some(Ok(response)) if response.status().is_success())

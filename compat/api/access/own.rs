@@ -19,6 +19,7 @@ impl OwnRoutes {
         let Ok(path) = str::from_utf8(path) else {
             return false;
         };
+
         let segments: Vec<&str> = path.split('/').skip(1).collect();
         match (self, method.as_str(), &segments[..]) {
             (Self::None, ..) | (Self::Rest, _, ["pins", "recover"]) => false,

@@ -69,16 +69,14 @@ impl AddRequest {
     /// Reads the options of a call to [`ADD`]. `base` supplies what only a cluster has: the pin
     /// options, `shard`, `local`, `format`, `stream_channels`, `no_pin` and a trickle layout.
     pub fn parse(call: &Call, defaults: &ImportDefaults, base: AddParams) -> Result<Self, Failure> {
-        let names = ADD
-            .options
-            .iter()
-            .map(|option| option.names[0])
-            .filter(|name| call.has(name));
-        let given = Given(
-            names
-                .map(|name| (name, call.text(name).to_owned()))
-                .collect(),
-        );
+        let mut given = Given(Vec::new());
+        for option in ADD.options {
+            let name = option.names[0];
+            if call.has(name) {
+                given.0.push((name, call.text(name).to_owned()));
+            }
+        }
+
         let (params, import) = given.resolve(defaults, base).map_err(Failure::new)?;
         let output = Output {
             encoder: call.encoder()?,
@@ -86,6 +84,7 @@ impl AddRequest {
             wraps: params.wrap_with_directory,
             hash: params.hash.to_lowercase(),
         };
+
         let owned = |name: &str| given.text(name).map(str::to_owned);
         Ok(Self {
             params,
@@ -100,25 +99,25 @@ impl AddRequest {
 /// Reads the [`REST_OPTIONS`] of `POST /add`, and adjusts `params` to them. `mode` is a file mode
 /// only if it starts with a digit, because it also names the pin mode.
 pub fn rest_options(query: &Query, params: &mut AddParams) -> Result<ImportOptions, String> {
-    if let Some(name) = ["to-files", "cid-base"]
-        .into_iter()
-        .find(|name| !query.get(name).is_empty())
-    {
-        return Err(format!(
-            "{name} is not supported by the REST API; use the IPFS proxy"
-        ));
-    }
-    let mut own = Query::parse("");
-    for name in REST_OPTIONS.into_iter().filter(|name| query.contains(name)) {
-        if name != "mode"
-            || query
-                .get(name)
-                .starts_with(|first: char| first.is_ascii_digit())
-        {
-            own.set(name, query.get(name));
+    for name in ["to-files", "cid-base"] {
+        if !query.get(name).is_empty() {
+            return Err(format!(
+                "{name} is not supported by the REST API; use the IPFS proxy"
+            ));
         }
     }
-    let given = Given(call::options(&ADD, &own)?);
+
+    let mut kubo_query = Query::parse("");
+    for name in REST_OPTIONS.into_iter().filter(|name| query.contains(name)) {
+        let value = query.get(name);
+        let is_pin_mode =
+            name == "mode" && !value.starts_with(|first: char| first.is_ascii_digit());
+        if !is_pin_mode {
+            kubo_query.set(name, value);
+        }
+    }
+    let given = Given(call::options(&ADD, &kubo_query)?);
+
     if given.flag("trickle") {
         params.layout = Layout::Trickle;
     }
@@ -136,6 +135,12 @@ impl Given {
             .iter()
             .find(|(known, _)| *known == name)
             .map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the value of an option, or `default` if it is absent or empty.
+    fn text_or(&self, name: &str, default: &str) -> String {
+        let value = self.text(name).filter(|value| !value.is_empty());
+        value.unwrap_or(default).to_owned()
     }
 
     fn optional_flag(&self, name: &str) -> Option<bool> {
@@ -156,31 +161,25 @@ impl Given {
         defaults: &ImportDefaults,
         mut params: AddParams,
     ) -> Result<(AddParams, ImportOptions), String> {
-        if let Some(name) = ["nocopy", "fscache"]
-            .into_iter()
-            .find(|name| self.flag(name))
-        {
-            return Err(format!(
-                "{name} is not supported, because there is no filestore; add the files without it"
-            ));
+        for name in ["nocopy", "fscache"] {
+            if self.flag(name) {
+                return Err(format!(
+                    "{name} is not supported, because there is no filestore; add the files \
+                     without it"
+                ));
+            }
         }
-        let text = |name: &str, default: &str| {
-            self.text(name)
-                .filter(|value| !value.is_empty())
-                .unwrap_or(default)
-                .to_owned()
-        };
-        params.chunker = text("chunker", &defaults.chunker);
-        params.hash = text("hash", &defaults.hash);
+
+        params.chunker = self.text_or("chunker", &defaults.chunker);
+        params.hash = self.text_or("hash", &defaults.hash);
         params.wrap_with_directory = self.flag("wrap-with-directory");
         params.progress = self.flag("progress");
         params.no_copy = false;
-        if self
-            .optional_flag("trickle")
-            .unwrap_or(defaults.layout == Layout::Trickle)
-        {
+        let trickle = self.optional_flag("trickle");
+        if trickle.unwrap_or(defaults.layout == Layout::Trickle) {
             params.layout = Layout::Trickle;
         }
+
         let is_sha256 = params.hash.eq_ignore_ascii_case("sha2-256");
         let version = match self.number("cid-version").or(defaults.cid_version) {
             Some(..=0) | None if is_sha256 => Ok(0),
@@ -190,6 +189,7 @@ impl Given {
         };
         let raw_leaves = self.optional_flag("raw-leaves").or(defaults.raw_leaves);
         params.raw_leaves = raw_leaves.unwrap_or(version == Ok(1));
+
         let mut import = self.import_options(defaults, &mut params, raw_leaves == Some(true))?;
         import.full_progress_paths = params.progress && !params.wrap_with_directory;
         if import.only_hash {
@@ -199,34 +199,48 @@ impl Given {
             limits.max_links = None;
             import.root_directory = Some(limits);
         }
+
         let pins = self.flag("pin") && !import.only_hash;
         params.no_pin |= !pins;
-        if let Some(name) = self.text("pin-name") {
-            if name.len() > MAX_PIN_NAME_BYTES {
-                return Err(format!(
-                    "pin name is {} bytes (max {MAX_PIN_NAME_BYTES} bytes)",
-                    name.len()
-                ));
-            }
-            if params.options.name.is_empty() {
-                params.options.name = name.to_owned();
-            }
-        }
-        let check_to_files = |name: &str| {
-            if self.flag(name) && self.text("to-files").is_some() {
-                Err(format!("{name} and to-files options are not compatible"))
-            } else {
-                Ok(())
-            }
-        };
-        check_to_files("only-hash")?;
-        if !pins && self.text("pin-name").is_some() {
-            return Err("pin-name option requires pin to be set".into());
-        }
-        check_to_files("wrap-with-directory")?;
+        self.apply_pin_name(&mut params)?;
+        self.check_combinations(pins)?;
+
         // Kubo reports an invalid version only if the other options are valid.
         params.cid_version = version?;
         Ok((params, import))
+    }
+
+    /// Names the pin after `pin-name`, unless it already has a name.
+    fn apply_pin_name(&self, params: &mut AddParams) -> Result<(), String> {
+        let Some(name) = self.text("pin-name") else {
+            return Ok(());
+        };
+        if name.len() > MAX_PIN_NAME_BYTES {
+            return Err(format!(
+                "pin name is {} bytes (max {MAX_PIN_NAME_BYTES} bytes)",
+                name.len()
+            ));
+        }
+
+        if params.options.name.is_empty() {
+            params.options.name = name.to_owned();
+        }
+        Ok(())
+    }
+
+    /// Refuses options that exclude each other, in the order in which Kubo checks them.
+    fn check_combinations(&self, pins: bool) -> Result<(), String> {
+        let has_to_files = self.text("to-files").is_some();
+        if has_to_files && self.flag("only-hash") {
+            return Err("only-hash and to-files options are not compatible".into());
+        }
+        if !pins && self.text("pin-name").is_some() {
+            return Err("pin-name option requires pin to be set".into());
+        }
+        if has_to_files && self.flag("wrap-with-directory") {
+            return Err("wrap-with-directory and to-files options are not compatible".into());
+        }
+        Ok(())
     }
 
     /// Reads the options that [`AddParams`] lacks. Metadata turns raw leaves off, and is refused if
@@ -246,7 +260,8 @@ impl Given {
         import.only_hash = self.flag("only-hash");
 
         let is_set = |name: &str| self.number(name).is_some_and(|number| number != 0);
-        if import.preserve_mode || import.preserve_mtime || is_set("mode") || is_set("mtime") {
+        let preserves_metadata = import.preserve_mode || import.preserve_mtime;
+        if preserves_metadata || is_set("mode") || is_set("mtime") {
             if asks_for_raw_leaves {
                 return Err(
                     "raw-leaves can't be used with UnixFS metadata like mode or modification time"
@@ -256,12 +271,10 @@ impl Given {
             params.raw_leaves = false;
         }
         import.metadata = self.metadata()?;
+
         let positive = |number: i64| usize::try_from(number).ok().filter(|number| *number > 0);
-        if let Some(links) = self
-            .number("max-file-links")
-            .or(defaults.max_file_links)
-            .and_then(positive)
-        {
+        let max_file_links = self.number("max-file-links").or(defaults.max_file_links);
+        if let Some(links) = max_file_links.and_then(positive) {
             if !(2..=MAX_FILE_LINKS).contains(&links) {
                 return Err(format!(
                     "max-file-links is {links}, not 2 to {MAX_FILE_LINKS}"
@@ -275,31 +288,40 @@ impl Given {
         if let Some(fanout) = self.number("max-hamt-fanout") {
             import.directories.hamt_fanout = DirectoryLimits::check_fanout(fanout)?;
         }
-        if params.format == Format::Car {
-            let switches = ["inline", "preserve-mode", "preserve-mtime"]
-                .into_iter()
-                .filter(|name| self.flag(name));
-            let numbers = [
-                "max-file-links",
-                "max-directory-links",
-                "max-hamt-fanout",
-                "mode",
-                "mtime",
-            ];
-            if let Some(name) = switches
-                .chain(numbers.into_iter().filter(|name| self.text(name).is_some()))
-                .next()
-            {
-                return Err(format!(
-                    "{name} cannot be used with format=car, because a CAR file has finished blocks"
-                ));
-            }
+
+        if params.format == Format::Car
+            && let Some(name) = self.first_unixfs_option()
+        {
+            return Err(format!(
+                "{name} cannot be used with format=car, because a CAR file has finished blocks"
+            ));
         }
         Ok(import)
     }
 
+    /// Returns the first option in use that changes how UnixFS blocks are built.
+    fn first_unixfs_option(&self) -> Option<&'static str> {
+        let switches = ["inline", "preserve-mode", "preserve-mtime"];
+        if let Some(name) = switches.into_iter().find(|name| self.flag(name)) {
+            return Some(name);
+        }
+
+        let numbers = [
+            "max-file-links",
+            "max-directory-links",
+            "max-hamt-fanout",
+            "mode",
+            "mtime",
+        ];
+        numbers.into_iter().find(|name| self.text(name).is_some())
+    }
+
     fn inline_limit(&self) -> Result<Option<usize>, String> {
-        match self.number("inline-limit").filter(|_| self.flag("inline")) {
+        if !self.flag("inline") {
+            return Ok(None);
+        }
+
+        match self.number("inline-limit") {
             Some(limit) if limit > KUBO_MAX_INLINE => Err(format!(
                 "inline-limit {limit} exceeds maximum allowed size of {KUBO_MAX_INLINE} bytes"
             )),
@@ -316,6 +338,7 @@ impl Given {
                 .and_then(|number| u32::try_from(number).ok())
                 .unwrap_or(0)
         };
+
         let mtime = match (self.number("mtime").unwrap_or(0), unsigned("mtime-nsecs")) {
             (0, 0) => None,
             (0, _) => {
@@ -328,6 +351,7 @@ impl Given {
             }
             time => Some(time),
         };
+
         Ok(FileMetadata {
             mode: unsigned("mode"),
             mtime,

@@ -50,36 +50,16 @@ impl Call {
         let mut query = Query::parse(raw_query);
         let paths = Query::parse_paths(raw_query);
         query.remove(PATH_OPTION);
-        paths
-            .get_all(PATH_OPTION)
-            .for_each(|path| query.add(PATH_OPTION, path));
+        for path in paths.get_all(PATH_OPTION) {
+            query.add(PATH_OPTION, path);
+        }
+        let options = options(signature, &query)?;
+
         let (head, body) = request.into_parts();
         let mut args: Vec<String> = arg.map(str::to_owned).into_iter().collect();
         args.extend(paths.get_all("arg").map(str::to_owned));
-        let options = options(signature, &query)?;
-        let is_form = head
-            .headers
-            .get(CONTENT_TYPE)
-            .is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/form-data"));
-        let n_texts = signature
-            .args
-            .iter()
-            .filter(|arg| arg.kind != ArgKind::File && arg.required)
-            .count();
-        for (at, wanted) in signature.args.iter().filter(|arg| arg.required).enumerate() {
-            match wanted.kind {
-                ArgKind::File if !is_form => {
-                    return Err(format!("file argument '{}' is required", wanted.name));
-                }
-                ArgKind::File => {}
-                ArgKind::TextOrBody if is_form && at < n_texts => {}
-                ArgKind::Text | ArgKind::TextOrBody => {
-                    if args.len() <= at {
-                        return Err(format!("argument {} is required", quote(wanted.name)));
-                    }
-                }
-            }
-        }
+        check_required_args(signature, args.len(), &head.headers)?;
+
         Ok(Self {
             args,
             options,
@@ -150,6 +130,7 @@ impl Call {
         if !self.has("timeout") {
             return Ok(None);
         }
+
         let limit = GoDuration::parse(self.text("timeout"))
             .map_err(|cause| Failure::request(cause.to_string()))?;
         Ok(Some(limit.to_std()))
@@ -175,10 +156,8 @@ impl Call {
         let mut files = self.files()?;
         while let Some(entry) = files.next_entry().await.map_err(failed)? {
             if entry.kind == EntryKind::File {
-                return content(&mut files, limit, || {
-                    format!("{what} has at most {limit} bytes")
-                })
-                .await;
+                let error_message = || format!("{what} has at most {limit} bytes");
+                return content(&mut files, limit, error_message).await;
             }
         }
         Ok(Bytes::new())
@@ -188,10 +167,11 @@ impl Call {
     /// line.
     pub async fn take_args(&mut self) -> Result<Vec<String>, Failure> {
         let mut args = std::mem::take(&mut self.args);
-        let is_form = self.headers.get(CONTENT_TYPE).is_some();
-        if !args.is_empty() || !is_form {
+        let has_content_type = self.headers.contains_key(CONTENT_TYPE);
+        if !args.is_empty() || !has_content_type {
             return Ok(args);
         }
+
         let body = std::mem::replace(&mut self.body, RequestBody::from(Bytes::new()));
         let Ok((mut files, _)) = Multipart::new(&self.headers, body) else {
             return Ok(args);
@@ -199,8 +179,10 @@ impl Call {
         if files.next_entry().await.map_err(failed)?.is_none() {
             return Ok(args);
         }
+
         let error_message = || format!("more than {MAX_BODY_ARG} bytes of arguments in the body");
         let text = content(&mut files, MAX_BODY_ARG, error_message).await?;
+
         let text = byte_text::from_bytes(&text);
         args.extend(
             text.lines()
@@ -210,6 +192,38 @@ impl Call {
         );
         Ok(args)
     }
+}
+
+/// Checks that each required argument is among the `n_args` of the URL, or can be in the body.
+fn check_required_args(
+    signature: &Signature,
+    n_args: usize,
+    headers: &HeaderMap,
+) -> Result<(), String> {
+    let is_form = headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/form-data"));
+    let required = signature.args.iter().filter(|arg| arg.required);
+    let n_texts = required
+        .clone()
+        .filter(|arg| arg.kind != ArgKind::File)
+        .count();
+
+    for (at, wanted) in required.enumerate() {
+        match wanted.kind {
+            ArgKind::File if !is_form => {
+                return Err(format!("file argument '{}' is required", wanted.name));
+            }
+            ArgKind::File => {}
+            ArgKind::TextOrBody if is_form && at < n_texts => {}
+            ArgKind::Text | ArgKind::TextOrBody => {
+                if n_args <= at {
+                    return Err(format!("argument {} is required", quote(wanted.name)));
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Reads the current part of a multipart body. If it exceeds `limit` bytes, the callback supplies
@@ -237,22 +251,27 @@ pub fn failed(cause: api::Error) -> Failure {
 /// Parses an integer whose prefix selects the base, as in Go: `0x`, `0b`, and `0o` or `0` for
 /// octal.
 pub(super) fn parse_int(text: &str) -> Option<i64> {
-    let (sign, digits) = text
-        .strip_prefix('-')
-        .map_or((1, text), |digits| (-1, digits));
+    let (sign, digits) = match text.strip_prefix('-') {
+        Some(digits) => (-1, digits),
+        None => (1, text),
+    };
+
     let digits = digits.to_ascii_lowercase();
-    let prefixed = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)]
-        .into_iter()
-        .find_map(|(prefix, radix)| {
-            Some((
-                digits
-                    .strip_prefix(prefix)
-                    .filter(|rest| !rest.is_empty())?,
-                radix,
-            ))
-        });
-    let (digits, radix) = prefixed.unwrap_or((&digits, 10));
-    i64::try_from(sign * i128::from(u64::from_str_radix(digits, radix).ok()?)).ok()
+    let (digits, radix) = split_radix(&digits);
+    let magnitude = u64::from_str_radix(digits, radix).ok()?;
+    i64::try_from(sign * i128::from(magnitude)).ok()
+}
+
+/// Returns the digits after the prefix of a lower-case number, and the base that it selects.
+fn split_radix(number: &str) -> (&str, u32) {
+    for (prefix, radix) in [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)] {
+        if let Some(digits) = number.strip_prefix(prefix)
+            && !digits.is_empty()
+        {
+            return (digits, radix);
+        }
+    }
+    (number, 10)
 }
 
 /// Validates the options in a query, keys them by canonical name, and adds the defaults of absent
@@ -263,14 +282,15 @@ pub(super) fn options(
 ) -> Result<Vec<(&'static str, String)>, String> {
     let mut found: Vec<(&'static str, String)> = Vec::new();
     for (key, _) in query.iter() {
-        let all = signature.options.iter().chain(GLOBAL);
-        let Some(option) = all.into_iter().find(|option| option.names.contains(&key)) else {
+        let mut declared = signature.options.iter().chain(GLOBAL);
+        let Some(option) = declared.find(|option| option.names.contains(&key)) else {
             continue;
         };
         let name = option.names[0];
         if found.iter().any(|(known, _)| *known == name) {
             continue;
         }
+
         let values: Vec<&str> = query.get_all(key).collect();
         if values.len() > 1 && option.kind != Kind::Texts {
             return Err(format!(
@@ -278,6 +298,7 @@ pub(super) fn options(
                 values.join(" ")
             ));
         }
+
         let value = values.first().copied().unwrap_or_default();
         check(option, key, value)?;
         if option.treatment == Treatment::Unsupported && !is_default(option, value) {
@@ -287,11 +308,14 @@ pub(super) fn options(
                 "option {name} is not supported with the value {value}; leave it out"
             ));
         }
+
         found.push((name, values.join(",")));
     }
+
     for option in signature.options {
-        if !option.default.is_empty() && !found.iter().any(|(known, _)| *known == option.names[0]) {
-            found.push((option.names[0], option.default.to_owned()));
+        let name = option.names[0];
+        if !option.default.is_empty() && !found.iter().any(|(known, _)| *known == name) {
+            found.push((name, option.default.to_owned()));
         }
     }
     Ok(found)
@@ -304,6 +328,7 @@ fn is_default(option: &Opt, value: &str) -> bool {
     }
 }
 
+/// Checks that `value` has the type of `option`. `key` is the name that the request used.
 fn check(option: &Opt, key: &str, value: &str) -> Result<(), String> {
     let (kind, is_valid) = match option.kind {
         Kind::Bool => ("bool", parse_switch(value).is_some()),
@@ -321,6 +346,7 @@ fn check(option: &Opt, key: &str, value: &str) -> Result<(), String> {
     if is_valid {
         return Ok(());
     }
+
     let value = if value.is_empty() {
         "empty value".to_owned()
     } else {

@@ -17,17 +17,17 @@ pub fn lines(body: Items<Bytes>) -> Items<Bytes> {
             let mut n_searched = 0;
             loop {
                 if let Some(at) = buffer[n_searched..].iter().position(|byte| *byte == b'\n') {
-                    return Ok(Some((
-                        buffer.split_to(n_searched + at + 1).freeze(),
-                        (body, buffer),
-                    )));
+                    let line = buffer.split_to(n_searched + at + 1).freeze();
+                    return Ok(Some((line, (body, buffer))));
                 }
+
                 n_searched = buffer.len();
                 if n_searched > MAX_LINE_BYTES {
                     let text =
                         format!("the IPFS daemon sent a line of more than {MAX_LINE_BYTES} bytes");
                     return Err(Error::internal(text));
                 }
+
                 match body.try_next().await? {
                     Some(chunk) => buffer.extend_from_slice(&chunk),
                     None if buffer.is_empty() => return Ok(None),

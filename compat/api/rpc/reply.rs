@@ -71,6 +71,7 @@ pub fn enclosed(
         let separator: &[u8] = if at > 0 { b"," } else { b"" };
         Ok(Bytes::from([separator, &member?].concat()))
     });
+
     stream::iter([Ok(opening.into())])
         .chain(members)
         .chain(stream::iter([Ok(closing.into())]))
@@ -113,10 +114,12 @@ impl Reply {
             Self::Many(lines) => await_first_chunk(lines, deadline).await.map(Self::Many),
             other => Ok(other),
         };
+
         let mut response = match reply {
             Ok(reply) => reply.into_response(deadline).await,
             Err(failure) => return failed_as_text(&failure),
         };
+
         if response.status() == StatusCode::OK {
             response
                 .headers_mut()
@@ -128,45 +131,41 @@ impl Reply {
     /// Builds the HTTP response. A failure before the first chunk sets the status; a later failure
     /// is sent in the trailer.
     pub async fn into_response(self, deadline: Option<Instant>) -> Response {
+        self.try_into_response(deadline)
+            .await
+            .unwrap_or_else(|failure| failed(&failure))
+    }
+
+    /// Builds the HTTP response, or returns the failure that came before the first chunk.
+    async fn try_into_response(self, deadline: Option<Instant>) -> Result<Response, Failure> {
         match self {
-            Self::Failure(failure) => failed(&failure),
-            Self::One(document) => chunks(
-                "application/json",
-                stream::iter([Ok(Frame::data(document))]),
-            ),
-            Self::Long(pieces) => match await_first_chunk(pieces, deadline).await {
-                Ok(pieces) => chunks("application/json", frames(pieces)),
-                Err(failure) => failed(&failure),
-            },
-            Self::Text(kind, text) => {
-                chunks(kind, stream::iter([Ok(Frame::data(Bytes::from(text)))]))
+            Self::Failure(failure) => Err(failure),
+            Self::One(document) => Ok(one_chunk("application/json", document)),
+            Self::Text(kind, text) => Ok(one_chunk(kind, Bytes::from(text))),
+            Self::Long(pieces) => {
+                let pieces = await_first_chunk(pieces, deadline).await?;
+                Ok(chunks("application/json", frames(pieces)))
             }
-            Self::Many(lines) => match await_first_chunk(lines, deadline).await {
-                Ok(lines) => {
-                    let mut response = chunks("application/json", frames(lines));
-                    response
-                        .headers_mut()
-                        .insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
-                    response
+            Self::Many(lines) => {
+                let lines = await_first_chunk(lines, deadline).await?;
+
+                let mut response = chunks("application/json", frames(lines));
+                let headers = response.headers_mut();
+                headers.insert(X_CHUNKED_OUTPUT, HeaderValue::from_static("1"));
+                Ok(response)
+            }
+            Self::Bytes(kind, length, pieces) => {
+                let pieces = await_first_chunk(pieces, deadline).await?;
+                let pieces = pieces.flat_map(|piece| stream::iter(split(piece))).boxed();
+
+                let mut response = chunks(kind, frames(pieces));
+                let headers = response.headers_mut();
+                headers.insert(X_STREAM_OUTPUT, HeaderValue::from_static("1"));
+                if let Some(length) = length {
+                    headers.insert(X_CONTENT_LENGTH, length.into());
                 }
-                Err(failure) => failed(&failure),
-            },
-            Self::Bytes(kind, length, pieces) => match await_first_chunk(pieces, deadline).await {
-                Ok(pieces) => {
-                    let pieces = pieces.flat_map(|piece| stream::iter(split(piece))).boxed();
-                    let mut response = chunks(kind, frames(pieces));
-                    response
-                        .headers_mut()
-                        .insert(X_STREAM_OUTPUT, HeaderValue::from_static("1"));
-                    if let Some(length) = length {
-                        response
-                            .headers_mut()
-                            .insert(X_CONTENT_LENGTH, length.into());
-                    }
-                    response
-                }
-                Err(failure) => failed(&failure),
-            },
+                Ok(response)
+            }
         }
     }
 }
@@ -197,6 +196,7 @@ async fn await_first_chunk(lines: Lines, deadline: Option<Instant>) -> Result<Li
         .boxed(),
         None => lines,
     };
+
     match lines.next().await {
         Some(Err(failure)) => Err(failure),
         Some(Ok(first)) => Ok(stream::iter([Ok(first)]).chain(lines).boxed()),
@@ -218,6 +218,7 @@ impl Stream for WithDeadline {
         if self.is_expired {
             return Poll::Ready(None);
         }
+
         match self.lines.poll_next_unpin(cx) {
             Poll::Pending if self.limit.as_mut().poll(cx).is_ready() => {
                 self.is_expired = true;
@@ -260,6 +261,10 @@ fn chunks(
     response
 }
 
+fn one_chunk(kind: &'static str, data: Bytes) -> Response {
+    chunks(kind, stream::iter([Ok(Frame::data(data))]))
+}
+
 fn server() -> HeaderValue {
     HeaderValue::from_static("kubo/0.42.0")
 }
@@ -271,11 +276,9 @@ fn failed(failure: &Failure) -> Response {
         FailureKind::Forbidden => (StatusCode::FORBIDDEN, 0),
         FailureKind::Server => (StatusCode::INTERNAL_SERVER_ERROR, 0),
     };
+
     let document = line(&KuboError::new(&failure.to_string(), code));
-    let mut response = chunks(
-        "application/json",
-        stream::iter([Ok(Frame::data(document))]),
-    );
+    let mut response = one_chunk("application/json", document);
     *response.status_mut() = status;
     response
 }
@@ -321,9 +324,8 @@ pub fn options(response: &mut Response, is_preflight: bool) {
 /// Builds the empty 200 response that Kubo sends if the `timeout` option cannot be parsed.
 pub fn empty() -> Response {
     let mut response = respond::empty(StatusCode::OK);
-    response.headers_mut().insert(SERVER, server());
-    response
-        .headers_mut()
-        .insert(VARY, HeaderValue::from_static("Origin"));
+    let headers = response.headers_mut();
+    headers.insert(SERVER, server());
+    headers.insert(VARY, HeaderValue::from_static("Origin"));
     response
 }

@@ -44,8 +44,7 @@ impl ImportDefaults {
         if !section.is_object() && !section.is_null() {
             return Err(format!("Import is {section}, not an object"));
         }
-        let standard = Self::default();
-        let text = |key: &str| read(section, key, |value| value.as_str().map(str::to_owned));
+
         let max_links = read(section, "UnixFSDirectoryMaxLinks", |value| {
             usize::try_from(value.as_u64()?).ok()
         })?;
@@ -73,12 +72,14 @@ impl ImportDefaults {
             }
         })?;
 
+        let standard = Self::default();
         let mut directories = standard.directories;
         directories.max_links = max_links.filter(|links| *links > 0);
         directories.hamt_fanout = fanout.unwrap_or(directories.hamt_fanout);
         directories.hamt_threshold = threshold.unwrap_or(directories.hamt_threshold);
         directories.size_estimation = estimation.unwrap_or(directories.size_estimation);
 
+        let text = |key: &str| read(section, key, |value| value.as_str().map(str::to_owned));
         Ok(Self {
             cid_version: read(section, "CidVersion", |value| {
                 value.as_i64().filter(|n| (0..=1).contains(n))
@@ -100,6 +101,7 @@ impl ImportDefaults {
         let own = self.directories;
         let usual = standard.directories;
         let file_links = ImportOptions::default().max_file_links as i64;
+
         let keys = [
             ("Import.CidVersion", self.cid_version == Some(1)),
             ("Import.UnixFSRawLeaves", self.raw_leaves == Some(true)),
@@ -130,6 +132,7 @@ impl ImportDefaults {
             ),
             ("Import.UnixFSDAGLayout", self.layout != standard.layout),
         ];
+
         keys.into_iter()
             .filter(|(_, is_changed)| *is_changed)
             .map(|(key, _)| key)
@@ -147,6 +150,7 @@ fn read<T>(
     if value.is_null() || *value == "default" {
         return Ok(None);
     }
+
     convert(value)
         .map(Some)
         .ok_or_else(|| format!("Import.{key} has the invalid value {value}"))

@@ -56,11 +56,12 @@ impl Output {
     /// Returns the name and CID of the root that `event` reports, if it reports one. The name of an
     /// unnamed root is empty.
     pub fn root(event: &ImportEvent) -> Option<(String, Cid)> {
-        event
-            .output
-            .cid
-            .filter(|_| event.is_root)
-            .map(|cid| (event.output.name.clone(), cid))
+        if !event.is_root {
+            return None;
+        }
+
+        let cid = event.output.cid?;
+        Some((event.output.name.clone(), cid))
     }
 
     /// Returns Kubo's form of an event, or `None` if `silent` suppresses it.
@@ -74,6 +75,7 @@ impl Output {
         if self.is_silent && subject == Imported::File {
             return None;
         }
+
         let is_file = subject == Imported::File || (subject == Imported::Other && !self.wraps);
         let (mtime, mtime_nsecs) = root_metadata.mtime.unwrap_or_default();
         Some(AddEvent {
