@@ -10,7 +10,7 @@ use futures::stream::{self, StreamExt as _};
 use http::Method;
 use tokio::time::Instant;
 
-use super::request::Payload;
+use super::request::{Documents, Payload};
 use super::{Error, Items, RestClient, Result};
 
 /// How long a root may take to appear in the pinset, for example on a Raft follower.
@@ -32,35 +32,20 @@ impl RestClient {
         let pins = !params.no_pin && query.get("only-hash") != "true";
         let is_sharded = params.shard;
         let is_wrapped = params.wrap_with_directory;
+
         let outputs = async move {
             let documents = client
                 .documents(Method::POST, &target, Payload::Files(upload))
                 .await?;
-            // The state holds the last result with a CID, and whether that can be a root.
-            let start = (client, documents, None::<(Cid, bool)>);
-            Ok::<_, Error>(stream::try_unfold(
-                start,
-                move |(client, mut documents, last)| async move {
-                    if let Some(output) = documents.next::<AddedOutput>().await? {
-                        let is_root = is_sharded
-                            || output.name.is_empty()
-                            || !(is_wrapped || output.name.contains('/'));
-                        let last = output.cid.map(|cid| (cid, is_root)).or(last);
-                        return Ok::<_, Error>(Some((output, (client, documents, last))));
-                    }
-                    match last {
-                        Some(_) if !documents.may_hide_error() => {}
-                        Some((root, true)) if pins => client.confirm_pin(root).await?,
-                        Some((_, true)) => {}
-                        _ => {
-                            return Err(failure(format!(
-                                "the upload ended without a root. {LOST_ERROR}"
-                            )));
-                        }
-                    }
-                    Ok(None)
-                },
-            ))
+            let reader = OutputReader {
+                client,
+                documents,
+                pins,
+                is_sharded,
+                is_wrapped,
+                last: None,
+            };
+            Ok::<_, Error>(stream::try_unfold(reader, OutputReader::next_output))
         };
         stream::once(outputs).try_flatten().boxed()
     }
@@ -87,6 +72,50 @@ impl RestClient {
                 }
             }
         }
+    }
+}
+
+/// Reads the results of an upload, and checks at their end that it has succeeded.
+struct OutputReader {
+    client: RestClient,
+    documents: Documents,
+    /// Whether the request asks for the root to be pinned.
+    pins: bool,
+    is_sharded: bool,
+    is_wrapped: bool,
+    /// The CID of the last result that had one, and whether that result can be a root.
+    last: Option<(Cid, bool)>,
+}
+
+impl OutputReader {
+    async fn next_output(mut self) -> Result<Option<(AddedOutput, Self)>> {
+        if let Some(output) = self.documents.next::<AddedOutput>().await? {
+            if let Some(cid) = output.cid {
+                self.last = Some((cid, self.can_be_root(&output.name)));
+            }
+            return Ok(Some((output, self)));
+        }
+
+        // The response has ended without an error, but a reverse proxy may have dropped one.
+        if self.last.is_some() && !self.documents.may_hide_error() {
+            return Ok(None);
+        }
+
+        let Some((root, true)) = self.last else {
+            return Err(failure(format!(
+                "the upload ended without a root. {LOST_ERROR}"
+            )));
+        };
+        if self.pins {
+            self.client.confirm_pin(root).await?;
+        }
+        Ok(None)
+    }
+
+    /// Returns whether a result with this name can be the root of the upload.
+    fn can_be_root(&self, name: &str) -> bool {
+        let is_top_level = !self.is_wrapped && !name.contains('/');
+        self.is_sharded || name.is_empty() || is_top_level
     }
 }
 

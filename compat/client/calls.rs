@@ -33,13 +33,8 @@ impl RestClient {
     /// Adds a peer to the cluster (`POST /peers`).
     pub async fn peer_add(&self, peer: PeerId) -> Result<Id> {
         let document = json!({ "peer_id": peer.to_string() }).to_string();
-        let id = self
-            .optional(
-                Method::POST,
-                "/peers",
-                Payload::Document(document.into_bytes()),
-            )
-            .await?;
+        let payload = Payload::Document(document.into_bytes());
+        let id = self.optional(Method::POST, "/peers", payload).await?;
         Ok(id.unwrap_or_default())
     }
 
@@ -212,23 +207,22 @@ impl RestClient {
             code: 404,
             message: cluster_api::Error::no_health_summary().message,
         };
-        match self
-            .document::<HealthReport>(Method::GET, "/health/summary")
-            .await
-        {
-            // An older Rust peer has the route, but responds with its key figures only.
-            Ok(HealthReport { health, .. })
-                if health
-                    == (HealthSummary {
-                        pins: health.pins,
-                        ..HealthSummary::default()
-                    }) =>
-            {
-                Err(unsupported())
-            }
-            Err(error) if matches!(error.code, 404 | 405) => Err(unsupported()),
-            result => result,
+
+        let report: HealthReport = match self.document(Method::GET, "/health/summary").await {
+            Ok(report) => report,
+            Err(error) if matches!(error.code, 404 | 405) => return Err(unsupported()),
+            Err(error) => return Err(error),
+        };
+
+        // An older Rust peer has the route, but responds with its key figures only.
+        let key_figures_only = HealthSummary {
+            pins: report.health.pins,
+            ..HealthSummary::default()
+        };
+        if report.health == key_figures_only {
+            return Err(unsupported());
         }
+        Ok(report)
     }
 
     /// Retries the failed pin or unpin operation of a CID (`POST /pins/{cid}/recover`).
@@ -422,11 +416,9 @@ impl RestClient {
         let expiry = expire_in
             .map(|span| format!("&expire-in={}", escape(&span.to_string())))
             .unwrap_or_default();
-        self.document(
-            Method::POST,
-            &format!("/tokens?name={}&scope={scope}{expiry}", escape(name)),
-        )
-        .await
+
+        let target = format!("/tokens?name={}&scope={scope}{expiry}", escape(name));
+        self.document(Method::POST, &target).await
     }
 
     /// Lists the scoped tokens (`GET /tokens`).
@@ -472,43 +464,19 @@ impl RestClient {
     /// Streams the events after the ID `after`, or only new events (`GET /events`). The first item
     /// carries the ID after which the stream starts.
     pub fn events(&self, after: Option<u64>, filter: &EventFilter) -> Items<Event> {
+        let after = after.map(|after| after.to_string()).unwrap_or_default();
+        let kinds: Vec<_> = filter.kinds.iter().map(|kind| kind.name()).collect();
+        let cids: Vec<String> = filter.cids.iter().map(Cid::to_string).collect();
+        let peers: Vec<String> = filter.peers.iter().map(PeerId::to_string).collect();
+
         let mut query = Query::default();
-        query.set(
-            "after",
-            after.map(|after| after.to_string()).unwrap_or_default(),
-        );
-        query.set(
-            "type",
-            filter
-                .kinds
-                .iter()
-                .map(|kind| kind.name())
-                .collect::<Vec<_>>()
-                .join(","),
-        );
-        query.set(
-            "cid",
-            filter
-                .cids
-                .iter()
-                .map(Cid::to_string)
-                .collect::<Vec<_>>()
-                .join(","),
-        );
-        query.set(
-            "peer",
-            filter
-                .peers
-                .iter()
-                .map(PeerId::to_string)
-                .collect::<Vec<_>>()
-                .join(","),
-        );
-        self.stream(
-            Method::GET,
-            format!("/events?{}", query.encode()),
-            Payload::None,
-        )
+        query.set("after", after);
+        query.set("type", kinds.join(","));
+        query.set("cid", cids.join(","));
+        query.set("peer", peers.join(","));
+
+        let target = format!("/events?{}", query.encode());
+        self.stream(Method::GET, target, Payload::None)
     }
 
     /// Returns facts about the peer that a user interface needs to decide which actions to offer

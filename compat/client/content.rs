@@ -23,17 +23,15 @@ impl RestClient {
 
     /// Lists a directory in the order of its DAG (`GET /content/{path}?format=ls`).
     pub async fn content_list(&self, path: &ContentPath) -> Result<Items<ContentEntry>> {
-        let mut entries = self.stream(
-            Method::GET,
-            format!("/content/{path}?format=ls"),
-            Payload::None,
-        );
-        match entries.next().await {
-            None => Ok(stream::empty().boxed()),
-            Some(first) => Ok(stream::iter([Ok(first.map_err(explain_unknown_route)?)])
-                .chain(entries)
-                .boxed()),
-        }
+        let target = format!("/content/{path}?format=ls");
+        let mut entries = self.stream::<ContentEntry>(Method::GET, target, Payload::None);
+
+        // The first item tells whether the request has failed.
+        let Some(first) = entries.next().await else {
+            return Ok(stream::empty().boxed());
+        };
+        let first = first.map_err(explain_unknown_route)?;
+        Ok(stream::iter([Ok(first)]).chain(entries).boxed())
     }
 
     /// Downloads content (`GET /content/{path}`). A transfer that breaks ends with an error.
@@ -52,10 +50,8 @@ impl RestClient {
             } => (String::new(), Payload::None),
             ContentFormat::File { offset, length } => {
                 let last = length.map(|length| offset.saturating_add(length - 1).to_string());
-                (
-                    String::new(),
-                    Payload::Range(format!("bytes={offset}-{}", last.unwrap_or_default())),
-                )
+                let range = format!("bytes={offset}-{}", last.unwrap_or_default());
+                (String::new(), Payload::Range(range))
             }
             ContentFormat::Tar { name } => (
                 format!("?format=tar&filename={}", escape_raw(&name)),
@@ -71,6 +67,7 @@ impl RestClient {
             }
             ContentFormat::Raw => ("?format=raw".to_owned(), Payload::None),
         };
+
         self.download(&format!("/content/{path}{query}"), payload)
             .await
             .map_err(explain_unknown_route)

@@ -32,10 +32,12 @@ impl Rehearsal {
             Payload::Document(bytes) => format!(" {}", String::from_utf8_lossy(bytes)),
             Payload::Files(_) => " (files)".to_owned(),
         };
+
         let mut requests = self.requests.lock();
         if requests.len() < MAX_RECORDED {
             requests.push(format!("{method} {target}{body}"));
         }
+
         Error {
             code: 0,
             message: "the request was not sent".into(),
@@ -48,12 +50,10 @@ impl RestClient {
     /// normally. Any other request is recorded in the log and fails without being sent.
     pub fn rehearsing(&self) -> (Self, Rehearsal) {
         let rehearsal = Rehearsal::default();
-        (
-            Self {
-                rehearsal: Some(rehearsal.clone()),
-                ..self.clone()
-            },
-            rehearsal,
-        )
+        let client = Self {
+            rehearsal: Some(rehearsal.clone()),
+            ..self.clone()
+        };
+        (client, rehearsal)
     }
 }

@@ -52,14 +52,8 @@ impl RestClient {
     /// Replaces the file names of a pin with those of `names` that are not empty
     /// (`PUT /files/{cid}`).
     pub async fn set_file_names(&self, cid: Cid, names: &[&str]) -> Result<FilePin> {
-        let target = format!(
-            "/files/{cid}?name={}",
-            names
-                .iter()
-                .map(|name| escape(name))
-                .collect::<Vec<_>>()
-                .join("&name=")
-        );
+        let names: Vec<_> = names.iter().map(|name| escape(name)).collect();
+        let target = format!("/files/{cid}?name={}", names.join("&name="));
         self.document(Method::PUT, &target)
             .await
             .map_err(explain_unknown_route)

@@ -147,6 +147,7 @@ impl RestClient {
         };
         let mut all: Vec<Host> = options.hosts.into_iter().map(Host::Multiaddr).collect();
         all.extend(hosts);
+
         let mut endpoints = Vec::new();
         for host in all {
             match host {
@@ -156,6 +157,7 @@ impl RestClient {
                 Host::Url(url, tls) => endpoints.push(Endpoint::of_url(&url, tls)?),
             }
         }
+
         let authorization = match options.username.as_str() {
             "" => None,
             name => Some(basic_authorization(name, &options.password)?),

@@ -57,6 +57,7 @@ impl RestClient {
                 code: 0,
                 message: error.to_string(),
             })?;
+
         let dialer = Dialer::new(move |_| {
             let server = server.clone();
             Box::pin(async move {
@@ -73,6 +74,7 @@ impl RestClient {
                 }) as _)
             })
         });
+
         let endpoints = vec![Endpoint::in_process(dialer)];
         Ok(Self {
             endpoints,

@@ -311,14 +311,13 @@ impl ClusterApi for RestClient {
             events = RestClient::events(self, None, &EventFilter::default());
             first = events.next().await;
         }
+
         // The first event only carries the ID after which the stream starts.
         let first = first.ok_or_else(|| Error::internal("the peer has sent no events"))??;
+
         let batches = events.filter_map(|event| {
-            future::ready(
-                event
-                    .ok()
-                    .map(|event| Arc::new(EventBatch::new(vec![event]))),
-            )
+            let batch = event.map(|event| Arc::new(EventBatch::new(vec![event])));
+            future::ready(batch.ok())
         });
         Ok(EventFeed {
             after: first.id,

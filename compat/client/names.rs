@@ -9,7 +9,7 @@ use cluster_types::{
 };
 use http::Method;
 
-use super::request::Payload;
+use super::request::{Payload, no_document};
 use super::{Error, RestClient, Result};
 
 impl RestClient {
@@ -36,18 +36,11 @@ impl RestClient {
         upload: Option<Box<dyn Upload>>,
     ) -> Result<NameVersion> {
         let target = format!("{}?{}", path(name)?, query.encode());
-        let version = self
-            .optional(
-                Method::POST,
-                &target,
-                upload.map_or(Payload::None, Payload::Files),
-            )
-            .await;
-        let missing = || Error {
-            code: 204,
-            message: "the response has no JSON document".into(),
-        };
-        version.map_err(explain_unknown_route)?.ok_or_else(missing)
+        let payload = upload.map_or(Payload::None, Payload::Files);
+
+        let response = self.optional(Method::POST, &target, payload).await;
+        let version = response.map_err(explain_unknown_route)?;
+        version.ok_or_else(no_document)
     }
 
     /// Makes an earlier version current (`POST /names/{name}/rollback`).
@@ -103,6 +96,7 @@ impl RestClient {
         if let Some(span) = expire_in {
             query.set("expire-in", span.to_string());
         }
+
         self.document(Method::POST, &format!("/tokens?{}", query.encode()))
             .await
     }
@@ -142,6 +136,7 @@ impl NameApi for RestClient {
                 ));
             }
         };
+
         if let Some(keep) = keep {
             query.set("keep", keep.to_string());
         }

@@ -21,13 +21,9 @@ impl RestClient {
         } else {
             ""
         };
-        match self
-            .document(
-                Method::GET,
-                &format!("/replicas?cids={}{verify}", cids.join(",")),
-            )
-            .await
-        {
+        let target = format!("/replicas?cids={}{verify}", cids.join(","));
+
+        match self.document(Method::GET, &target).await {
             Err(error) if matches!(error.code, 404 | 405) => Ok(None),
             counts => counts.map(Some),
         }
@@ -44,6 +40,7 @@ impl RestClient {
         if let Some(counts) = self.replica_counts(&cids, purpose).await? {
             return Ok(counts);
         }
+
         let infos: Vec<GlobalPinInfo> = self.status_cids(&cids, false).try_collect().await?;
         let count = |info: &GlobalPinInfo| {
             let pin = pins.iter().find(|pin| Some(pin.cid) == info.cid)?;

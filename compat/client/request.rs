@@ -10,7 +10,7 @@ use cluster_http::log::CONSOLE_HEADER;
 use cluster_http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
 use cluster_http::respond::{X_FILTERED, X_NEXT_CURSOR};
 use cluster_types::Page;
-use futures::stream::{self, StreamExt};
+use futures::stream::{self, Stream, StreamExt};
 use http::header::{
     AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER, SERVER, TRAILER, TRANSFER_ENCODING, USER_AGENT,
     VIA,
@@ -119,6 +119,7 @@ impl RestClient {
         let status = response.status;
         let body = response.collect().await?;
         debug!(target: LOG, "Response body: {}", String::from_utf8_lossy(&body));
+
         check_status(status, &body)?;
         if status == StatusCode::ACCEPTED || status == StatusCode::NO_CONTENT {
             return Ok(None);
@@ -132,13 +133,8 @@ impl RestClient {
         method: Method,
         target: &str,
     ) -> Result<T> {
-        match self.optional(method, target, Payload::None).await? {
-            Some(value) => Ok(value),
-            None => Err(Error {
-                code: 204,
-                message: "the response has no JSON document".into(),
-            }),
-        }
+        let document = self.optional(method, target, Payload::None).await?;
+        document.ok_or_else(no_document)
     }
 
     /// Sends a request and streams the JSON documents of the response.
@@ -162,24 +158,19 @@ impl RestClient {
     ) -> Items<T> {
         let client = self.clone();
         let opened = async move { client.documents(method, &target, payload).await };
+
         stream::once(opened)
             .flat_map(move |opened| match opened {
                 Err(error) => stream::once(async { Err(error) }).boxed(),
                 Ok(documents) => {
                     let is_filtered = documents.response.is_filtered;
                     let is_match = is_match.clone();
-                    let items = stream::unfold(Some(documents), |documents| async move {
-                        let mut documents = documents?;
-                        match documents.next().await {
-                            Ok(Some(item)) => Some((Ok(item), Some(documents))),
-                            Ok(None) => None,
-                            Err(error) => Some((Err(error), None)),
-                        }
-                    });
-                    let is_wanted = move |item: &Result<T>| {
-                        is_filtered || item.as_ref().map_or(true, &is_match)
+                    let is_wanted = move |item: &Result<T>| match item {
+                        Ok(item) => is_filtered || is_match(item),
+                        Err(_) => true,
                     };
-                    items
+                    documents
+                        .into_items::<T>()
                         .filter(move |item| std::future::ready(is_wanted(item)))
                         .boxed()
                 }
@@ -197,11 +188,13 @@ impl RestClient {
         let mut documents = self.documents(Method::GET, target, Payload::None).await?;
         let mut items = Vec::new();
         let next = documents.response.next.take();
+
         while let Some(item) = documents.next().await? {
             if documents.response.is_filtered || is_match(&item) {
                 items.push(item);
             }
         }
+
         Ok(Page { items, next })
     }
 
@@ -232,6 +225,7 @@ impl RestClient {
                 message,
             });
         }
+
         Ok(Documents {
             response,
             buffer: BytesMut::new(),
@@ -248,6 +242,7 @@ impl RestClient {
         } else {
             StatusCode::OK
         };
+
         let response = self.open(Method::GET, target, payload).await?;
         let status = response.status;
         if status != expected {
@@ -259,6 +254,7 @@ impl RestClient {
                 message: format!("expected the status {expected}, but got {status}"),
             });
         }
+
         let pieces = stream::try_unfold(response, |mut response| async move {
             let frame = response.frame().await?;
             Ok::<_, Error>(frame.map(|frame| (frame.into_data().unwrap_or_default(), response)))
@@ -269,16 +265,21 @@ impl RestClient {
     /// Sends a request, and repeats it while the response asks for that. A request that got 429 has
     /// had no effect.
     async fn open(&self, method: Method, target: &str, payload: Payload) -> Result<OpenResponse> {
-        if let Some(rehearsal) = self.rehearsal.as_ref().filter(|_| method != Method::GET) {
+        if let Some(rehearsal) = &self.rehearsal
+            && method != Method::GET
+        {
             return Err(rehearsal.record(&method, target, &payload));
         }
+
         let deadline = self
             .timeout
             .filter(|limit| *limit > Duration::ZERO)
             .map(|limit| Instant::now() + limit);
-        let last_retry_at = deadline
-            .into_iter()
-            .fold(Instant::now() + RETRY_FOR, Instant::min);
+        let mut last_retry_at = Instant::now() + RETRY_FOR;
+        if let Some(deadline) = deadline {
+            last_retry_at = last_retry_at.min(deadline);
+        }
+
         while let Some(copy) = payload.copy() {
             let response = self.send(&method, target, copy, deadline).await?;
             match response.retry_after {
@@ -289,6 +290,8 @@ impl RestClient {
                 _ => return Ok(response),
             }
         }
+
+        // An upload cannot be copied, so it is sent only once.
         self.send(&method, target, payload, deadline).await
     }
 
@@ -313,73 +316,48 @@ impl RestClient {
         deadline: Option<Instant>,
     ) -> Result<OpenResponse> {
         let mut payload = Some(payload);
-        let mut last = Error {
+        let mut last_error = Error {
             code: 0,
             message: "no API endpoint is configured".into(),
         };
+
         for endpoint in &self.endpoints {
-            let failure = UploadError::default();
             let context = ErrorContext {
                 name: format!("{} \"{}\"", go_method_name(method), endpoint.url(target)),
-                failure,
+                failure: UploadError::default(),
             };
             debug!(target: LOG, "{method}: {}", endpoint.url(target));
+
             let stream = match with_deadline(deadline, endpoint.connect()).await {
                 Ok(Ok(stream)) => stream,
                 Ok(Err(cause)) => {
-                    last = context.failed(&cause);
-                    debug!(target: LOG, "{last}");
+                    last_error = context.failed(&cause);
+                    debug!(target: LOG, "{last_error}");
                     continue;
                 }
                 Err(timeout_message) => return Err(context.failed(timeout_message)),
             };
-            let Some(body) = payload
-                .as_ref()
-                .and_then(Payload::copy)
-                .or_else(|| payload.take())
-            else {
+
+            // An upload cannot be copied, so only the first endpoint that connects gets it.
+            let copy = payload.as_ref().and_then(Payload::copy);
+            let Some(body) = copy.or_else(|| payload.take()) else {
                 break;
             };
             let request = self.request(endpoint, method, target, body, &context.failure);
             let request = request.map_err(|error| context.failed(&error.to_string()))?;
+
             let exchange = async { Link::over(stream).await?.send(request).await };
             match with_deadline(deadline, exchange).await {
                 Ok(Ok(response)) => {
-                    let (head, body) = response.into_parts();
-                    debug!(target: LOG, "{}", head.status);
-                    let next = head
-                        .headers
-                        .get(X_NEXT_CURSOR)
-                        .and_then(|next| next.to_str().ok());
-                    let status = head.status;
-                    let next = next.map(str::to_owned);
-                    let has = |name| head.headers.contains_key(name);
-                    let is_proxied = has(SERVER) || has(VIA) || !has(TRAILER);
-                    let has_end_line = head
-                        .headers
-                        .get(PREFERENCE_APPLIED)
-                        .is_some_and(|one| one == STREAM_END);
-                    let retry_after = (head.headers.get(RETRY_AFTER))
-                        .filter(|_| status == StatusCode::TOO_MANY_REQUESTS)
-                        .and_then(|seconds| seconds.to_str().ok()?.parse().ok())
-                        .map(|seconds: u64| Duration::from_secs(seconds.max(1)));
-                    return Ok(OpenResponse {
-                        status,
-                        retry_after,
-                        next,
-                        is_filtered: has(X_FILTERED),
-                        has_end_line,
-                        is_proxied,
-                        body,
-                        context,
-                        deadline,
-                    });
+                    debug!(target: LOG, "{}", response.status());
+                    return Ok(OpenResponse::new(response, context, deadline));
                 }
-                Ok(Err(error)) => last = context.failed(&error.to_string()),
+                Ok(Err(error)) => last_error = context.failed(&error.to_string()),
                 Err(timeout_message) => return Err(context.failed(timeout_message)),
             }
         }
-        Err(last)
+
+        Err(last_error)
     }
 
     fn request(
@@ -399,16 +377,17 @@ impl RestClient {
         if self.is_console {
             request = request.header(CONSOLE_HEADER, "1");
         }
-        if let Some(value) = endpoint
+        let authorization = endpoint
             .authorization
             .as_ref()
-            .or(self.authorization.as_ref())
-        {
+            .or(self.authorization.as_ref());
+        if let Some(value) = authorization {
             request = request.header(AUTHORIZATION, value);
         }
         if let Payload::Range(range) = &payload {
             request = request.header(http::header::RANGE, range);
         }
+
         match payload {
             Payload::None | Payload::Range(_) => {
                 request.body(Empty::new().map_err(|never| match never {}).boxed_unsync())
@@ -460,6 +439,7 @@ fn check_status(status: StatusCode, body: &[u8]) -> Result<()> {
     if !(400..600).contains(&status.as_u16()) {
         return Ok(());
     }
+
     Err(match serde_json::from_slice::<ErrorBody>(body) {
         Ok(error) => Error {
             code: error.code,
@@ -479,7 +459,47 @@ fn decode<T: DeserializeOwned>(document: &[u8], status: StatusCode) -> Result<T>
     })
 }
 
+/// Returns the error for a successful response that lacks the expected document.
+pub(super) fn no_document() -> Error {
+    Error {
+        code: 204,
+        message: "the response has no JSON document".into(),
+    }
+}
+
 impl OpenResponse {
+    /// Reads what the client needs from the headers of `response`.
+    fn new(
+        response: http::Response<Reply<Body>>,
+        context: ErrorContext,
+        deadline: Option<Instant>,
+    ) -> Self {
+        let (head, body) = response.into_parts();
+        let headers = &head.headers;
+
+        let next = headers
+            .get(X_NEXT_CURSOR)
+            .and_then(|next| next.to_str().ok());
+        let has_end_line = headers
+            .get(PREFERENCE_APPLIED)
+            .is_some_and(|one| one == STREAM_END);
+        let is_proxied = headers.contains_key(SERVER)
+            || headers.contains_key(VIA)
+            || !headers.contains_key(TRAILER);
+
+        Self {
+            status: head.status,
+            next: next.map(str::to_owned),
+            is_filtered: headers.contains_key(X_FILTERED),
+            has_end_line,
+            is_proxied,
+            retry_after: retry_after(&head),
+            body,
+            context,
+            deadline,
+        }
+    }
+
     /// Reads the next frame of the response body.
     async fn frame(&mut self) -> Result<Option<http_body::Frame<Bytes>>> {
         let timeout_message =
@@ -516,6 +536,17 @@ impl OpenResponse {
     }
 }
 
+/// Returns the pause that a 429 response asks for, which is at least one second.
+fn retry_after(head: &http::response::Parts) -> Option<Duration> {
+    if head.status != StatusCode::TOO_MANY_REQUESTS {
+        return None;
+    }
+
+    let text = head.headers.get(RETRY_AFTER)?.to_str().ok()?;
+    let seconds: u64 = text.parse().ok()?;
+    Some(Duration::from_secs(seconds.max(1)))
+}
+
 fn too_long(status: StatusCode) -> Error {
     Error {
         code: status.as_u16(),
@@ -539,14 +570,9 @@ impl Documents {
         // Yield regularly, or a fast server would starve the caller's other work, such as handling
         // Ctrl-C.
         tokio::task::coop::consume_budget().await;
+
         loop {
-            if let Some(at) = self.buffer[self.searched..]
-                .iter()
-                .position(|&byte| byte == b'\n')
-            {
-                let line = self.buffer.split_to(self.searched + at);
-                self.buffer.advance(1);
-                self.searched = 0;
+            if let Some(line) = self.take_line() {
                 if line.trim_ascii().is_empty() {
                     continue;
                 }
@@ -556,8 +582,9 @@ impl Documents {
                 }
                 return decode(&line, self.response.status).map(Some);
             }
-            self.searched = self.buffer.len();
+
             if self.is_at_end {
+                // The last document may lack its line feed.
                 let rest = self.buffer.split();
                 self.searched = 0;
                 if rest.trim_ascii().is_empty() {
@@ -565,20 +592,57 @@ impl Documents {
                 }
                 return decode(&rest, self.response.status).map(Some);
             }
-            if self.buffer.len() > MAX_DOCUMENT_BYTES {
-                return Err(too_long(self.response.status));
-            }
-            match self.response.frame().await? {
-                None => self.is_at_end = true,
-                Some(frame) => match frame.into_data() {
-                    Ok(data) => self.buffer.extend_from_slice(&data),
-                    Err(frame) if self.end.is_none() => {
-                        self.end = frame.trailers_ref().map(StreamEnd::from_trailers);
-                    }
-                    Err(_) => {}
-                },
-            }
+
+            self.read_frame().await?;
         }
+    }
+
+    /// Streams the remaining documents, up to the first error.
+    fn into_items<T: DeserializeOwned + Send + 'static>(
+        self,
+    ) -> impl Stream<Item = Result<T>> + Send + 'static {
+        stream::unfold(Some(self), |documents| async move {
+            let mut documents = documents?;
+            match documents.next::<T>().await {
+                Ok(Some(item)) => Some((Ok(item), Some(documents))),
+                Ok(None) => None,
+                Err(error) => Some((Err(error), None)),
+            }
+        })
+    }
+
+    /// Removes the first complete line from the buffer, and returns it without its line feed.
+    fn take_line(&mut self) -> Option<BytesMut> {
+        let unsearched = &self.buffer[self.searched..];
+        let Some(at) = unsearched.iter().position(|&byte| byte == b'\n') else {
+            self.searched = self.buffer.len();
+            return None;
+        };
+
+        let line = self.buffer.split_to(self.searched + at);
+        self.buffer.advance(1);
+        self.searched = 0;
+        Some(line)
+    }
+
+    /// Appends the next frame of the body to the buffer, or records the trailers or the end.
+    async fn read_frame(&mut self) -> Result<()> {
+        if self.buffer.len() > MAX_DOCUMENT_BYTES {
+            return Err(too_long(self.response.status));
+        }
+
+        let Some(frame) = self.response.frame().await? else {
+            self.is_at_end = true;
+            return Ok(());
+        };
+        match frame.into_data() {
+            Ok(data) => self.buffer.extend_from_slice(&data),
+            Err(frame) if self.end.is_none() => {
+                self.end = frame.trailers_ref().map(StreamEnd::from_trailers);
+            }
+            Err(_) => {}
+        }
+        Ok(())
     }
 
     /// Returns whether the stream may have ended with an error that a reverse proxy has dropped.
@@ -592,6 +656,7 @@ impl Documents {
         if self.response.context.failure.get().is_some() {
             return Err(self.response.context.failed(""));
         }
+
         let message = match &self.end {
             Some(end) if !end.errors.is_empty() => end.errors.join("; "),
             None if self.response.has_end_line => {

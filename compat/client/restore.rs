@@ -9,8 +9,8 @@ use cluster_types::{ArchiveState, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
 
-use super::request::Payload;
-use super::{Error, RestClient, Result};
+use super::request::{Payload, no_document};
+use super::{RestClient, Result};
 
 impl RestClient {
     /// Returns what the cluster knows about its archives (`GET /archive`), or `None` for a Go peer
@@ -33,23 +33,22 @@ impl RestClient {
     /// Adds the claims of an archived pin that the pinset lacks (`POST /restore`). `car` is a CAR
     /// file with its content, children first, or is empty. Returns the pin of the pinset.
     pub async fn restore_archived(&self, pin: &Pin, car: api::Items<Bytes>) -> Result<Pin> {
+        let pin_json = Bytes::from(json::to_string(pin));
+        let mut files: Vec<(&'static str, api::Items<Bytes>)> =
+            vec![("pin.json", stream::iter([Ok(pin_json)]).boxed())];
         let (first, rest) = car.into_future().await;
-        let mut files = vec![(
-            "pin.json",
-            stream::iter([Ok(Bytes::from(json::to_string(pin)))]).boxed(),
-        )];
-        files.extend(first.map(|first| ("content.car", stream::iter([first]).chain(rest).boxed())));
+        if let Some(first) = first {
+            files.push(("content.car", stream::iter([first]).chain(rest).boxed()));
+        }
         let files = Files {
             rest: files.into_iter(),
             current: stream::empty().boxed(),
         };
+
         let written = self
             .optional(Method::POST, "/restore", Payload::Files(Box::new(files)))
             .await?;
-        written.ok_or_else(|| Error {
-            code: 204,
-            message: "the response has no JSON document".into(),
-        })
+        written.ok_or_else(no_document)
     }
 }
 
@@ -65,6 +64,7 @@ impl Upload for Files {
         let Some((name, content)) = self.rest.next() else {
             return Ok(None);
         };
+
         self.current = content;
         Ok(Some(Entry {
             path: name.into(),

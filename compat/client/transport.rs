@@ -96,6 +96,7 @@ impl Endpoint {
             Some(tls) => socket.over(tls),
             None => socket,
         });
+
         let authorization = url
             .credentials
             .as_ref()
@@ -119,6 +120,7 @@ impl Endpoint {
             let target = Target::Given(address.clone(), dialer.clone());
             return Ok(vec![Self::new("libp2p", peer.to_base58(), target)]);
         }
+
         let (scheme, port) = if transports.tls.is_some() {
             ("https", 443)
         } else {
@@ -132,6 +134,7 @@ impl Endpoint {
         };
         let socket = endpoint(&with_port)
             .map_err(|_| format!("{address} is not a valid address for HTTP"))?;
+
         let as_written = |authority: String| {
             if has_port {
                 authority
@@ -152,10 +155,14 @@ impl Endpoint {
             }
             (socket, tls) => {
                 let authority = as_written(socket.authority());
-                let socket = tls.clone().map_or(socket.clone(), |tls| socket.over(tls));
+                let socket = match tls {
+                    Some(tls) => socket.over(tls.clone()),
+                    None => socket,
+                };
                 (scheme, authority, Target::Socket(socket))
             }
         };
+
         Ok(vec![Self::new(scheme, authority, target)])
     }
 

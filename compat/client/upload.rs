@@ -55,10 +55,12 @@ pub(super) fn frames(
         is_first: true,
         is_done: false,
     };
+
     stream::unfold(state, |mut state| async move {
         if state.is_done {
             return None;
         }
+
         let chunk = state.next().await;
         if let Err(error) = &chunk {
             state.failure.set(error);
@@ -77,25 +79,29 @@ impl MultipartEncoder {
             }
             self.in_file = false;
         }
+
         let mut out = BytesMut::new();
-        let line = if std::mem::take(&mut self.is_first) {
+        let delimiter = if std::mem::take(&mut self.is_first) {
             "--"
         } else {
             "\r\n--"
         };
-        out.extend_from_slice(line.as_bytes());
+        out.extend_from_slice(delimiter.as_bytes());
         out.extend_from_slice(self.boundary.as_bytes());
+
         let Some(entry) = self.upload.next_entry().await? else {
             self.is_done = true;
             out.extend_from_slice(b"--\r\n");
             return Ok(out.freeze());
         };
+
         let (kind, content) = match &entry.kind {
             EntryKind::File => ("application/octet-stream", &b""[..]),
             EntryKind::Directory => ("application/x-directory", &b""[..]),
             EntryKind::Symlink(target) => ("application/symlink", &target[..]),
         };
         self.in_file = entry.kind == EntryKind::File;
+
         out.extend_from_slice(b"\r\n");
         if let Some(path) = &entry.abspath {
             out.extend_from_slice(format!("Abspath-Encoded: {}\r\n", escape(path)).as_bytes());

@@ -23,25 +23,15 @@ impl ApiUrl {
     /// Parses a URL. Without a scheme, the port is required. Errors quote the URL without its
     /// credentials.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let failed = |cause: &str| {
-            let shown = quote(&without_credentials(text));
-            let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
-            if rest
-                .rsplit_once('@')
-                .is_some_and(|(user_info, _)| user_info.contains('/'))
-            {
-                return format!(
-                    "{shown} is invalid; percent-encode the password, for example / as %2F"
-                );
-            }
-            format!("{shown} {cause}; write host:port or http[s]://host[:port][/prefix]")
-        };
+        let failed = |cause: &str| error_message(text, cause);
+
         let (https, rest) = match text.split_once("://") {
             None => (None, text),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (Some(false), rest),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (Some(true), rest),
             Some(_) => return Err(failed("has an unknown scheme")),
         };
+
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let (user_info, authority) = authority.rsplit_once('@').unwrap_or(("", authority));
         let authority = authority
@@ -53,10 +43,12 @@ impl ApiUrl {
         if needs_port && authority.port_u16().is_none() {
             return Err(failed("has no valid port"));
         }
+
         let prefix = path.trim_end_matches('/');
         if prefix.contains(['?', '#']) || format!("{prefix}/").parse::<PathAndQuery>().is_err() {
             return Err(failed("has an invalid path prefix"));
         }
+
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
         let credentials = (!user_info.is_empty()).then(|| (decoded(user), decoded(password)));
@@ -85,12 +77,30 @@ impl fmt::Debug for ApiUrl {
     }
 }
 
+/// Builds the error for an invalid URL. A slash in the password is reported instead of `cause`.
+fn error_message(url: &str, cause: &str) -> String {
+    let shown = quote(&without_credentials(url));
+
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    if let Some((user_info, _)) = rest.rsplit_once('@')
+        && user_info.contains('/')
+    {
+        return format!("{shown} is invalid; percent-encode the password, for example / as %2F");
+    }
+
+    format!("{shown} {cause}; write host:port or http[s]://host[:port][/prefix]")
+}
+
 /// Removes the credentials from a URL, even a malformed one, so that it can be displayed. A
 /// multiaddress is unchanged.
 pub fn without_credentials(text: &str) -> String {
-    let Some((before, host)) = text.rsplit_once('@').filter(|_| !text.starts_with('/')) else {
+    if text.starts_with('/') {
+        return text.to_owned();
+    }
+    let Some((before, host)) = text.rsplit_once('@') else {
         return text.to_owned();
     };
+
     match before.split_once("://") {
         Some((scheme, _)) if !scheme.contains(':') => format!("{scheme}://{host}"),
         _ => host.to_owned(),

@@ -42,50 +42,56 @@ impl RestClient {
     /// status. For `pinned`, the peer's [count of the replicas](RestClient::replica_counts) has the
     /// last word, if it offers one.
     pub async fn wait(&self, wait: Wait) -> Result<GlobalPinInfo, WaitError> {
-        let polling = async {
-            let mut ticks = tokio::time::interval_at(Instant::now() + wait.every, wait.every);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            let mut counts_replicas = wait.target == TrackerStatus::PINNED;
-            loop {
-                ticks.tick().await;
-                let status = match self.status(wait.cid, false).await {
-                    // A token with the scope `own` no longer sees a pin that it has removed.
-                    Err(error) if error.code == 404 && wait.target == TrackerStatus::UNPINNED => {
-                        return Ok(GlobalPinInfo {
-                            cid: Some(wait.cid),
-                            ..GlobalPinInfo::default()
-                        });
-                    }
-                    status => status?,
-                };
-                let verdict = is_reached(&wait, &status);
-                // The statuses of a sharded pin's root say nothing about its shards.
-                let is_sharded = status
-                    .peer_map
-                    .values()
-                    .any(|row| row.status == TrackerStatus::SHARDED);
-                if counts_replicas && (is_sharded || verdict != Ok(false)) {
-                    match self
-                        .replica_counts(&[wait.cid], Purpose::Report)
-                        .await?
-                        .as_deref()
-                    {
-                        Some([count]) if is_stored(&wait, count)? => return Ok(status),
-                        Some(_) => continue,
-                        None => counts_replicas = false,
-                    }
-                }
-                if verdict? {
-                    return Ok(status);
-                }
-            }
-        };
+        let polling = self.poll_until_reached(wait);
         if wait.timeout.is_zero() {
             return polling.await;
         }
+
         tokio::time::timeout(wait.timeout, polling)
             .await
             .map_err(|_| WaitError::DeadlineExceeded)?
+    }
+
+    /// Like [`Self::wait`], without the timeout.
+    async fn poll_until_reached(&self, wait: Wait) -> Result<GlobalPinInfo, WaitError> {
+        let mut ticks = tokio::time::interval_at(Instant::now() + wait.every, wait.every);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut counts_replicas = wait.target == TrackerStatus::PINNED;
+
+        loop {
+            ticks.tick().await;
+            let status = match self.status(wait.cid, false).await {
+                // A token with the scope `own` no longer sees a pin that it has removed.
+                Err(error) if error.code == 404 && wait.target == TrackerStatus::UNPINNED => {
+                    return Ok(GlobalPinInfo {
+                        cid: Some(wait.cid),
+                        ..GlobalPinInfo::default()
+                    });
+                }
+                status => status?,
+            };
+            let verdict = is_reached(&wait, &status);
+
+            // The statuses of a sharded pin's root say nothing about its shards.
+            let is_sharded = status
+                .peer_map
+                .values()
+                .any(|row| row.status == TrackerStatus::SHARDED);
+            let may_be_over = is_sharded || verdict != Ok(false);
+            if counts_replicas && may_be_over {
+                let counts = self.replica_counts(&[wait.cid], Purpose::Report).await?;
+                match counts.as_deref() {
+                    Some([count]) if is_stored(&wait, count)? => return Ok(status),
+                    Some(_) => continue,
+                    // The peer cannot count replicas, so the statuses decide.
+                    None => counts_replicas = false,
+                }
+            }
+
+            if verdict? {
+                return Ok(status);
+            }
+        }
     }
 }
 
@@ -98,23 +104,22 @@ fn is_stored(wait: &Wait, count: &ReplicaCount) -> Result<bool, WaitError> {
     if count.confirmed >= n_needed {
         return Ok(true);
     }
+
     let has_untrusted = count.has_status(TrackerStatus::PINNED);
+    let are_enough_trying = count.confirmed + count.n_trying() >= n_needed;
     // The replicas of untrusted peers count as soon as a trusted peer has its own.
-    if count.confirmed + count.n_trying() >= n_needed
-        || has_untrusted && count.n_trying() > 0
-        || count.is_undecided()
-    {
+    let awaits_trusted = has_untrusted && count.n_trying() > 0;
+    if are_enough_trying || awaits_trusted || count.is_undecided() {
         return Ok(false);
     }
-    Err(if has_untrusted || !count.error.is_empty() {
-        Error {
+
+    if has_untrusted || !count.error.is_empty() {
+        return Err(WaitError::Call(Error {
             code: 500,
             message: format!("{} is not stored; {}", count.cid, count.reason()),
-        }
-        .into()
-    } else {
-        WaitError::Failed(wait.target)
-    })
+        }));
+    }
+    Err(WaitError::Failed(wait.target))
 }
 
 /// Returns whether enough peers have the target status. Fails if any peer reports an error.
@@ -129,12 +134,14 @@ fn is_reached(wait: &Wait, status: &GlobalPinInfo) -> Result<bool, WaitError> {
     if statuses().any(|status| errors.contains(&status)) {
         return Err(WaitError::Failed(wait.target));
     }
+
     let limit = usize::try_from(wait.limit)
         .unwrap_or(0)
         .min(status.peer_map.len());
     if limit > 0 {
         return Ok(statuses().filter(|status| *status == wait.target).count() >= limit);
     }
+
     let is_pinning = wait.target == TrackerStatus::PINNED;
     Ok(statuses()
         .all(|status| status == wait.target || (is_pinning && status == TrackerStatus::REMOTE)))
