@@ -15,5 +15,5 @@ pub const UNKNOWN_FORMAT: &str = "the format must be";
 /// Part of the error for a path that does not exist in a DAG.
 pub const NO_LINK: &str = "no link named";
 
-/// Part of the reason why a peer is not ready before its first synchronisation.
-pub const NOT_SYNCED: &str = "has not received the pinset";
+/// The reason why a peer is not ready before its first synchronisation.
+pub const NEVER_SYNCED: &str = "the peer has not received the pinset from another member yet";

@@ -50,6 +50,7 @@ mod tests;
 mod transfer;
 mod tree;
 
+use cluster_types::api::phrases::NO_FILE_PARTS;
 use cluster_types::api::{self, NO_DESTINATION};
 
 pub use self::completeness::Completeness;
@@ -102,7 +103,7 @@ pub enum Error {
     #[error("missing file path or URL, can't create filestore reference")]
     MissingPath,
     /// The request body contained no file, symlink or directory.
-    #[error("nothing to add: the multipart body has no file parts")]
+    #[error("{NO_FILE_PARTS}")]
     NoParts,
     /// The CAR file is invalid. The message is the same as in Go if Go detects the same error.
     #[error("{0}")]

@@ -6,6 +6,7 @@ mod text;
 
 use std::time::Duration;
 
+use cluster_types::api::phrases::NO_LINK;
 use cluster_types::go::quote::quote_name;
 use cluster_types::rpc::encoder::Encoder;
 use cluster_types::{Cid, byte_text};
@@ -131,7 +132,7 @@ enum Step {
 }
 
 fn no_link(name: &str, cid: Cid) -> Error {
-    Error::NoPath(format!("no link named {} under {cid}", quote_name(name)))
+    Error::NoPath(format!("{NO_LINK} {} under {cid}", quote_name(name)))
 }
 
 /// Builds the error for a path segment that cannot be resolved in a value. Messages match

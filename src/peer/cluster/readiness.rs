@@ -32,7 +32,6 @@ const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const NOT_JOINED: &str = "the peer has not joined its cluster yet";
 const CATCHING_UP: &str = "the peer is catching up with the pinset";
-const NEVER_SYNCED: &str = "the peer has not received the pinset from another member yet";
 const NO_LEADER: &str = "the peer knows no Raft leader with a quorum";
 const NO_DAEMON: &str = "the IPFS daemon does not respond";
 const DATABASE_FULL: &str = "the database is full";

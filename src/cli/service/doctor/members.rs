@@ -7,6 +7,7 @@ use std::time::Duration;
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::config::{Config, Consensus, peerstore};
 use cluster_compat::types::{Id, Metric, Multiaddr, PeerId};
+use cluster_types::api::phrases::NEVER_SYNCED;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use libp2p::multiaddr::Protocol;
@@ -188,9 +189,7 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
 
     match client.check_ready().await {
         Ok(()) => report.add([Finding::ok("peer", "it is ready for requests")]),
-        Err(cause)
-            if cause.code == 503 && cause.message.contains("has not received the pinset") =>
-        {
+        Err(cause) if cause.code == 503 && cause.message.contains(NEVER_SYNCED) => {
             report.add([Finding::failure(
                 "peer",
                 format!("it is not ready for requests: {cause}"),
