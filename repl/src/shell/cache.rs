@@ -14,8 +14,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cli::ctl::labels;
-use crate::cli::ctl::peer_names::{expired_names, member_names, ping_names};
+use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::lookup::peer_names::{expired_names, member_names, ping_names};
 use crate::escape::clean;
 use crate::render::view::Names;
 

@@ -581,7 +581,7 @@ mod tests {
             );
         }
         for (path, command) in leaves(&ctl).into_iter().chain(in_shell) {
-            let has_kinds = !ctl::arguments::kinds(&path).is_empty();
+            let has_kinds = !ctl::lookup::arguments::kinds(&path).is_empty();
             assert_eq!(has_kinds, !command.args_usage.trim().is_empty(), "{path:?}");
         }
     }

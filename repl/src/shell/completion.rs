@@ -5,7 +5,7 @@ use std::path::Path;
 use cluster_compat::text::is_control;
 use cluster_compat::types::TrackerStatus;
 
-use crate::cli::ctl::arguments::{self, Argument, LOCAL_FLAGS};
+use crate::cli::ctl::lookup::arguments::{self, Argument, LOCAL_FLAGS};
 use crate::cli::table::{App, Command, Flag, Kind};
 use crate::render::view::truncate_middle;
 use crate::shell::cache::CacheSnapshot;

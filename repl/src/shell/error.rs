@@ -3,8 +3,8 @@
 use cluster_compat::client;
 
 use crate::answer::essence;
+use crate::cli::ctl::lookup::peer_names::Unresolved;
 use crate::cli::ctl::output::Failure;
-use crate::cli::ctl::peer_names::Unresolved;
 
 /// The exit codes with which ctl reports the result of a check.
 const FINDING_CODES: std::ops::RangeInclusive<u8> = 4..=9;

@@ -15,7 +15,7 @@ use cluster_compat::types::{
 use cluster_compat::values::{find_peer, parse_size};
 use regex::Regex;
 
-use crate::cli::ctl::labels::every_name;
+use crate::cli::ctl::lookup::labels::every_name;
 use crate::render::view::{Names, excerpt};
 use crate::shell::parse::Word;
 use crate::shell::pipe::expression;

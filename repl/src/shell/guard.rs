@@ -3,7 +3,7 @@
 use cluster_compat::client::RestClient;
 use cluster_compat::types::{parse_cid, parse_peer_id};
 
-use crate::cli::ctl::labels;
+use crate::cli::ctl::lookup::labels;
 use crate::cli::table::{App, Run};
 use crate::render::view::{Names, excerpt};
 use crate::shell::catalog::{self, Action};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-use crate::cli::ctl::arguments::{self, Argument, LOCAL_FLAGS};
+use crate::cli::ctl::lookup::arguments::{self, Argument, LOCAL_FLAGS};
 use crate::cli::table::Run;
 use crate::render::view::excerpt;
 use crate::shell::error::CommandError;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cluster_compat::client::RestClient;
 
-use crate::cli::ctl::arguments::Argument;
+use crate::cli::ctl::lookup::arguments::Argument;
 use crate::cli::ctl::{DialerOf, connect};
 use crate::cli::exit::{self, Failure};
 use crate::cli::table::{App, Flag, Kind};

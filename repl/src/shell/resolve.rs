@@ -5,9 +5,9 @@ use std::ffi::OsString;
 
 use cluster_compat::types::Cid;
 
-use crate::cli::ctl::names::{AMBIGUOUS, Lookup, find_pin};
+use crate::cli::ctl::lookup::names::{AMBIGUOUS, Lookup, find_pin};
+use crate::cli::ctl::lookup::peer_names::PeerResolver;
 use crate::cli::ctl::output::{Failure, Output};
-use crate::cli::ctl::peer_names::PeerResolver;
 use crate::cli::table::Run;
 use crate::render::view::excerpt;
 use crate::shell::error::CommandError;

@@ -5,7 +5,10 @@
 use cluster_compat::go::time::Duration;
 use cluster_compat::types::DEFAULT_SHARD_SIZE;
 
-use super::{moves, query, removed};
+use super::cluster::{mfs, tokens};
+use super::pinset::{backup, file_info, query, removed};
+use super::placement::{maintenance, moves, orphans};
+use super::upload::publish;
 use crate::cli::complete;
 use crate::cli::declare::{command, group, hidden};
 use crate::cli::table::{App, Command, Flag};
@@ -62,12 +65,7 @@ pub fn app() -> App {
             group(
                 "peers",
                 "List and manage IPFS Cluster peers",
-                [
-                    peers(),
-                    moves::peers_subcommands(),
-                    super::maintenance::commands(),
-                ]
-                .concat(),
+                [peers(), moves::peers_subcommands(), maintenance::commands()].concat(),
             ),
             add(),
             group(
@@ -106,7 +104,7 @@ With --local, only the contacted peer retries.
             group(
                 "ipfs",
                 "Manage IPFS daemon",
-                vec![gc(), super::mfs::restore_command()],
+                vec![gc(), mfs::restore_command()],
             ),
             hidden(command(
                 "commands",
@@ -144,10 +142,10 @@ be reached), 2 (the peer returned an error).
             super::content::get_command(),
             moves::rebalance_command(),
             moves::moves_command(),
-            super::publish::publish_command(add()),
-            super::publish::names_command(),
-            super::tokens::command_group(),
-            super::backup::backup_command(),
+            publish::publish_command(add()),
+            publish::names_command(),
+            tokens::command_group(),
+            backup::backup_command(),
             super::archive::command_group(),
             command(
                 "activity",
@@ -163,7 +161,7 @@ Give the name or ID of a peer to see only that peer.
             group(
                 "orphans",
                 "Manage pins of the IPFS daemons that are not in the pinset",
-                super::orphans::commands(),
+                orphans::commands(),
             ),
             command(
                 "events",
@@ -553,7 +551,7 @@ Types for --filter, without effect on a single CID:
                     "all",
                 )],
                 query::flags(),
-                super::file_info::flags(),
+                file_info::flags(),
             ]
             .concat(),
         ),

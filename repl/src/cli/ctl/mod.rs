@@ -16,48 +16,31 @@
 //!   peer names.
 //! - These modules do not import the shell. The shell runs them with an [`Output`] that writes to
 //!   its pipeline.
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | `app` | the table of commands and flags |
+//! | `request`, `lookup` | the inputs of a command; the names of pins and peers |
+//! | [`output`] | text, JSON and table rows; failures and exit codes |
+//! | `cluster` | commands for members, health and tokens |
+//! | `pinset` | commands for pins and their status |
+//! | `placement` | commands that check and move replicas |
+//! | `upload`, `content` | commands that write and read content |
+//! | `import`, `archive` | `pin import` and the `archive` commands |
 
-mod activity;
-mod add;
 mod app;
 mod archive;
-pub(crate) mod arguments;
-mod audit;
-mod backup;
-mod car_files;
+pub(crate) mod cluster;
 mod content;
-mod empty_list;
-mod events;
-mod file_info;
-mod files;
-pub(crate) mod format;
-mod graph;
-mod health;
 mod import;
-pub(crate) mod labels;
-mod local_file;
-mod maintenance;
-mod mfs;
-mod moves;
-mod name_clash;
-pub(crate) mod names;
-mod orphans;
+pub(crate) mod lookup;
 pub mod output;
-pub(crate) mod peer_names;
-mod peers;
-mod pin;
-mod publish;
-mod query;
-mod removed;
+pub(crate) mod pinset;
+mod placement;
 mod request;
-mod rows;
-mod status;
-pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
-mod tokens;
-mod wait;
-pub(crate) mod why;
+mod upload;
 
 use std::time::Duration;
 
@@ -69,9 +52,14 @@ pub use self::app::app;
 pub(crate) use self::app::script_flags;
 pub(crate) use self::archive::interrupt::until_interrupted;
 pub use self::archive::run::run_archive;
+pub use self::cluster::tokens::from_env as token_from_env;
+use self::cluster::{activity, events, health, mfs, peers, summary, tokens};
+use self::lookup::{names, peer_names};
 use self::output::{Failure, Output};
+use self::pinset::{backup, file_info, pin, removed, status, why};
+use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
-pub use self::tokens::from_env as token_from_env;
+use self::upload::{add, publish};
 use crate::cli::table::{Command, Run, Values};
 
 /// Runs a parsed ctl command against the peer that `client` connects to.

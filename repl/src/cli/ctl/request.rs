@@ -8,21 +8,22 @@ use cluster_compat::types::{Cid, Page, parse_cid};
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 
-use super::format::Text;
-use super::labels::{self, Named};
+use super::lookup::labels::{self, Named};
+use super::output::format::Text;
 use super::output::{Failure, Output};
+use super::pinset::query;
 use crate::cli::table::Values;
 
 /// The inputs of a ctl command: the API client, the parsed flags and the positional arguments.
-pub(super) struct Request<'a> {
-    pub(super) client: RestClient,
-    pub(super) flags: &'a Values,
-    pub(super) args: &'a [OsString],
+pub(crate) struct Request<'a> {
+    pub(crate) client: RestClient,
+    pub(crate) flags: &'a Values,
+    pub(crate) args: &'a [OsString],
 }
 
 impl Request<'_> {
     /// Returns the positional argument at index `n`, or an empty string if there is none.
-    pub(super) fn arg(&self, n: usize) -> String {
+    pub(crate) fn arg(&self, n: usize) -> String {
         self.args
             .get(n)
             .map(|arg| arg.to_string_lossy().into_owned())
@@ -30,13 +31,13 @@ impl Request<'_> {
     }
 
     /// Parses all positional arguments as CIDs.
-    pub(super) fn cids(&self) -> Result<Vec<Cid>, Failure> {
+    pub(crate) fn cids(&self) -> Result<Vec<Cid>, Failure> {
         (0..self.args.len()).map(|n| cid(&self.arg(n))).collect()
     }
 
     /// Prints a response that the Go implementation also prints. For a person, a blank name becomes
     /// the file name.
-    pub(super) async fn show<T: Named + Text + Serialize>(
+    pub(crate) async fn show<T: Named + Text + Serialize>(
         &self,
         item: T,
         output: &mut Output<'_>,
@@ -50,7 +51,7 @@ impl Request<'_> {
     }
 
     /// Like [`Self::show`] for a list.
-    pub(super) async fn stream<T: Named + Text + Serialize>(
+    pub(crate) async fn stream<T: Named + Text + Serialize>(
         &self,
         items: Items<T>,
         output: &mut Output<'_>,
@@ -64,14 +65,14 @@ impl Request<'_> {
     }
 
     /// Prints one page like [`Self::stream`], followed by the cursor for the next page.
-    pub(super) async fn page<T: Named + Text + Serialize>(
+    pub(crate) async fn page<T: Named + Text + Serialize>(
         &self,
         page: Page<T>,
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
         self.stream(stream::iter(page.items).map(Ok).boxed(), output)
             .await?;
-        super::query::show(
+        query::show(
             Page::<T> {
                 items: Vec::new(),
                 next: page.next,
@@ -82,13 +83,13 @@ impl Request<'_> {
     }
 
     /// Returns whether the `--local` flag is set.
-    pub(super) fn local(&self) -> bool {
+    pub(crate) fn local(&self) -> bool {
         self.flags.bool("local")
     }
 }
 
 /// Parses the `key=value` pairs of the `--metadata` flag.
-pub(super) fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+pub(crate) fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let split = |pair: &String| {
         pair.split_once('=')
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -103,6 +104,6 @@ pub(super) fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Fai
 }
 
 /// Parses a CID argument.
-pub(super) fn cid(text: &str) -> Result<Cid, Failure> {
+pub(crate) fn cid(text: &str) -> Result<Cid, Failure> {
     parse_cid(text).map_err(|error| Failure::new("parsing cid", error))
 }

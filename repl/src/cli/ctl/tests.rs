@@ -224,7 +224,7 @@ async fn quieter_sharded_add_prints_only_the_content_root() {
     let (code, _) = ctl(&host, &["add", "--shard-size=-1", path]).await;
     assert_eq!(code, 1);
     let output = |name: &str, cid: &str| {
-        super::add::is_shard_metadata(
+        super::upload::add::is_shard_metadata(
             &cluster_compat::types::AddedOutput {
                 name: name.into(),
                 cid: parse_cid(cid).ok(),

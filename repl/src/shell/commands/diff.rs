@@ -5,7 +5,7 @@ use cluster_compat::types::{GlobalPinInfo, parse_peer_id};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
-use crate::cli::ctl::peer_names::PeerResolver;
+use crate::cli::ctl::lookup::peer_names::PeerResolver;
 use crate::render::view::Names;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::guard::pluralize;

@@ -9,9 +9,9 @@ use cluster_compat::types::{Cid, FilePin, Metric, Pin, PinEdit, PinQuery, WhyPee
 use futures::{Stream, StreamExt as _, stream};
 
 use crate::answer::{Answer, Sink as _};
-use crate::cli::ctl::format::{Lines, Text};
-use crate::cli::ctl::labels;
-use crate::cli::ctl::summary::unavailable_pins_message;
+use crate::cli::ctl::cluster::summary::unavailable_pins_message;
+use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::output::format::{Lines, Text};
 use crate::cli::table::Run;
 use crate::escape::clean;
 use crate::render::view::{Names, excerpt};

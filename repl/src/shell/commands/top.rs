@@ -22,7 +22,7 @@ use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cli::ctl::peer_names::ping_names;
+use crate::cli::ctl::lookup::peer_names::ping_names;
 use crate::escape::clean;
 use crate::render::view::{Tone, relative, width};
 use crate::shell::error::{CommandError, CommandResult};

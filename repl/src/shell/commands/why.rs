@@ -5,8 +5,8 @@ use cluster_compat::api::ClusterApi;
 use cluster_compat::types::parse_cid;
 
 use super::pins::show;
-use crate::cli::ctl::labels;
-use crate::cli::ctl::why::{Report, lines, page, progress};
+use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::pinset::why::{Report, lines, page, progress};
 use crate::render::view::{View, excerpt};
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::host::Host;

@@ -24,10 +24,10 @@ use super::saver::Saver;
 use super::staging::Staging;
 use super::{local_failure, source, tree};
 use crate::answer::{Cell, Rows};
-use crate::cli::ctl::add::progress_bar;
-use crate::cli::ctl::format::{Lines, Text};
+use crate::cli::ctl::output::format::{Lines, Text};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::Request;
+use crate::cli::ctl::upload::add::progress_bar;
 
 const ERROR_CONTEXT: &str = "downloading";
 /// Maximum number of entries in a download. A small DAG can describe an endless number.

@@ -17,9 +17,10 @@ use futures::{StreamExt as _, TryStreamExt as _};
 pub(super) use self::get::get;
 use self::transfer::Transfer;
 use self::tree::Node;
-use super::format::{Lines, Text};
-use super::names;
+use super::lookup::names;
+use super::output::format::{Lines, Text};
 use super::output::{Failure, Output};
+use super::pinset::file_info;
 use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::cli::declare::command;
@@ -85,7 +86,7 @@ same command again to resume it.
 /// Runs the `ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     if request.args.is_empty() && !request.flags.bool("recursive") {
-        return super::file_info::list_stored(request, output).await;
+        return file_info::list_stored(request, output).await;
     }
     let (path, name) = source(request, 1, output).await?;
     let entry = request.client.content_stat(&path).await?;

@@ -10,8 +10,8 @@ use super::listing::Entry;
 use super::progress::Progress;
 use super::submit::retry;
 use crate::answer::essence;
-use crate::cli::ctl::peer_names::label;
-use crate::cli::ctl::pin::POLL_INTERVAL;
+use crate::cli::ctl::lookup::peer_names::label;
+use crate::cli::ctl::pinset::pin::POLL_INTERVAL;
 
 /// Number of CIDs in one status request, whose URL must stay below 4 KiB.
 const BATCH: usize = 30;

@@ -17,7 +17,7 @@ use ipld::car;
 use super::listing::{Entry, Listing};
 use super::progress::Progress;
 use super::scan;
-use crate::cli::ctl::car_files::{self, SectionStream};
+use crate::cli::ctl::upload::car_files::{self, SectionStream};
 
 /// Maximum number of blocks in one import. Each takes about 200 bytes of memory.
 const MAX_BLOCKS: usize = 20_000_000;

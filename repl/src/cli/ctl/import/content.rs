@@ -17,7 +17,7 @@ use ipld::car::{self, Sections};
 use super::cars::Index;
 use super::listing::Entry;
 use super::remote::{Remote, describe};
-use crate::cli::ctl::car_files::{CarUpload, SectionStream};
+use crate::cli::ctl::upload::car_files::{CarUpload, SectionStream};
 
 /// The code of an error that the gateway or a CAR file has caused, and not the peer.
 pub(super) const SOURCE_FAILED: u16 = 424;

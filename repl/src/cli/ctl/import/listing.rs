@@ -6,7 +6,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Multiaddr, PinMode, multiaddr_peer, parse_multiaddr};
 use serde::{Serialize, Serializer};
 
-use crate::cli::ctl::format::{Lines, Text, put_line};
+use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::render::view::excerpt;
 
 /// Maximum number of pins, and of unreadable entries, in one import. They are held in memory.

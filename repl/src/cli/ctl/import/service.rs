@@ -19,7 +19,7 @@ use super::listing::{Entry, FAILED, Listing, origins};
 use super::progress::Progress;
 use super::remote::{Remote, RequestError};
 use super::scan;
-use crate::cli::ctl::add::DAG_CBOR;
+use crate::cli::ctl::upload::add::DAG_CBOR;
 
 /// The page sizes to try: the largest of the specification first, and its default last.
 const LIMITS: [usize; 3] = [1000, 100, 10];

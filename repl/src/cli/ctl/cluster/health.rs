@@ -1,0 +1,102 @@
+//! The `health` commands (connectivity graph, metrics, alerts, bandwidth, Raft state,
+//! `assume-synced`) and `ipfs gc`.
+
+use std::io::Write as _;
+
+use cluster_compat::go::system::error_text;
+use cluster_compat::types::GlobalRepoGc;
+
+use super::graph::dot;
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::Request;
+
+/// Runs the `health graph` command.
+pub(crate) async fn graph(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let graph = request.client.connect_graph().await?;
+    let text = dot(&graph, request.flags.bool("all-ipfs-peers"));
+    match request.flags.string("file") {
+        "" => output.raw(&text),
+        path => write_file(path, text.as_bytes()),
+    }
+}
+
+/// Runs the `health metrics` command.
+pub(crate) async fn metrics(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    match request.arg(0).as_str() {
+        "" => output.list(request.client.metric_names().await?.as_deref()),
+        name => output.list(request.client.metrics(name).await?.as_deref()),
+    }
+}
+
+/// Runs the `health alerts` command.
+pub(crate) async fn alerts(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    output.list(request.client.alerts().await?.as_deref())
+}
+
+/// Runs the `health bandwidth` command.
+pub(crate) async fn bandwidth(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    output.show(&request.client.bandwidth().await?)
+}
+
+/// Runs the `health raft` command.
+pub(crate) async fn raft(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    output.show(&request.client.raft_health().await?)
+}
+
+/// Runs the `health assume-synced` command.
+pub(crate) async fn assume_synced(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    if !request.args.is_empty() {
+        let cause = format!(
+            "health assume-synced takes no argument, but got {:?}; choose the peer with --host",
+            request.arg(0)
+        );
+        return Err(Failure::new("", cause));
+    }
+    request.client.assume_synced().await.map_err(|error| match error.code {
+        404 => Failure::new(
+            "",
+            "this peer runs the Go implementation or an older release, which lacks assume-synced",
+        ),
+        _ => error.into(),
+    })?;
+    output.print_summary("The peer treats its pinset as complete")
+}
+
+/// Runs the `ipfs gc` command.
+pub(crate) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let gc = request.client.repo_gc(request.local()).await?;
+    output.show(&gc)?;
+    check_gc(&gc)
+}
+
+/// Fails if the garbage collection failed on a peer, entirely or for some blocks.
+fn check_gc(gc: &GlobalRepoGc) -> Result<(), Failure> {
+    let failed = gc.peer_map.values().filter(|peer| {
+        !peer.error.is_empty() || peer.keys.iter().flatten().any(|key| !key.error.is_empty())
+    });
+    match failed.count() {
+        0 => Ok(()),
+        n => Err(Failure::new(
+            "collecting garbage",
+            format!("{n} of {} peers reported errors", gc.peer_map.len()),
+        )),
+    }
+}
+
+/// Creates or truncates a file and writes `content` to it.
+fn write_file(path: &str, content: &[u8]) -> Result<(), Failure> {
+    std::fs::File::create(path)
+        .and_then(|mut file| file.write_all(content))
+        .map_err(|error| {
+            Failure::new(
+                "creating output file",
+                format!("open {path}: {}", error_text(&error)),
+            )
+        })
+}

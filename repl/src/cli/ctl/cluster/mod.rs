@@ -1,0 +1,18 @@
+//! Commands that show and manage the cluster as a whole: its members, health and API tokens.
+//!
+//! | module | commands |
+//! | --- | --- |
+//! | [`peers`] | `id`, `version`, `peers ls`, `peers rm` |
+//! | [`health`], [`graph`], [`summary`] | most `health` commands, `ipfs gc` |
+//! | [`activity`], [`events`] | `activity`, `events` |
+//! | [`mfs`] | `ipfs restore-mfs` |
+//! | [`tokens`] | `token create`, `token ls`, `token revoke` |
+
+pub(super) mod activity;
+pub(super) mod events;
+mod graph;
+pub(super) mod health;
+pub(super) mod mfs;
+pub(super) mod peers;
+pub(crate) mod summary;
+pub(super) mod tokens;

@@ -1,0 +1,123 @@
+//! The `health summary` command, and the hint of `status` about unavailable pins.
+
+use std::time::Duration;
+
+use cluster_compat::client::RestClient;
+use cluster_compat::go::size;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{HealthReport, HealthState, HealthSummary, ProblemKind};
+use cluster_compat::values::format_duration;
+use tokio::time::{sleep, timeout};
+
+use crate::cli::ctl::output::format::{Lines, Text, put, put_line};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::Request;
+use crate::cli::exit;
+
+/// How often the summary is requested again while its state is unknown, as it is at first for a
+/// large pinset.
+const MAX_RETRIES: usize = 10;
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
+
+/// How long `status` waits for the summary before it omits its hint.
+const HINT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Runs the `health summary` command. The exit code tells the state.
+pub(crate) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let mut report = request.client.health_report().await?;
+    for _ in 0..MAX_RETRIES {
+        if report.health.state != HealthState::Unknown {
+            break;
+        }
+        sleep(RETRY_PAUSE).await;
+        report = request.client.health_report().await?;
+    }
+    output.show(&report)?;
+    let health = report.health;
+    let code = match health.state {
+        HealthState::Healthy => return Ok(()),
+        HealthState::DataUnavailable => 4,
+        HealthState::Degraded => 5,
+        HealthState::Unknown => 6,
+    };
+    Err(Failure::Line(exit::Failure {
+        line: format!("cluster health: {}", health.state),
+        code,
+    }))
+}
+
+/// Warns on standard error if pins are unavailable, because a status filter cannot match a replica
+/// on an offline peer. Prints nothing if the peer has no health summary.
+pub(crate) async fn hint_at_unavailable_pins(request: &Request<'_>, output: &mut Output<'_>) {
+    let has_matches = output.has_items();
+    if let Some(message) = unavailable_pins_message(&request.client, has_matches).await {
+        let advice =
+            "The filter may hide such pins. Run \"ipfs-cluster-ctl health summary\" for details.";
+        output.note(&format!("{message} {advice}"));
+    }
+}
+
+/// Returns the health summary's message about unavailable pins, if a status filter may have hidden
+/// them.
+pub(crate) async fn unavailable_pins_message(
+    client: &RestClient,
+    has_matches: bool,
+) -> Option<String> {
+    let health = timeout(HINT_TIMEOUT, client.health_summary())
+        .await
+        .ok()?
+        .ok()?;
+    let has_outage = health
+        .peers
+        .iter()
+        .any(|peer| !peer.online || peer.daemon_up == Some(false));
+    let problem = health
+        .problems
+        .into_iter()
+        .find(|problem| problem.kind == ProblemKind::PinsUnavailable)?;
+    (has_outage || !has_matches).then_some(problem.message)
+}
+
+impl Text for HealthSummary {
+    fn text(&self, _: Time, out: &mut Lines) {
+        let n_online = self.peers.iter().filter(|peer| peer.online).count();
+        put!(
+            out,
+            "Health: {} | Peers online: {n_online} of {}",
+            self.state,
+            self.peers.len()
+        );
+        if let Some(pins) = self.pins {
+            put!(out, " | Pins: {pins}");
+        }
+        if let (Some(used), Some(total)) = (self.used_bytes, self.total_bytes) {
+            put!(
+                out,
+                " | Used: {} of {}",
+                size::bytes(used),
+                size::bytes(total)
+            );
+        }
+        out.end_line();
+        for problem in &self.problems {
+            put_line!(out, "  > {}: {}", problem.severity, problem.message);
+            for cid in &problem.examples {
+                put_line!(out, "    - {cid}");
+            }
+            put_line!(out, "    Next: {}", problem.command);
+        }
+        for note in &self.notes {
+            put_line!(out, "  > incomplete: {note}");
+        }
+    }
+}
+
+impl Text for HealthReport {
+    fn text(&self, now: Time, out: &mut Lines) {
+        self.health.text(now, out);
+        if let Some(at) = self.archived_at {
+            let age = u64::try_from(now.unix().saturating_sub(at.unix())).unwrap_or(0);
+            put_line!(out, "Last good archive run: {} ago", format_duration(age));
+        }
+    }
+}

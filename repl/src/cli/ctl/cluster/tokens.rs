@@ -1,0 +1,297 @@
+//! Scoped API tokens: `token create`, `token ls`, `token revoke`, and the token that ctl itself
+//! sends.
+
+use std::io::Read as _;
+
+use cluster_compat::go::time::Time;
+use cluster_compat::text;
+use cluster_compat::types::{
+    CreatedToken, ListedToken, TOKEN_PREFIX, Token, TokenRequest, token_id_of,
+};
+
+use crate::answer::{Cell, Rows};
+use crate::cli::ctl::output::format::{Lines, Text, put_line};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::Request;
+use crate::cli::declare::{command, group};
+use crate::cli::table::{Command, Flag, Values};
+
+/// Maximum size of a token file. The API refuses longer headers by default.
+const MAX_FILE_BYTES: usize = 8192;
+
+/// Declares the `token` command and its subcommands.
+pub(crate) fn command_group() -> Command {
+    let create = command(
+        "create",
+        " ",
+        "Create a token and print its secret",
+        "
+The token works on the REST API, the IPFS proxy and the pinning service of every Rust
+peer that trusts the contacted one. Its secret is printed once and cannot be shown again.
+
+Each scope includes those above it:
+  read   read pins, content and the state of the cluster
+  add    add content and create pins, but never remove or shorten a pin
+  write  change and remove pins
+  admin  manage peers, tokens and the IPFS daemons
+
+A token with the scope own adds pins, and sees and removes only its own.
+A token with --publish can only publish, list and roll back the given names.
+",
+        vec![
+            Flag::string(
+                "name, n",
+                "Name of the token in logs and events (required)",
+                "",
+            ),
+            Flag::string(
+                "scope",
+                "own, read, add, write or admin (required without --publish)",
+                "",
+            ),
+            Flag::list(
+                "publish",
+                "A name that the token may publish, in place of a scope. Can be repeated",
+            ),
+            Flag::string(
+                "expire-in",
+                "Lifetime, for example 12h or 30d. Default: until it is revoked",
+                "",
+            ),
+        ],
+    );
+    let ls = command(
+        "ls",
+        " ",
+        "List the tokens",
+        "\nLists all tokens with their scopes, states and creators, without their secrets.\n",
+        vec![],
+    );
+    let revoke = command(
+        "revoke",
+        "<name, id or secret>",
+        "Revoke a token",
+        "\nThe token stops working on running peers within seconds, and on offline peers when \
+         they return.\nIts running requests end too.\n",
+        vec![],
+    );
+    group(
+        "token",
+        "Manage scoped API tokens",
+        vec![create, ls, revoke],
+    )
+}
+
+/// Runs the `token create` command.
+pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let flag = |name: &str| request.flags.string(name);
+    let names = request.flags.list("publish");
+    if !names.is_empty() && !flag("scope").is_empty() {
+        return Err(Failure::new(
+            "",
+            "a token has either --scope or --publish; give one of them",
+        ));
+    }
+    let is_own = flag("scope") == cluster_compat::types::OWN_SCOPE;
+    let scope = if names.is_empty() && !is_own {
+        flag("scope")
+    } else {
+        "read"
+    };
+    if !request.args.is_empty() || flag("name").is_empty() || scope.is_empty() {
+        return Err(Failure::new(
+            "",
+            "usage: token create --name NAME --scope own|read|add|write|admin [--expire-in 30d]",
+        ));
+    }
+    let wanted = TokenRequest::parse(flag("name"), scope, flag("expire-in"));
+    let wanted = wanted.map_err(|cause| Failure::new("", cause))?;
+    let created = match names {
+        [] if is_own => {
+            request
+                .client
+                .create_own_token(&wanted.name, wanted.expire_in)
+                .await?
+        }
+        [] => request.client.create_token(&wanted).await?,
+        names => {
+            request
+                .client
+                .create_token_for_names(&wanted.name, names, wanted.expire_in)
+                .await?
+        }
+    };
+    output.show(&created)?;
+    warn(output, &created.warning);
+    Ok(())
+}
+
+/// Runs the `token ls` command.
+pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    if !request.args.is_empty() {
+        return Err(Failure::new("", "token ls takes no argument"));
+    }
+    output.list(Some(&request.client.listed_tokens().await?))
+}
+
+/// Runs the `token revoke` command.
+pub(crate) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let given = request.arg(0);
+    if request.args.len() != 1 || given.is_empty() {
+        return Err(Failure::new(
+            "",
+            "token revoke takes the name, the id or the secret of one token",
+        ));
+    }
+    // If the user gave a secret, send only the token ID in it, because a reverse proxy may log the
+    // URL path.
+    let revocation = request
+        .client
+        .revoke_token(token_id_of(&given).unwrap_or(&given))
+        .await?;
+    output.list(Some(&revocation.revoked))?;
+    warn(output, &revocation.warning);
+    Ok(())
+}
+
+/// Returns the token that `--token` or `--token-file` gives, or an empty string. A flag takes
+/// precedence over the environment variable of the other flag.
+pub(crate) fn given(globals: &Values) -> Result<String, String> {
+    let [token, file] =
+        ["token", "token-file"].map(|flag| (globals.string(flag), globals.is_argument(flag)));
+    choose(token, file)
+}
+
+/// Returns the token that `CLUSTER_TOKEN` or `CLUSTER_TOKEN_FILE` gives, or an empty string.
+/// Performs blocking I/O.
+pub fn from_env() -> Result<String, String> {
+    let [token, path] =
+        ["CLUSTER_TOKEN", "CLUSTER_TOKEN_FILE"].map(|name| std::env::var(name).unwrap_or_default());
+    choose((&token, false), (&path, false))
+}
+
+fn choose(
+    (token, has_token_flag): (&str, bool),
+    (path, has_file_flag): (&str, bool),
+) -> Result<String, String> {
+    if has_token_flag == has_file_flag && !token.is_empty() && !path.is_empty() {
+        return Err("both a token and a token file are given; use one of them".to_owned());
+    }
+    if has_file_flag || (!has_token_flag && !path.is_empty()) {
+        read_file(path)
+    } else {
+        Ok(token.to_owned())
+    }
+}
+
+/// Reads a token from a file. The errors quote neither the content nor a token that was given as
+/// the path.
+pub(crate) fn read_file(path: &str) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    let limit = MAX_FILE_BYTES as u64 + 1;
+    if let Err(cause) =
+        std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
+    {
+        return Err(if path.starts_with(TOKEN_PREFIX) {
+            "a token was given in place of a file name; use --token or CLUSTER_TOKEN".to_owned()
+        } else {
+            format!("cannot read the token file {path:?}: {cause}")
+        });
+    }
+    let is_complete = bytes.len() <= MAX_FILE_BYTES;
+    let bytes = text::to_utf8(bytes);
+    let token = bytes.trim_ascii();
+    if !is_complete || token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
+        return Err(format!(
+            "the token file {path:?} must hold one token and nothing else"
+        ));
+    }
+    Ok(String::from_utf8_lossy(token).into_owned())
+}
+
+fn warn(output: &mut Output<'_>, warning: &str) {
+    if !warning.is_empty() {
+        output.note(&format!("Warning: {}", text::one_line(warning)));
+    }
+}
+
+fn expiry(token: &Token) -> String {
+    token
+        .expires_at
+        .map_or("never".to_owned(), |at| at.truncate_to_secs().to_string())
+}
+
+fn line(token: &Token, scope: &str, now: Time) -> String {
+    let Token { id, name, .. } = token;
+    format!(
+        "{id} | {name} | {scope} | {} | Expires: {}",
+        token.state(now),
+        expiry(token)
+    )
+}
+
+/// The table columns of a token. Only a [`ListedToken`] has the last one.
+const COLUMNS: [&str; 6] = ["name", "scope", "state", "expires", "id", "creator"];
+
+fn cells(token: &Token, scope: &str) -> Vec<Cell> {
+    [
+        &token.name,
+        scope,
+        token.state(Time::now()),
+        &expiry(token),
+        &token.id,
+    ]
+    .map(Cell::text)
+    .into()
+}
+
+fn scope(token: &ListedToken) -> String {
+    match &token.publish[..] {
+        [] if token.own => cluster_compat::types::OWN_SCOPE.to_owned(),
+        [] => token.details.scope.to_string(),
+        names => format!("publish {}", names.join(",")),
+    }
+}
+
+fn creator(token: &ListedToken) -> &str {
+    if token.created_by.is_empty() {
+        "unknown"
+    } else {
+        &token.created_by
+    }
+}
+
+impl Text for Token {
+    fn text(&self, now: Time, out: &mut Lines) {
+        put_line!(out, "{}", line(self, self.scope.as_str(), now));
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        Some(Rows::one(&COLUMNS[..5], cells(self, self.scope.as_str())))
+    }
+}
+
+impl Text for ListedToken {
+    fn text(&self, now: Time, out: &mut Lines) {
+        put_line!(
+            out,
+            "{} | Created by: {}",
+            line(&self.details, &scope(self), now),
+            creator(self)
+        );
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let mut cells = cells(&self.details, &scope(self));
+        cells.push(Cell::text(creator(self)));
+        Some(Rows::one(&COLUMNS, cells))
+    }
+}
+
+/// Prints only the secret, so that a script can capture it. There is no table form, because a table
+/// might truncate the secret.
+impl Text for CreatedToken {
+    fn text(&self, _: Time, out: &mut Lines) {
+        put_line!(out, "{}", self.token);
+    }
+}

@@ -1,0 +1,10 @@
+//! Translates between the names that people use and the CIDs and peer IDs that the API uses.
+//!
+//! Before a command runs, [`names`] replaces pin names with CIDs, and [`peer_names`] replaces peer
+//! names with IDs. [`arguments`] says which arguments are pins or peers. For output, [`labels`]
+//! finds the name to show for a pin. The shell uses the same lookups.
+
+pub(crate) mod arguments;
+pub(crate) mod labels;
+pub(crate) mod names;
+pub(crate) mod peer_names;

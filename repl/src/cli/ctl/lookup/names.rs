@@ -1,0 +1,344 @@
+//! Resolves names, abbreviated CIDs and content paths in the arguments of a command, for ctl and
+//! the shell.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
+
+use cluster_compat::api::ClusterApi;
+use cluster_compat::client::{self, RestClient, parse_path};
+use cluster_compat::types::{
+    Cid, Claim, ContentPath, FilePin, FileQuery, PinQuery, cid_begins, parse_cid,
+};
+use cluster_compat::values::format_size;
+use futures::{StreamExt as _, TryStreamExt as _, future};
+
+use super::arguments::{self, Argument};
+use super::labels;
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::table::Run;
+
+/// Maximum number of pins that are compared to find the newest of an ambiguous name.
+pub(crate) const MAX_CANDIDATES: usize = 1000;
+
+/// Maximum number of candidates that are listed for an ambiguous name.
+const MAX_LISTED: usize = 10;
+
+/// What the error says about an ambiguous name.
+pub(crate) const AMBIGUOUS: &str = "matches several pins";
+const ERROR_CONTEXT: &str = "finding the pin";
+
+/// What an argument may be besides a CID. Each kind includes abbreviated CIDs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lookup {
+    /// Nothing else.
+    Abbreviation,
+    /// A published name, or else any name of a pin or a file. The user must not get the wrong one
+    /// of two.
+    Pin,
+    /// Like `Pin`, but a published name is an error, and so is a pin that several files share.
+    Removal,
+}
+
+impl Lookup {
+    /// Returns how `text`, the argument at index `n` of a command, is looked up, or `None` if it is
+    /// used as it is.
+    pub(crate) fn of(run: &Run, n: usize, text: &str) -> Option<Self> {
+        let command = &run.path[..];
+        // An expiry time removes the pin, although later.
+        let sets_expiry =
+            || command == ["pin", "edit"] && !matches!(run.flags.string("expire-in"), "" | "never");
+        let lookup = match arguments::kind(command, n)? {
+            Argument::Pin if sets_expiry() => Self::Removal,
+            Argument::Pin => Self::Pin,
+            Argument::Unpinned if parse_path(text).is_err() => Self::Removal,
+            Argument::Cid if text.contains('…') && command == ["pin", "update"] => {
+                Self::Abbreviation
+            }
+            _ => return None,
+        };
+        parse_cid(text).is_err().then_some(lookup)
+    }
+}
+
+/// Returns the arguments of a command, with names and abbreviated CIDs replaced by full CIDs.
+///
+/// An argument that matches no pin gets a note. It is left unchanged, so that the command rejects
+/// it as the Go implementation does.
+pub(crate) async fn resolve_pins(
+    client: &RestClient,
+    run: &Run,
+    output: &mut Output<'_>,
+) -> Result<Vec<OsString>, Failure> {
+    let mut args = run.args.clone();
+    for (n, arg) in args.iter_mut().enumerate() {
+        let text = arg.to_string_lossy().into_owned();
+        let Some(lookup) = Lookup::of(run, n, &text).filter(|_| !text.is_empty()) else {
+            continue;
+        };
+        match find_pin(client, &text, lookup, output).await {
+            Ok(None) if text.contains('…') => {
+                output.note(&format!("no pinned CID matches {text:?}"))
+            }
+            Ok(None) => output.note(&format!("no pin has the name {text:?}")),
+            Ok(Some(cid)) => {
+                output.use_names();
+                *arg = cid.to_string().into();
+            }
+            Err(Failure::Call(error)) => {
+                output.note(&format!("cannot look up a pin named {text:?}: {error}"))
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(args)
+}
+
+/// Returns the pin that `text` stands for, if there is one. If there are several, lists them and
+/// fails.
+pub(crate) async fn find_pin(
+    client: &RestClient,
+    text: &str,
+    lookup: Lookup,
+    output: &mut Output<'_>,
+) -> Result<Option<Cid>, Failure> {
+    match matching_pins(client, text, lookup).await?[..] {
+        [] => Ok(None),
+        [cid] => Ok(Some(cid)),
+        ref several => Err(ambiguous(
+            text,
+            labels::pins_of(client, several).await?,
+            output,
+        )),
+    }
+}
+
+/// Resolves a CID or a name with an optional path. Also returns what the user called the content:
+/// the last part of the argument. A published name wins over the pins whose names begin with it and
+/// a slash.
+pub(crate) async fn content_path(
+    client: &RestClient,
+    argument: &OsStr,
+    output: &mut Output<'_>,
+) -> Result<(ContentPath, Vec<u8>), Failure> {
+    let text = argument.as_bytes();
+    let failure = |cause: &str| {
+        Failure::new(
+            ERROR_CONTEXT,
+            format!("{:?} {cause}", argument.to_string_lossy()),
+        )
+    };
+    let decoded: Option<Vec<u8>> = text
+        .strip_prefix(b"ipfs://")
+        .map(|uri| percent_encoding::percent_decode(uri).collect());
+    let explicit = decoded.as_deref().or_else(|| text.strip_prefix(b"/ipfs/"));
+    let text = explicit.unwrap_or(text);
+    let parts = || text.split(|byte| *byte == b'/');
+    if parts().any(|part| part == b"..") {
+        return Err(failure("contains \"..\"; give the path without it"));
+    }
+    let name = parts()
+        .rfind(|part| !matches!(*part, b"" | b"."))
+        .unwrap_or_default()
+        .to_vec();
+    let first = parts().next().unwrap_or_default();
+    match parse_cid(&String::from_utf8_lossy(first)) {
+        Ok(root) => return Ok((ContentPath::below(root, &text[first.len()..]), name)),
+        Err(cause) if explicit.is_some() => {
+            return Err(failure(&format!("does not start with a CID: {cause}")));
+        }
+        Err(_) => {}
+    }
+    if let Some(root) = published(client, &String::from_utf8_lossy(first)).await? {
+        return Ok((ContentPath::below(root, &text[first.len()..]), name));
+    }
+    // A name may contain slashes, so each split of the argument into a name and a path is a
+    // possible reading.
+    let mut readings: Vec<(usize, Vec<Cid>)> = Vec::new();
+    for end in (1..=text.len())
+        .rev()
+        .filter(|end| text.get(*end).is_none_or(|byte| *byte == b'/'))
+    {
+        let Ok(prefix) = str::from_utf8(&text[..end]) else {
+            continue;
+        };
+        let roots = stored_pins(client, prefix, Lookup::Pin).await?;
+        if !roots.is_empty() {
+            readings.push((end, roots));
+        }
+    }
+    let mut possible = Vec::new();
+    for (end, roots) in &readings {
+        if readings.len() > 1 && is_in_any(client, roots, &text[*end..]).await {
+            possible.extend(roots.iter().map(|root| (*root, *end)));
+        }
+    }
+    if let Some((end, roots)) = readings.first().filter(|_| possible.is_empty()) {
+        possible.extend(roots.iter().map(|root| (*root, *end)));
+    }
+    match possible[..] {
+        [] => Err(failure(
+            "starts with neither a CID nor a name; \"ls\" lists what is stored. Go peers and \
+             older Rust peers know neither file names nor published names",
+        )),
+        [(root, end)] => Ok((ContentPath::below(root, &text[end..]), name)),
+        _ => {
+            let roots: Vec<Cid> = possible.iter().map(|(root, _)| *root).collect();
+            Err(ambiguous(
+                &argument.to_string_lossy(),
+                labels::pins_of(client, &roots).await?,
+                output,
+            ))
+        }
+    }
+}
+
+/// Returns whether one of `roots` may contain `path`. Only a clear refusal rules a root out.
+async fn is_in_any(client: &RestClient, roots: &[Cid], path: &[u8]) -> bool {
+    if path.is_empty() || roots.len() > MAX_LISTED {
+        return true;
+    }
+    for root in roots {
+        let found = client.content_stat(&ContentPath::below(*root, path)).await;
+        if !matches!(found, Err(error) if matches!(error.code, 400 | 404)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns the current version of a published name.
+async fn published(client: &RestClient, name: &str) -> Result<Option<Cid>, Failure> {
+    let Ok(names) = ClusterApi::names(client) else {
+        return Ok(None);
+    };
+    match names.current(name).await {
+        // A token with the scope `own` has no published names.
+        Err(cause) if cause.kind == cluster_compat::api::ErrorKind::Unauthorized => Ok(None),
+        current => current.map_err(|cause| Failure::new(ERROR_CONTEXT, cause)),
+    }
+}
+
+/// Returns the CIDs that `text` stands for.
+async fn matching_pins(
+    client: &RestClient,
+    text: &str,
+    lookup: Lookup,
+) -> Result<Vec<Cid>, Failure> {
+    // Shells complete the name of a directory with a slash.
+    let bare = text.strip_suffix('/').unwrap_or(text);
+    // This request comes first, because its failure shows that the peer cannot be reached.
+    let found = stored_pins(client, text, lookup).await;
+    if lookup == Lookup::Abbreviation || matches!(found, Err(Failure::Call(_))) {
+        return found;
+    }
+    match (published(client, bare).await?, lookup) {
+        (Some(_), Lookup::Removal) => {
+            let cause =
+                format!("{bare:?} is a published name; remove it with \"names rm\", or give a CID");
+            Err(Failure::new(ERROR_CONTEXT, cause))
+        }
+        (Some(current), _) => Ok(vec![current]),
+        (None, _) => match found? {
+            found if found.is_empty() && bare != text => stored_pins(client, bare, lookup).await,
+            found => Ok(found),
+        },
+    }
+}
+
+/// Returns the pins that have the name or the file name `text`, or whose CID it abbreviates.
+async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<Vec<Cid>, Failure> {
+    if text.contains('…') {
+        let query = PinQuery {
+            text: text.to_owned(),
+            ..PinQuery::default()
+        };
+        let cids = client.every_pin(&query).map_ok(|pin| pin.cid);
+        let found =
+            first_matches(cids.try_filter(|cid| future::ready(cid_begins(cid, text)))).await?;
+        if !found.is_empty() {
+            return Ok(found);
+        }
+    }
+    if lookup == Lookup::Abbreviation || text.is_empty() {
+        return Ok(Vec::new());
+    }
+    let pins = client.every_pin(&PinQuery {
+        name: text.to_owned(),
+        ..PinQuery::default()
+    });
+    let named = pins.try_filter(|pin| future::ready(pin.options.name == text));
+    let mut found = first_matches(named.map_ok(|pin| pin.cid)).await?;
+    let files = client.every_file(&FileQuery {
+        file_name: text.to_owned(),
+        ..FileQuery::default()
+    });
+    match first_matches(files.map_ok(|file| file.pin.cid)).await {
+        Err(error) if error.is_files_unsupported() => {}
+        cids => {
+            let others: Vec<Cid> = cids?
+                .into_iter()
+                .filter(|cid| !found.contains(cid))
+                .collect();
+            found.extend(others);
+            if let ([cid], Lookup::Removal) = (&found[..], lookup) {
+                refuse_shared(client, *cid).await?;
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Fails if several files share a pin, because a user who names one of them may not know of the
+/// others.
+async fn refuse_shared(client: &RestClient, cid: Cid) -> Result<(), Failure> {
+    let file = client.file(cid).await?.file;
+    if file.other_names.is_empty() {
+        return Ok(());
+    }
+    let names = file
+        .names()
+        .map(|name| format!("{name:?}"))
+        .collect::<Vec<_>>()
+        .join(" and ");
+    let cause = format!(
+        "{names} have the same content and share one pin; to remove them all, give its CID: {cid}"
+    );
+    Err(Failure::new(ERROR_CONTEXT, cause))
+}
+
+async fn first_matches(
+    cids: impl futures::Stream<Item = client::Result<Cid>>,
+) -> client::Result<Vec<Cid>> {
+    cids.take(MAX_CANDIDATES).try_collect().await
+}
+
+/// Lists the pins that an argument matches, and returns the error that says how to choose one.
+///
+/// A restore renews the time of a pin, so the first in the list need not be the newest version.
+pub(crate) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output<'_>) -> Failure {
+    found.sort_by_key(|found| std::cmp::Reverse(found.pin.timestamp.unix_nanos()));
+    for found in found.iter().take(MAX_LISTED) {
+        let size = found
+            .file
+            .size
+            .map_or_else(|| "unknown size".to_owned(), format_size);
+        let owners: Vec<String> = found.pin.claims().iter().map(Claim::describe).collect();
+        let cid = found.pin.cid;
+        let at = found.pin.timestamp.truncate_to_secs();
+        output.note(&format!(
+            "{cid} | {at} | {size} | {} | for {}",
+            found.label(),
+            owners.join(", ")
+        ));
+    }
+    let listed = if found.len() > MAX_LISTED {
+        format!("{MAX_LISTED} of which are listed above")
+    } else {
+        "listed above".to_owned()
+    };
+    let cause = format!(
+        "{text:?} {AMBIGUOUS}, {listed} with the time when each was last pinned or restored; \
+         give the CID of one in place of its name"
+    );
+    Failure::new(ERROR_CONTEXT, cause)
+}

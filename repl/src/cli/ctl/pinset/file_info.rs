@@ -1,0 +1,205 @@
+//! The sizes, kinds and file names in `pin ls` and `pin edit`, and the `health capacity` command.
+
+use cluster_compat::go::query::Query;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{
+    Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinQuery, PinTypes,
+};
+use cluster_compat::values::format_size;
+use futures::{StreamExt as _, TryStreamExt as _};
+
+use super::query;
+use crate::answer::{Cell, Rows};
+use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::output::format::{Lines, Text, put_line};
+use crate::cli::ctl::output::rows::replication_factor;
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::Request;
+use crate::cli::table::{Flag, Values};
+
+/// Declares the flags that `pin ls` has beside the query flags.
+pub(crate) fn flags() -> Vec<Flag> {
+    vec![
+        Flag::bool(
+            "long, l",
+            "show kind, size and file name; --sort also takes size, kind and file-name",
+        ),
+        Flag::string(
+            "file-name",
+            "only pins that were added under this file name",
+            "",
+        ),
+        Flag::string(
+            "kind",
+            "only pins of this kind: file, directory, symlink or other",
+            "",
+        ),
+        Flag::size(
+            "min-size",
+            "only pins of at least this size, such as 10MB",
+            0,
+        ),
+        Flag::size("max-size", "only pins of at most this size", 0),
+    ]
+}
+
+/// Builds the query from the flags. Returns `None` if they need nothing but the pinset, which every
+/// peer can list.
+pub(crate) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<FileQuery>, Failure> {
+    let mut parameters = query::parameters(flags)?;
+    parameters.set("filter", types.to_string());
+    parameters.set("file_name", flags.string("file-name"));
+    parameters.set("kind", flags.string("kind"));
+    for (flag, key) in [("min-size", "min_size"), ("max-size", "max_size")] {
+        if flags.is_set(flag) {
+            parameters.set(key, flags.size(flag).to_string());
+        }
+    }
+    let mut query = FileQuery::from_query(&parameters).map_err(|cause| Failure::new("", cause))?;
+    query.pins.types = types;
+    Ok(
+        (flags.bool("long") || query.has_file_conditions() || query.sort.is_some())
+            .then_some(query),
+    )
+}
+
+/// Lists the pins that match a query, with `--long` together with their sizes, kinds and file
+/// names.
+pub(crate) async fn list(
+    request: &Request<'_>,
+    query: &FileQuery,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let client = &request.client;
+    let is_long = request.flags.bool("long");
+    if query.pins.limit.is_none() {
+        return if is_long {
+            output.stream(client.every_file(query)).await
+        } else {
+            request
+                .stream(
+                    client.every_file(query).map_ok(|found| found.pin).boxed(),
+                    output,
+                )
+                .await
+        };
+    }
+    let page = client.find_files(query).await?;
+    if is_long {
+        return query::show(page, output).await;
+    }
+    request
+        .page(
+            Page {
+                items: page.items.into_iter().map(|found| found.pin).collect(),
+                next: page.next,
+            },
+            output,
+        )
+        .await
+}
+
+/// Lists everything that is stored, the oldest first, without the parts of sharded pins.
+pub(crate) async fn list_stored(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let mut parameters = Query::default();
+    parameters.set("sort", "created");
+    let query = PinQuery::from_query(&parameters)
+        .map_err(|cause| Failure::new("", cause))?
+        .unwrap_or_default();
+    let query = PinQuery {
+        types: PinTypes::parse("pin,meta-pin").unwrap_or_default(),
+        ..query
+    };
+    output.stream(labels::pins(&request.client, &query)).await?;
+    if !output.has_items() && !output.is_shell() {
+        output.note("Nothing is stored yet. \"add -r PATH\" stores a file or a directory.");
+    }
+    Ok(())
+}
+
+/// Returns the name of a pin if it has one, and then the file names that differ from it.
+pub(crate) fn all_names<'a>(pin: &'a Pin, file: Option<&'a FileInfo>) -> Vec<&'a str> {
+    let own = pin.options.name.as_str();
+    let others = file
+        .into_iter()
+        .flat_map(FileInfo::names)
+        .filter(|name| *name != own);
+    Some(own)
+        .filter(|name| !name.is_empty())
+        .into_iter()
+        .chain(others)
+        .collect()
+}
+
+impl Text for FilePin {
+    fn text(&self, _: Time, out: &mut Lines) {
+        let kind = self.file.kind.map_or("unknown", |kind| kind.as_str());
+        let size = self
+            .file
+            .size
+            .map_or_else(|| "unknown".to_owned(), format_size);
+        let written_at = self.pin.timestamp.truncate_to_secs();
+        let names = all_names(&self.pin, Some(&self.file));
+        put_line!(
+            out,
+            "{} | {kind} | {size} | {written_at} | {}",
+            self.pin.cid,
+            names.join(", ")
+        );
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let row = vec![
+            Cell::Cid(self.pin.cid),
+            Cell::text(&self.pin.options.name),
+            Cell::text(&self.file.name),
+            self.file
+                .kind
+                .map_or(Cell::Empty, |kind| Cell::text(kind.as_str())),
+            self.file.size.map_or(Cell::Empty, Cell::Bytes),
+            Cell::text(replication_factor(&self.pin)),
+            Cell::time(self.pin.timestamp),
+        ];
+        Some(Rows::one(
+            &["cid", "name", "file", "kind", "size", "copies", "added"],
+            row,
+        ))
+    }
+}
+
+/// Runs the `health capacity` command.
+pub(crate) async fn capacity(
+    request: &Request<'_>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let factor = request.flags.int("replication");
+    let replicas = u64::try_from(factor).ok().filter(|n| *n > 0);
+    if request.flags.is_set("replication") && replicas.is_none() {
+        return Err(Failure::new(
+            "",
+            format!("invalid --replication {factor}: it must be a positive number"),
+        ));
+    }
+    output.show(&request.client.capacity(replicas).await?)
+}
+
+impl Text for Capacity {
+    fn text(&self, _: Time, out: &mut Lines) {
+        if self.peers == 0 {
+            return out.line("No peer has reported the size of its IPFS repository yet.");
+        }
+        let space = |free, total| format!("{} free of {}", format_size(free), format_size(total));
+        let count = |n, what| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
+        let raw = space(self.raw_free_bytes, self.raw_total_bytes);
+        let usable = space(self.usable_free_bytes, self.usable_total_bytes);
+        put_line!(out, "Raw:    {raw} on {}", count(self.peers, "peer"));
+        put_line!(
+            out,
+            "Usable: {usable} with {}",
+            count(self.replicas, "replica")
+        );
+    }
+}

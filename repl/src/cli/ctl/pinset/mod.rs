@@ -1,0 +1,21 @@
+//! Commands that read and change the pinset, and show the status of its pins.
+//!
+//! | module | commands |
+//! | --- | --- |
+//! | [`pin`] | `pin add`, `pin rm`, `pin update`, `pin edit`, `pin ls` |
+//! | [`removed`] | `pin removed`, `pin restore`, `pin forget` |
+//! | [`status`], [`empty_list`] | `status`, `recover`, `sync` |
+//! | [`why`], [`backup`] | `why`, `backup` |
+//! | [`file_info`] | the file details of `pin ls`, `health capacity` |
+//!
+//! [`query`] and [`wait`] implement flags that several commands share.
+
+pub(super) mod backup;
+mod empty_list;
+pub(super) mod file_info;
+pub(super) mod pin;
+pub(super) mod query;
+pub(super) mod removed;
+pub(super) mod status;
+pub(super) mod wait;
+pub(crate) mod why;

@@ -1,0 +1,495 @@
+//! The commands `pin removed`, `pin restore` and `pin forget`, which work on the pins that peers
+//! remember after their removal.
+
+use cluster_compat::client;
+use cluster_compat::go::time::{Duration, Time};
+use cluster_compat::types::{Cid, ContentState, FilePin, Pin, RemovedPin, RestoredPin, cid_begins};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::file_info::all_names;
+use crate::answer::{Cell, Rows, essence};
+use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::lookup::names::{MAX_CANDIDATES, ambiguous};
+use crate::cli::ctl::output::format::{Lines, Text, date_and_time, put, put_line};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::{Request, cid};
+use crate::cli::declare::command;
+use crate::cli::exit;
+use crate::cli::table::{Command, Flag};
+
+/// Names of these commands, which the Go implementation does not have.
+pub(crate) const NAMES: [&str; 3] = ["removed", "restore", "forget"];
+
+/// Exit code if the peer returned an error for some of the pins that it should forget.
+const NOT_FORGOTTEN: u8 = 2;
+
+/// Exit code if all pins were restored, but the content of some is on no daemon.
+const CONTENT_IS_MISSING: u8 = 4;
+
+/// Exit code if some pins were not restored. It is not 2, because the shell discards buffered
+/// results after that code.
+const NOT_RESTORED: u8 = 5;
+
+/// Declares the `removed`, `restore` and `forget` subcommands of `pin`.
+pub(crate) fn pin_subcommands() -> Vec<Command> {
+    vec![
+        command(
+            "removed",
+            " ",
+            "List removed and expired pins that can be restored",
+            "
+Lists the removed and expired pins that the contacted peer remembers, the most recent
+first. The peer's configuration limits how many it remembers, and for how long.
+",
+            vec![
+                Flag::string(
+                    "since",
+                    "list only pins removed within this `DURATION`, such as 1h",
+                    "",
+                ),
+                Flag::bool("long, l", "show all file names"),
+            ],
+        ),
+        command(
+            "restore",
+            "[CID1] [CID2]...",
+            "Restore removed or expired pins",
+            "
+Adds removed pins to the pinset again, with the options that they had. An expiry time
+that has passed is removed. Give CIDs, names of pins or files, or --since. With --since,
+pins that only an upper cluster or the cluster itself needed are not restored.
+
+A restored pin gets the present date, so \"ls\" lists it after newer versions.
+
+  pin removed --long --since 1h
+  pin restore --since 1h
+
+Garbage collection may have deleted the content, so each line shows its state:
+  present  an IPFS daemon of the cluster has all of it
+  missing  the pin stays incomplete unless another IPFS node provides the content
+  unknown  some daemons could not be checked
+
+Exit codes: 0 (success), 4 (content is missing), 5 (a pin could not be restored),
+1 (the peer cannot be reached), 2 (the peer refused the whole request).
+",
+            vec![Flag::string(
+                "since",
+                "restore all pins removed within this `DURATION`, such as 1h",
+                "",
+            )],
+        ),
+        command(
+            "forget",
+            "<CID1> [CID2]...",
+            "Make all members forget removed pins",
+            "
+Deletes what the members remember of removed pins, including their names and metadata.
+Afterwards \"pin restore\" cannot restore them. The command fails if a member cannot
+be told; run it again when that member is online.
+",
+            vec![],
+        ),
+    ]
+}
+
+/// Runs the `pin removed` command.
+pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    if !request.args.is_empty() {
+        return Err(Failure::new(
+            "",
+            "pin removed takes no argument; use --since 1h to list recent removals",
+        ));
+    }
+    let client = &request.client;
+    let since = since(request)?;
+    match (request.flags.bool("long"), output.is_json()) {
+        (true, _) => output.stream(client.removed_files(since)).await,
+        (false, true) => output.stream(client.removed_pins(since)).await,
+        (false, false) => {
+            let with_one_name = |mut record: RemovedPin| {
+                if let Some(file) = record
+                    .file
+                    .take()
+                    .filter(|_| record.pin.options.name.is_empty())
+                {
+                    record.pin.options.name = file.name;
+                }
+                record
+            };
+            output
+                .stream(client.removed_files(since).map_ok(with_one_name))
+                .await
+        }
+    }
+}
+
+/// Runs the `pin restore` command.
+pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let results = match (since(request)?, request.args.is_empty()) {
+        (Some(since), true) => request.client.restore_pins(since),
+        (None, false) => restore_each(request.client.clone(), cids(request, output).await?),
+        (Some(_), false) => {
+            return Err(Failure::new(
+                "",
+                "pin restore takes either CIDs or --since, not both",
+            ));
+        }
+        (None, true) => {
+            let usage = "pin restore needs CIDs or a duration such as --since 1h; \"pin removed\" \
+                lists the pins";
+            return Err(Failure::new("", usage));
+        }
+    };
+    let results = if output.is_json() {
+        results
+    } else {
+        labels::named(&request.client, results)
+    };
+    let mut totals = Totals::default();
+    let results = results.inspect_ok(|result| totals.count(result)).boxed();
+    output.stream(results).await?;
+    if !output.has_items() {
+        let since = request.flags.string("since");
+        output.note(&format!(
+            "nothing to restore among the pins that were removed in the last {since}"
+        ));
+    }
+    totals
+        .failure()
+        .map_or(Ok(()), |failure| Err(Failure::Line(failure)))
+}
+
+/// Restores the pins one after another. An error that concerns only one CID becomes the result for
+/// that CID.
+fn restore_each(client: client::RestClient, cids: Vec<Cid>) -> client::Items<RestoredPin> {
+    let restore = move |cid: Cid| {
+        let client = client.clone();
+        async move {
+            match client.restore_pin(cid).await {
+                Err(error) if !affects_all(&error) => {
+                    Ok(RestoredPin::failed(Pin::new(cid), error.message))
+                }
+                result => result,
+            }
+        }
+    };
+    stream::iter(cids).then(restore).boxed()
+}
+
+/// Runs the `pin forget` command.
+pub(crate) async fn forget(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let cids = cids(request, output).await?;
+    if cids.is_empty() {
+        return Err(Failure::new(
+            "",
+            "pin forget needs a CID; \"pin removed\" lists the pins",
+        ));
+    }
+    let mut n_failed = 0;
+    for &cid in &cids {
+        match request.client.forget_pin(cid).await {
+            Ok(()) => output.print_summary(&format!("{cid} | Forgotten"))?,
+            Err(error) if cids.len() == 1 || affects_all(&error) => return Err(error.into()),
+            Err(error) => {
+                n_failed += 1;
+                output.note(&format!("cannot forget {cid}: {}", essence(&error.message)));
+            }
+        }
+    }
+    if n_failed == 0 {
+        return Ok(());
+    }
+    let failure = exit::Failure::new(
+        "forgetting pins",
+        format!("{} could not be forgotten", pins(n_failed)),
+    );
+    Err(Failure::Line(failure.with_code(NOT_FORGOTTEN)))
+}
+
+/// Returns whether the requests for the remaining CIDs would fail in the same way.
+fn affects_all(error: &client::Error) -> bool {
+    matches!(error.code, 0 | 401 | 403) || error.is_undo_unsupported()
+}
+
+/// Parses the `--since` flag.
+fn since(request: &Request<'_>) -> Result<Option<Duration>, Failure> {
+    if !request.flags.is_set("since") {
+        return Ok(None);
+    }
+    let text = request.flags.string("since");
+    match cluster_compat::types::parse_span(text) {
+        Some(span) if span.0 > 0 => Ok(Some(span)),
+        _ => Err(Failure::new(
+            "parsing since",
+            format!("{text:?} is not a positive duration such as 30m, 48h or 7d"),
+        )),
+    }
+}
+
+/// Resolves the arguments, which are CIDs, or the names or abbreviated CIDs of removed pins.
+async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>, Failure> {
+    let texts: Vec<String> = (0..request.args.len()).map(|n| request.arg(n)).collect();
+    let mut sought: Vec<(&str, Vec<FilePin>)> = texts
+        .iter()
+        .filter(|text| cid(text).is_err())
+        .map(|text| (text.as_str(), Vec::new()))
+        .collect();
+    if !sought.is_empty() {
+        let mut listed = request.client.removed_files(None);
+        while let Some(record) = listed.try_next().await? {
+            for (text, found) in &mut sought {
+                let is_new =
+                    |found: &[FilePin]| found.iter().all(|known| known.pin.cid != record.pin.cid);
+                if found.len() < MAX_CANDIDATES && is_meant(&record, text) && is_new(found) {
+                    found.push(labels::of_removed(record.clone()));
+                }
+            }
+        }
+    }
+    let resolve = |text: &String| {
+        let cause = match sought
+            .iter()
+            .find(|(name, _)| name == text)
+            .map(|(_, found)| &found[..])
+        {
+            None => return cid(text),
+            Some([only]) => return Ok(only.pin.cid),
+            Some([]) => {
+                format!(
+                    "{text:?} is neither a CID nor the name of a removed pin; \"pin removed \
+                     --long\" lists them"
+                )
+            }
+            Some(several) => return Err(ambiguous(text, several.to_vec(), output)),
+        };
+        Err(Failure::new("finding the pin", cause))
+    };
+    texts.iter().map(resolve).collect()
+}
+
+/// Returns whether `text` is a name of the removed pin, or its CID as the shell's tables abbreviate
+/// it.
+fn is_meant(record: &RemovedPin, text: &str) -> bool {
+    let is_named = |name: &&str| *name == text || Some(*name) == text.strip_suffix('/');
+    all_names(&record.pin, record.file.as_ref())
+        .iter()
+        .any(is_named)
+        || text.contains('…') && cid_begins(&record.pin.cid, text)
+}
+
+fn pins(n: usize) -> String {
+    if n == 1 {
+        "1 pin".to_owned()
+    } else {
+        format!("{n} pins")
+    }
+}
+
+/// The numbers of results that make `pin restore` fail.
+#[derive(Default)]
+struct Totals {
+    n_failed: usize,
+    n_missing: usize,
+}
+
+impl Totals {
+    fn count(&mut self, result: &RestoredPin) {
+        if !result.error.is_empty() {
+            self.n_failed += 1;
+        } else if result.content == ContentState::Missing {
+            self.n_missing += 1;
+        }
+    }
+
+    fn failure(&self) -> Option<exit::Failure> {
+        let failed = format!("{} could not be restored", pins(self.n_failed));
+        let missing = format!(
+            "the content of {} is missing; add it again with add --no-pin",
+            pins(self.n_missing)
+        );
+        let (cause, code) = match (self.n_failed, self.n_missing) {
+            (0, 0) => return None,
+            (0, _) => (missing, CONTENT_IS_MISSING),
+            (_, 0) => (failed, NOT_RESTORED),
+            _ => (format!("{failed}, and {missing}"), NOT_RESTORED),
+        };
+        Some(exit::Failure::new("restoring pins", cause).with_code(code))
+    }
+}
+
+/// Returns the name of a content state, and what it means for the pin.
+fn describe(content: ContentState) -> (&'static str, &'static str) {
+    match content {
+        ContentState::Present => ("present", ""),
+        ContentState::Missing => (
+            "missing",
+            "no daemon has all of it; the pin stays incomplete unless another IPFS node provides \
+             it",
+        ),
+        _ => ("unknown", "some daemons could not be checked"),
+    }
+}
+
+impl Text for RemovedPin {
+    fn text(&self, _: Time, out: &mut Lines) {
+        let names = all_names(&self.pin, self.file.as_ref()).join(", ");
+        put_line!(
+            out,
+            "{} | {names} | Removed: {}",
+            self.pin.cid,
+            date_and_time(self.removed_at)
+        );
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let names = all_names(&self.pin, self.file.as_ref()).join(", ");
+        let row = vec![
+            Cell::Cid(self.pin.cid),
+            Cell::text(&names),
+            Cell::time(self.removed_at),
+        ];
+        Some(Rows::one(&["cid", "name", "removed"], row))
+    }
+}
+
+impl Text for RestoredPin {
+    fn text(&self, _: Time, out: &mut Lines) {
+        put!(out, "{} | {} | ", self.pin.cid, self.pin.options.name);
+        if !self.error.is_empty() {
+            put_line!(out, "ERROR: {}", self.error);
+            return;
+        }
+        let (state, meaning) = describe(self.content);
+        put!(out, "Restored | Content: {state}");
+        if !meaning.is_empty() {
+            put!(out, " ({meaning})");
+        }
+        if self.was_expired {
+            out.push(" | Expiry: removed, because it had passed");
+        }
+        out.end_line();
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let is_restored = self.error.is_empty();
+        let (state, meaning) = if is_restored {
+            describe(self.content)
+        } else {
+            ("", "")
+        };
+        Some(Rows::one(
+            &["cid", "name", "restored", "content", "expiry", "note"],
+            vec![
+                Cell::Cid(self.pin.cid),
+                Cell::text(&self.pin.options.name),
+                Cell::text(if is_restored { "yes" } else { "no" }),
+                Cell::text(state),
+                Cell::text(if self.was_expired { "removed" } else { "" }),
+                if is_restored {
+                    Cell::text(meaning)
+                } else {
+                    Cell::error(&self.error)
+                },
+            ],
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_compat::types::{FileInfo, parse_cid};
+
+    use super::*;
+
+    const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
+
+    fn pin(name: &str) -> Pin {
+        let mut pin = Pin::new(parse_cid(CID).unwrap());
+        pin.options.name = name.to_owned();
+        pin
+    }
+
+    fn text<T: Text>(item: T) -> String {
+        Lines::of(&[item], Time::ZERO)
+    }
+
+    #[test]
+    fn removed_pin_is_one_escaped_line() {
+        let at = Time::parse_rfc3339("2026-05-03T10:00:00Z").unwrap();
+        let expected = format!("{CID} | a\\nb | Removed: 2026-05-03 10:00:00\n");
+        assert_eq!(text(RemovedPin::new(pin("a\nb"), at)), expected);
+    }
+
+    #[test]
+    fn restored_pin_shows_its_content_and_expiry() {
+        for (content, was_expired, expected) in [
+            (ContentState::Present, false, "present"),
+            (
+                ContentState::Present,
+                true,
+                "present | Expiry: removed, because it had passed",
+            ),
+            (
+                ContentState::Unknown,
+                false,
+                "unknown (some daemons could not be checked)",
+            ),
+            (
+                ContentState::Missing,
+                false,
+                "missing (no daemon has all of it; the pin stays incomplete unless another IPFS node provides it)",
+            ),
+        ] {
+            let expected = format!("{CID} | site | Restored | Content: {expected}\n");
+            assert_eq!(
+                text(RestoredPin::new(pin("site"), content, was_expired)),
+                expected
+            );
+        }
+        let failed = RestoredPin::failed(pin("site"), "no\u{1b}[2J".to_owned());
+        assert_eq!(
+            text(failed),
+            format!("{CID} | site | ERROR: no\\u{{1b}}[2J\n")
+        );
+    }
+
+    #[test]
+    fn failed_pins_and_missing_content_set_the_exit_code() {
+        let mut totals = Totals::default();
+        totals.count(&RestoredPin::new(pin(""), ContentState::Present, true));
+        totals.count(&RestoredPin::new(pin(""), ContentState::Unknown, false));
+        assert_eq!(totals.failure(), None);
+        totals.count(&RestoredPin::new(pin(""), ContentState::Missing, false));
+        assert_eq!(totals.failure().unwrap().code, CONTENT_IS_MISSING);
+        totals.count(&RestoredPin::failed(pin(""), "no".to_owned()));
+        let failure = totals.failure().unwrap();
+        assert_eq!(failure.code, NOT_RESTORED);
+        assert!(
+            failure
+                .line
+                .contains("1 pin could not be restored, and the content of 1 pin is missing")
+        );
+    }
+
+    #[test]
+    fn removed_pin_is_found_by_its_names_and_its_abbreviated_cid() {
+        let mut record = RemovedPin::new(pin(""), Time::ZERO);
+        assert!(is_meant(&record, "QmZULk…LiXEN"));
+        assert!(
+            !["QmZULk…x", "QmZULk", ""]
+                .iter()
+                .any(|text| is_meant(&record, text))
+        );
+        record.pin = pin("site");
+        record.file = Some(FileInfo {
+            name: "a".into(),
+            other_names: vec!["b".into()],
+            ..FileInfo::default()
+        });
+        assert!(
+            ["site", "a", "b"]
+                .iter()
+                .all(|text| is_meant(&record, text))
+        );
+    }
+}

@@ -1,0 +1,102 @@
+//! The `status`, `recover` and `sync` commands, which show the state of pins on each peer and retry
+//! failed pins.
+
+use cluster_compat::client::status_filter;
+use cluster_compat::types::{PinTypes, TrackerStatus};
+use futures::StreamExt;
+
+use super::{empty_list, query};
+use crate::cli::ctl::cluster::summary;
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::{Request, cid};
+
+/// Runs the `status` command.
+pub(crate) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let cids = request.cids()?;
+    if !cids.is_empty() {
+        query::warn_ignored(request.flags, output);
+    }
+    match cids[..] {
+        [] => {
+            let text = request.flags.string("filter");
+            let filter = TrackerStatus::parse_filter(text);
+            if filter == TrackerStatus::UNDEFINED && !text.is_empty() {
+                return Err(Failure::new("parsing filter flag", "invalid filter name"));
+            }
+            let client = &request.client;
+            let filter = status_filter(filter);
+            let is_local = request.local();
+            match query::from_flags(request.flags, PinTypes::ALL)? {
+                Some(query) if query.limit.is_some() => {
+                    request
+                        .page(
+                            client.find_statuses(&query, &filter, is_local).await?,
+                            output,
+                        )
+                        .await?;
+                }
+                Some(query) => {
+                    request
+                        .stream(client.every_status(&query, &filter, is_local), output)
+                        .await?
+                }
+                None => {
+                    request
+                        .stream(client.status_all(&filter, is_local), output)
+                        .await?
+                }
+            }
+            query::warn_of_file_names(request.flags, output);
+            if !text.is_empty() && !is_local {
+                summary::hint_at_unavailable_pins(request, output).await;
+            }
+            empty_list::explain(request, output).await
+        }
+        [cid] => {
+            request
+                .show(request.client.status(cid, request.local()).await?, output)
+                .await
+        }
+        _ => {
+            request
+                .stream(request.client.status_cids(&cids, request.local()), output)
+                .await
+        }
+    }
+}
+
+/// Runs the `recover` command.
+pub(crate) async fn recover(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    match request.arg(0).as_str() {
+        "" => {
+            request
+                .stream(request.client.recover_all(request.local()), output)
+                .await?;
+            empty_list::explain(request, output).await
+        }
+        text => {
+            request
+                .show(
+                    request.client.recover(cid(text)?, request.local()).await?,
+                    output,
+                )
+                .await
+        }
+    }
+}
+
+/// Runs the legacy `sync` command, which recovers failed pins and then shows the status.
+pub(crate) async fn sync(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    if request.args.is_empty() {
+        let mut queued = request.client.recover_all(request.local());
+        while let Some(item) = queued.next().await {
+            item?;
+        }
+        request
+            .stream(request.client.status_all("", request.local()), output)
+            .await?;
+        empty_list::explain(request, output).await
+    } else {
+        recover(request, output).await
+    }
+}

@@ -1,0 +1,645 @@
+//! The `why` report, which explains the state of one CID and suggests what to do next.
+//!
+//! The report is built from a single API response, so ctl and the shell print the same content.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use cluster_compat::api::{ClusterApi, SpaceRemedy, is_no_space};
+use cluster_compat::client::RestClient;
+use cluster_compat::go::size;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{
+    Claim, FetchPercentage, Metric, PeerId, Pin, PinType, Replica, TrackerStatus, Why, WhyPeer,
+};
+use cluster_compat::values::format_duration;
+use cluster_compat::values::format_size;
+use serde::{Serialize, Serializer};
+
+use crate::answer::{Cell, Rows, essence};
+use crate::cli::ctl::lookup::labels;
+use crate::cli::ctl::output::format::{Lines, Text};
+use crate::cli::ctl::output::rows::{factors, replication_factor};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::{Request, cid};
+use crate::escape::clean;
+use crate::render::table::{Table, wrap};
+use crate::render::view::{Tone, View, excerpt, relative};
+
+/// Width of the label column of the report.
+const LABEL_WIDTH: usize = 10;
+
+/// Age of a ping, in seconds, below which its sender is considered alive.
+const RECENT_PING_SECS: i64 = 10;
+
+/// Maximum number of candidate peers listed for each allocation metric.
+const MAX_VALUES: usize = 8;
+
+/// Width of the report if the output is not a terminal.
+const PLAIN_WIDTH: usize = 100;
+
+/// Runs the `why` command.
+pub(crate) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let cid = cid(&request.arg(0))?;
+    let why = ClusterApi::why(&request.client, cid)
+        .await
+        .map_err(|error| Failure::new("", error))?;
+    let why = if output.is_json() {
+        why
+    } else {
+        labels::name(&request.client, why).await
+    };
+    let progress = progress(&request.client, &why).await;
+    output.show(&Report {
+        why,
+        progress,
+        view: None,
+    })
+}
+
+/// Requests the progress of the peers that are fetching the content. The report does without it if
+/// that fails.
+pub(crate) async fn progress(client: &RestClient, why: &Why) -> Vec<FetchPercentage> {
+    if why
+        .peers
+        .iter()
+        .any(|peer| peer.status == TrackerStatus::PINNING)
+    {
+        client.fetch_percentages(why.cid).await.unwrap_or_default()
+    } else {
+        Vec::new()
+    }
+}
+
+/// The report of the `why` command about one CID, with the settings for displaying it.
+pub(crate) struct Report {
+    pub(crate) why: Why,
+    pub(crate) progress: Vec<FetchPercentage>,
+    /// The shell's display settings, or `None` for the defaults of ctl.
+    pub(crate) view: Option<View>,
+}
+
+impl Text for Report {
+    fn text(&self, now: Time, out: &mut Lines) {
+        let plain = || View {
+            width: None,
+            colour: false,
+            absolute: false,
+            names: Default::default(),
+            now,
+        };
+        let view = View {
+            colour: false,
+            ..self.view.clone().unwrap_or_else(plain)
+        };
+        page(&self.why, &self.progress, &view)
+            .lines()
+            .for_each(|line| out.line(line));
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        Some(peers(&self.why, true))
+    }
+}
+
+impl Serialize for Report {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.why.serialize(serializer)
+    }
+}
+
+/// Renders the report at the width of the terminal.
+pub(crate) fn page(why: &Why, progress: &[FetchPercentage], view: &View) -> String {
+    lines(why, progress, view, view.width.unwrap_or(PLAIN_WIDTH))
+}
+
+/// Renders the report, wrapped at `width` columns.
+pub(crate) fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width: usize) -> String {
+    let mut names = HashMap::clone(&view.names);
+    let named = why.peers.iter().filter(|peer| !peer.peername.is_empty());
+    names.extend(named.map(|peer| (peer.peer, peer.peername.clone())));
+    let view = &View {
+        names: Arc::new(names),
+        ..view.clone()
+    };
+    let mut out = String::new();
+    let mut line = |label: &str, text: &str| {
+        let _ = write!(out, "{label:LABEL_WIDTH$}");
+        wrap(
+            text,
+            width.saturating_sub(LABEL_WIDTH),
+            &" ".repeat(LABEL_WIDTH),
+            &mut out,
+        );
+        out.push('\n');
+    };
+    line("content", &why.cid.to_string());
+    match &why.pin {
+        None => line("pinset", "not in it"),
+        Some(pin) => {
+            if !pin.options.name.is_empty() {
+                line("name", &clean(&pin.options.name));
+            }
+            line("pinset", &pinset_line(pin, view));
+            if !pin.options.expire_at.is_zero() {
+                line("expires", &date_and_age(pin.options.expire_at, view));
+            }
+            line("copies", &replicas_line(why, pin));
+            if pin.options.has_marks() {
+                for (n, claim) in pin.claims().iter().enumerate() {
+                    line(
+                        if n == 0 { "needed by" } else { "" },
+                        &claim_line(claim, view),
+                    );
+                }
+            }
+        }
+    }
+    out.push('\n');
+    let rows = peers(why, false);
+    if !rows.rows.is_empty() {
+        let mut table = Table::default();
+        table.take(rows, view, &mut out);
+        table.flush(view, &mut out);
+        out.push('\n');
+    }
+    for peer in why.peers.iter().filter(|peer| !peer.error.is_empty()) {
+        let name = name(peer, view);
+        let _ = write!(out, "{}: ", Tone::Bad.paint(&name, view.colour));
+        wrap(
+            &clean(&essence(&peer.error)),
+            width.saturating_sub(name.chars().count() + 2),
+            "  ",
+            &mut out,
+        );
+        out.push('\n');
+    }
+    let mut line = |label: &str, text: &str| {
+        let _ = write!(out, "{label:LABEL_WIDTH$}");
+        wrap(
+            text,
+            width.saturating_sub(LABEL_WIDTH),
+            &" ".repeat(LABEL_WIDTH),
+            &mut out,
+        );
+        out.push('\n');
+    };
+    for fetch in progress {
+        if let (Some(percent), Some(total)) = (fetch.percent, fetch.total_bytes) {
+            line(
+                "fetching",
+                &format!(
+                    "{} has {percent}% of {}",
+                    view.peer(&fetch.peer),
+                    format_size(total)
+                ),
+            );
+        }
+    }
+    for peer in &why.peers {
+        if let Some(retained) = &peer.retained {
+            let waits_for = retained.describe(|other| view.peer(other));
+            line(
+                "retained",
+                &format!("{} keeps its replica: {waits_for}", name(peer, view)),
+            );
+        }
+    }
+    for (n, text) in chosen(why, view).iter().enumerate() {
+        line(if n == 0 { "chosen" } else { "" }, text);
+    }
+    for (n, text) in advice(why, progress, view).iter().enumerate() {
+        line(if n == 0 { "next" } else { "" }, text);
+    }
+    out
+}
+
+fn date_and_age(time: Time, view: &View) -> String {
+    format!(
+        "{} ({})",
+        crate::render::view::date(time),
+        relative(view.now, time)
+    )
+}
+
+fn pinset_line(pin: &Pin, view: &View) -> String {
+    let kind = if pin.pin_type == PinType::Data {
+        ""
+    } else {
+        pin.pin_type.as_str()
+    };
+    match (pin.timestamp.is_zero(), kind) {
+        (true, "") => "in it".to_owned(),
+        (true, kind) => format!("in it, as {kind}"),
+        (false, "") => format!("in it since {}", date_and_age(pin.timestamp, view)),
+        (false, kind) => format!(
+            "in it since {}, as {kind}",
+            date_and_age(pin.timestamp, view)
+        ),
+    }
+}
+
+/// Formats a party that needs the pin, with the name, replication factors and expiry that it has
+/// asked for.
+fn claim_line(claim: &Claim, view: &View) -> String {
+    let mut details = Vec::new();
+    if !claim.options.name.is_empty() {
+        details.push(format!("name {}", clean(&claim.options.name)));
+    }
+    if claim.factors() != (0, 0) {
+        details.push(format!("replicas {}", factors(claim.factors())));
+    }
+    if !claim.options.expire_at.is_zero() {
+        details.push(format!(
+            "expires {}",
+            date_and_age(claim.options.expire_at, view)
+        ));
+    }
+    let party = clean(&claim.describe()).into_owned();
+    if details.is_empty() {
+        party
+    } else {
+        format!("{party}: {}", details.join("; "))
+    }
+}
+
+/// Formats the current, missing and wanted numbers of replicas.
+fn replicas_line(why: &Why, pin: &Pin) -> String {
+    if pin.pin_type == PinType::Meta {
+        return format!("those of its shards; wanted: {}", replication_factor(pin));
+    }
+    let n_held = why.peers.iter().filter(|peer| is_held(peer)).count();
+    let n_allocated = why.peers.iter().filter(|peer| peer.allocated).count();
+    let (min, max) = pin.options.factors();
+    let min = usize::try_from(min).unwrap_or(1);
+    let max = usize::try_from(max).unwrap_or(n_allocated);
+    let missing = Replica::n_needed(n_allocated, min, max).saturating_sub(n_held);
+    let missing = if missing > 0 {
+        format!("; {missing} missing")
+    } else {
+        String::new()
+    };
+    format!("{n_held} now{missing}; wanted: {}", replication_factor(pin))
+}
+
+fn is_held(peer: &WhyPeer) -> bool {
+    peer.status == TrackerStatus::PINNED || peer.held == Some(true)
+}
+
+fn name(peer: &WhyPeer, view: &View) -> String {
+    if peer.peername.is_empty() {
+        view.peer(&peer.peer)
+    } else {
+        clean(&peer.peername).into_owned()
+    }
+}
+
+/// Returns a table row for each peer. In a cluster of more than 10 peers, peers unrelated to the
+/// pin are omitted.
+fn peers(why: &Why, with_errors: bool) -> Rows {
+    let matters = |peer: &&WhyPeer| {
+        peer.allocated || peer.held == Some(true) || !peer.error.is_empty() || why.peers.len() <= 10
+    };
+    let mut shown: Vec<&WhyPeer> = why.peers.iter().filter(matters).collect();
+    shown.sort_by_key(|peer| (!peer.allocated, peer.peername.clone()));
+    let rows = shown.into_iter().map(|peer| {
+        let should = match (peer.allocated, &why.pin) {
+            (_, None) => Cell::Empty,
+            (true, _) => Cell::text("yes"),
+            (false, _) => Cell::text("no"),
+        };
+        let mut row = vec![
+            if peer.peername.is_empty() {
+                Cell::Peer(peer.peer)
+            } else {
+                Cell::text(&peer.peername)
+            },
+            should,
+            Cell::State(peer.status),
+            Cell::time(peer.timestamp),
+            if peer.attempt_count == 0 {
+                Cell::Empty
+            } else {
+                Cell::number(peer.attempt_count)
+            },
+            peer.next_try.map_or(Cell::Empty, Cell::time),
+            peer.last_seen
+                .filter(|_| !peer.member)
+                .map_or(Cell::Empty, Cell::time),
+        ];
+        if with_errors {
+            row.push(Cell::error(&peer.error));
+        }
+        row
+    });
+    let columns: &[&str] = if with_errors {
+        &[
+            "peer",
+            "should",
+            "state",
+            "since",
+            "tries",
+            "next try",
+            "last seen",
+            "error",
+        ]
+    } else {
+        &[
+            "peer",
+            "should",
+            "state",
+            "since",
+            "tries",
+            "next try",
+            "last seen",
+        ]
+    };
+    Rows::new(columns, rows.collect())
+}
+
+/// Explains the allocation: first the metrics that decided it, then each candidate's metric values.
+fn chosen(why: &Why, view: &View) -> Vec<String> {
+    let Some(pin) = why.pin.as_ref().filter(|pin| !pin.is_pin_everywhere()) else {
+        return Vec::new();
+    };
+    let metrics = why
+        .choice
+        .as_ref()
+        .map_or(&why.metrics, |choice| &choice.metrics);
+    let mut names: Vec<&str> = metrics.iter().map(|metric| metric.name.as_str()).collect();
+    names.dedup();
+    // Initially, a Go peer may report only its own metrics. Without metrics of an allocated peer,
+    // the allocation cannot be explained.
+    let is_known = |peer: &PeerId| {
+        metrics
+            .iter()
+            .any(|metric| metric.peer.as_ref() == Some(peer))
+    };
+    if names.is_empty() || !pin.allocations.iter().flatten().any(is_known) {
+        return Vec::new();
+    }
+    let of = |name: &str| {
+        metrics
+            .iter()
+            .filter(|metric| metric.name == name)
+            .collect::<Vec<&Metric>>()
+    };
+    // A metric with the same value on all peers did not influence the allocation.
+    let is_decisive = |name: &&&str| {
+        let mut values = of(name)
+            .into_iter()
+            .map(|metric| (&metric.value, metric.weight));
+        let first = values.next();
+        values.any(|value| Some(value) != first)
+    };
+    let by: Vec<_> = names
+        .iter()
+        .filter(is_decisive)
+        .map(|name| clean(name))
+        .collect();
+    let by = if by.is_empty() {
+        "peer ID, because all metrics were equal".into()
+    } else {
+        by.join(", then ")
+    };
+    let preferred = why
+        .choice
+        .as_ref()
+        .map_or(&[][..], |choice| &choice.preferred);
+    let preferred: Vec<String> = preferred.iter().map(|peer| view.peer(peer)).collect();
+    let by = match preferred.len() {
+        0 => by,
+        _ => format!("request ({}), then {by}", preferred.join(", ")),
+    };
+    let is_chosen = |peer: &PeerId| {
+        pin.allocations
+            .iter()
+            .flatten()
+            .any(|chosen| chosen == peer)
+    };
+    let mut lines = vec![match &why.choice {
+        Some(choice) => {
+            format!(
+                "by {by}; {} did it {} (* was chosen)",
+                view.peer(&choice.by),
+                relative(view.now, choice.at)
+            )
+        }
+        None => format!(
+            "by {by}; these are the current metrics, because the original ones are not stored (* \
+             was chosen)"
+        ),
+    }];
+    lines.extend(names.iter().map(|name| {
+        let mut sorted = of(name);
+        sorted.sort_by_key(|metric| std::cmp::Reverse(metric.weight));
+        let values: Vec<String> = sorted
+            .iter()
+            .take(MAX_VALUES)
+            .map(|metric| value(metric, &is_chosen, view))
+            .collect();
+        let more = sorted.len().saturating_sub(MAX_VALUES);
+        let more = if more > 0 {
+            format!(", and {more} more")
+        } else {
+            String::new()
+        };
+        format!("{}: {}{more}", clean(name), values.join(", "))
+    }));
+    lines
+}
+
+fn value(metric: &Metric, is_chosen: &dyn Fn(&PeerId) -> bool, view: &View) -> String {
+    let Some(peer) = &metric.peer else {
+        return String::new();
+    };
+    let mark = if is_chosen(peer) { "*" } else { "" };
+    let value = match u64::try_from(metric.weight) {
+        Ok(weight) if metric.name == "freespace" && weight > 0 => size::ibytes(weight),
+        _ => excerpt(&metric.value, 40),
+    };
+    format!("{}{mark} {value}", view.peer(peer))
+}
+
+/// Returns the suggested next steps. Peers that need the same remedy share one line.
+pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Vec<String> {
+    let cid = if view.is_terminal() {
+        "$_".to_owned()
+    } else {
+        why.cid.to_string()
+    };
+    let Some(pin) = &why.pin else {
+        let leaving = why.peers.iter().find(|peer| {
+            matches!(
+                peer.status,
+                TrackerStatus::UNPIN_ERROR | TrackerStatus::UNPINNING | TrackerStatus::UNPIN_QUEUED
+            )
+        });
+        return vec![match leaving {
+            Some(peer) => format!(
+                "{} still has to unpin it; recover {cid} retries now",
+                name(peer, view)
+            ),
+            None => {
+                format!("pin add {cid} adds it to the pinset; find TEXT searches for other pins")
+            }
+        }];
+    };
+    if pin.pin_type == PinType::Meta {
+        return vec!["It is sharded. To see whether a shard lacks replicas: audit".to_owned()];
+    }
+    let has_replica = why.peers.iter().any(is_held);
+    let mut found: Vec<(String, Vec<String>)> = Vec::new();
+    for peer in why
+        .peers
+        .iter()
+        .filter(|peer| peer.allocated && !is_held(peer))
+    {
+        let has_no_block = progress
+            .iter()
+            .any(|fetch| fetch.peer == peer.peer && fetch.blocks == 0);
+        let text = if peer.status == TrackerStatus::PINNING && has_no_block {
+            no_block_remedy(has_replica).to_owned()
+        } else {
+            remedy(peer, pin, &cid, has_replica, view)
+        };
+        match found.iter_mut().find(|(known, _)| *known == text) {
+            Some((_, names)) => names.push(name(peer, view)),
+            None => found.push((text, vec![name(peer, view)])),
+        }
+    }
+    let n_allocated = why.peers.iter().filter(|peer| peer.allocated).count();
+    let wanted = usize::try_from(pin.options.replication_factor_min).unwrap_or(0);
+    if found.is_empty() && n_allocated < wanted {
+        return vec![format!(
+            "{n_allocated} of {wanted} replicas have a peer. To allocate more, run repin {cid} \
+             in the shell"
+        )];
+    }
+    if found.is_empty() {
+        return vec!["no action is needed".to_owned()];
+    }
+    found
+        .into_iter()
+        .map(|(text, names)| format!("{}: {text}", names.join(", ")))
+        .collect()
+}
+
+/// Explains a running attempt that has received nothing. `has_replica` says whether another peer
+/// holds the pin.
+const fn no_block_remedy(has_replica: bool) -> &'static str {
+    if has_replica {
+        "is being fetched, but no block has arrived yet, although another peer has a replica. If \
+         that lasts, run ipfs-cluster-service doctor there to check that the IPFS daemons are \
+         connected"
+    } else {
+        "is being fetched, but no block has arrived yet. If that lasts, no reachable IPFS node \
+         has the content. Start a peer that has it, or add the files again with add --no-pin"
+    }
+}
+
+/// Returns whether the peer's last ping is recent enough to show that the peer is alive.
+fn was_seen_recently(peer: &WhyPeer, view: &View) -> bool {
+    peer.last_seen
+        .is_some_and(|at| view.now.unix().saturating_sub(at.unix()) < RECENT_PING_SECS)
+}
+
+/// Suggests a remedy for an allocated peer that does not hold the pin. `has_replica` says whether
+/// another peer does.
+fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) -> String {
+    let error = peer.error.to_lowercase();
+    let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
+    let next = match peer.next_try {
+        Some(at) if at.unix() > view.now.unix() => {
+            format!(
+                "the next try is in {}",
+                format_duration(at.unix().abs_diff(view.now.unix()))
+            )
+        }
+        _ => "the pin will be retried".to_owned(),
+    };
+    // `pin rm` ends all claims, and not only that of the users.
+    let for_whom = if pin.options.has_marks() {
+        " for everybody who needs it"
+    } else {
+        ""
+    };
+    match peer.status {
+        TrackerStatus::PIN_QUEUED => {
+            format!("is queued; in the shell: watch status {cid} --until pinned")
+        }
+        TrackerStatus::PINNING => {
+            format!("is being fetched; in the shell: watch status {cid} --until pinned")
+        }
+        _ if !peer.member && was_seen_recently(peer, view) => {
+            "the peer is online, but the contacted peer cannot reach it; check their addresses \
+             and firewalls"
+                .to_owned()
+        }
+        _ if !peer.member => {
+            let seen = peer
+                .last_seen
+                .map(|at| format!(", last seen {}", relative(view.now, at)));
+            let seen = seen.unwrap_or_default();
+            let alternative = if has_replica && pin.is_pin_everywhere() {
+                "remove it with peers rm if it is gone for good".to_owned()
+            } else if has_replica {
+                format!("run repin {cid} in the shell to allocate the pin to another peer")
+            } else {
+                "add the content again with add --no-pin, because no reachable peer has a replica"
+                    .to_owned()
+            };
+            format!("the peer is offline{seen}. Start it, or {alternative}")
+        }
+        TrackerStatus::UNEXPECTEDLY_UNPINNED => {
+            format!("the IPFS daemon has lost it; recover {cid} pins it again")
+        }
+        // A Raft peer stays a member while it is down. The refused connection is to the peer, not
+        // to its daemon.
+        TrackerStatus::CLUSTER_ERROR if mentions(&["failed to dial"]) => {
+            "the peer cannot be reached. Start it, or run peers replace if it is lost".to_owned()
+        }
+        _ if mentions(&[
+            "connection refused",
+            "no such file or directory",
+            "connect:",
+        ]) =>
+        {
+            format!(
+                "the IPFS daemon does not respond. Start it; {next}. To retry now, run recover \
+                {cid}"
+            )
+        }
+        // The health summary has no advice for a peer that has room, but too little for this pin.
+        _ if is_no_space(&peer.error) => {
+            format!(
+                "it has no space left. {} Afterwards, run recover {cid}",
+                SpaceRemedy::Grow.advice()
+            )
+        }
+        _ if mentions(&["queue is full"]) => {
+            format!("its pin queue is full; wait, or raise max_pin_queue_size; {next}")
+        }
+        _ if mentions(&[
+            "context canceled",
+            "deadline exceeded",
+            "timed out",
+            "no peer",
+        ]) =>
+        {
+            format!(
+                "no reachable IPFS node has the content. Start a peer that has it, or add the \
+                 files again with add --no-pin; {next}. To retry now, run recover {cid}. To \
+                 remove the pin{for_whom}, run pin rm {cid}"
+            )
+        }
+        TrackerStatus::CLUSTER_ERROR => {
+            "the peer does not respond; peers shows whether it is online".to_owned()
+        }
+        _ => format!("{next}. To retry now, run recover {cid}"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,159 @@
+//! The `audit` command: lists pins that have too few or too many replicas.
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{AuditPeer, AuditRow, PeerId};
+use futures::StreamExt as _;
+
+use crate::answer::{Cell, Rows};
+use crate::cli::ctl::output::format::{Lines, Text, put_line};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::Request;
+use crate::cli::exit;
+
+/// Exit code of `audit` if any replica is missing.
+const COPIES_ARE_MISSING: u8 = 4;
+
+/// Note shown for a pin whose replicas `rebalance` would spread over more failure domains.
+const SHARED_ZONE: &str = "Replicas share a failure domain";
+
+/// Counts over all audited pins, for the summary line of the `audit` command.
+#[derive(Default)]
+struct Totals {
+    n_pins: u64,
+    n_unhealthy: u64,
+    n_shared_zone: u64,
+    missing: u64,
+    surplus: u64,
+}
+
+impl Totals {
+    fn add(&mut self, row: &AuditRow) {
+        self.n_pins += 1;
+        self.n_unhealthy += u64::from(row.missing > 0 || row.surplus > 0);
+        self.n_shared_zone += u64::from(row.shared_zone);
+        self.missing = self.missing.saturating_add(row.missing);
+        self.surplus = self.surplus.saturating_add(row.surplus);
+    }
+
+    /// Formats the summary line. It includes the total number of pins only if all pins were listed.
+    fn line(&self, lists_all: bool) -> String {
+        let all = if lists_all {
+            format!(" of {}", self.n_pins)
+        } else {
+            String::new()
+        };
+        let zones = match self.n_shared_zone {
+            0 => String::new(),
+            n => {
+                format!(" | Pins with replicas in one failure domain: {n} (rebalance spreads them)")
+            }
+        };
+        let Self {
+            n_unhealthy,
+            missing,
+            surplus,
+            ..
+        } = self;
+        format!(
+            "Pins with missing or surplus copies: {n_unhealthy}{all} | Missing: {missing} | \
+             Surplus: {surplus}{zones}"
+        )
+    }
+}
+
+/// Runs the `audit` command.
+pub(crate) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let lists_all = request.flags.bool("all");
+    let mut totals = Totals::default();
+    let rows = request.client.audit(lists_all).inspect(|row| {
+        if let Ok(row) = row {
+            totals.add(row);
+        }
+    });
+    output.stream(rows).await?;
+    output.print_summary(&totals.line(lists_all))?;
+    match totals.missing {
+        0 => Ok(()),
+        n => {
+            let replicas = if n == 1 { "replica is" } else { "replicas are" };
+            let failure =
+                exit::Failure::new("auditing the pins", format!("{n} {replicas} missing"));
+            Err(Failure::Line(failure.with_code(COPIES_ARE_MISSING)))
+        }
+    }
+}
+
+/// Formats the replication factor, for example `2` or `2 to 3`.
+fn replication_factor(row: &AuditRow) -> String {
+    if row.min == row.max {
+        row.min.to_string()
+    } else {
+        format!("{} to {}", row.min, row.max)
+    }
+}
+
+/// Formats the peers of an audit row, each with the problem found on that peer.
+fn peers(row: &AuditRow) -> String {
+    let name_of = |id: &PeerId| {
+        let named = row
+            .peers
+            .iter()
+            .find(|peer| peer.peer == *id && !peer.peername.is_empty());
+        named.map_or_else(|| id.to_string(), |peer| peer.peername.clone())
+    };
+    let peer = |peer: &AuditPeer| {
+        let name = name_of(&peer.peer);
+        match (peer.missing_since, &peer.retained) {
+            (Some(since), _) => format!("{name} (offline since {since})"),
+            (None, Some(retained)) => format!("{name} (retained: {})", retained.describe(name_of)),
+            (None, None) => format!("{name} ({})", peer.status),
+        }
+    };
+    row.peers.iter().map(peer).collect::<Vec<_>>().join(", ")
+}
+
+impl Text for AuditRow {
+    fn text(&self, _: Time, out: &mut Lines) {
+        let Self {
+            cid,
+            name,
+            held,
+            missing,
+            surplus,
+            ..
+        } = self;
+        put_line!(
+            out,
+            "{cid} | {name} | Wanted: {} | Held: {held} | Missing: {missing} | Surplus: \
+             {surplus} | Peers: [{}]{}",
+            replication_factor(self),
+            peers(self),
+            if self.shared_zone {
+                format!(" | {SHARED_ZONE}")
+            } else {
+                String::new()
+            }
+        );
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        Some(Rows::one(
+            &[
+                "cid", "name", "wanted", "held", "missing", "surplus", "peers",
+            ],
+            vec![
+                Cell::Cid(self.cid),
+                Cell::text(&self.name),
+                Cell::text(replication_factor(self)),
+                Cell::number(self.held),
+                Cell::number(self.missing),
+                Cell::number(self.surplus),
+                Cell::text(if self.shared_zone {
+                    format!("{} {SHARED_ZONE}", peers(self)).trim().to_owned()
+                } else {
+                    peers(self)
+                }),
+            ],
+        ))
+    }
+}

@@ -1,0 +1,133 @@
+//! The `orphans` commands: list and remove pins that an IPFS daemon holds although the pinset does
+//! not assign them.
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, Orphan};
+use futures::{StreamExt as _, stream};
+
+use crate::answer::{Cell, Rows};
+use crate::cli::ctl::app::local;
+use crate::cli::ctl::lookup::peer_names;
+use crate::cli::ctl::output::format::{Lines, Text, put};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::request::Request;
+use crate::cli::declare::command;
+use crate::cli::exit;
+use crate::cli::table::{Command, Flag};
+
+/// The exit code if a peer has kept a pin, or could not be asked.
+const NOT_REMOVED: u8 = 2;
+
+/// Declares the subcommands of `orphans`.
+pub(crate) fn commands() -> Vec<Command> {
+    vec![
+        command(
+            "ls",
+            " ",
+            "List pins that the cluster has left behind",
+            "
+Lists the pins that an IPFS daemon still has although the pinset does not allocate
+them to its peer. An import, a state cleanup or a pending unpin can leave them behind.
+With --all it also lists pins that the cluster did not create and never removes.
+",
+            vec![
+                Flag::bool("all", "also list pins that the cluster did not create"),
+                local(),
+            ],
+        ),
+        command(
+            "rm",
+            "[CID1] [CID2]...",
+            "Remove pins that the cluster has left behind",
+            "
+Unpins the given CIDs, or everything that \"orphans ls\" lists, on all members. Pins
+that the cluster did not create are kept. The exit code is 2 if a row has an error.
+",
+            vec![local()],
+        ),
+    ]
+}
+
+/// Runs the `orphans ls` command.
+pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let mut orphans = request.client.orphans(request.local());
+    if !request.flags.bool("all") {
+        orphans = orphans
+            .filter(|row| {
+                let is_shown = row
+                    .as_ref()
+                    .map_or(true, |orphan| orphan.from_cluster || orphan.cid.is_none());
+                std::future::ready(is_shown)
+            })
+            .boxed();
+    }
+    output.stream(orphans).await
+}
+
+/// Runs the `orphans rm` command.
+pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let cids = request.cids()?;
+    let local = request.local();
+    let client = request.client.clone();
+    let selected: Vec<Option<Cid>> = if cids.is_empty() {
+        vec![None]
+    } else {
+        cids.into_iter().map(Some).collect()
+    };
+    let mut n_errors = 0_u64;
+    let rows = stream::iter(selected)
+        .flat_map(move |cid| client.remove_orphans(cid, local))
+        .inspect(|row| {
+            n_errors += u64::from(row.as_ref().is_ok_and(|orphan| !orphan.error.is_empty()))
+        });
+    output.stream(rows.boxed()).await?;
+    if n_errors == 0 {
+        return Ok(());
+    }
+    let cause = format!("some pins may remain; the errors are in {n_errors} of the rows above");
+    Err(Failure::Line(
+        exit::Failure::new("removing orphans", cause).with_code(NOT_REMOVED),
+    ))
+}
+
+impl Text for Orphan {
+    fn text(&self, _: Time, out: &mut Lines) {
+        let peer = peer_names::label(&self.peername, self.peer);
+        match &self.cid {
+            Some(cid) => {
+                let origin = if self.from_cluster {
+                    "cluster"
+                } else {
+                    "others"
+                };
+                put!(
+                    out,
+                    "{cid} | {} | Peer: {peer} | Pinned by: {origin}",
+                    self.name
+                );
+            }
+            None => out.push(peer),
+        }
+        if !self.error.is_empty() {
+            put!(out, " | ERROR: {}", self.error);
+        }
+        out.end_line();
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        Some(Rows::one(
+            &["cid", "name", "peer", "pinned by", "error"],
+            vec![
+                self.cid.map_or(Cell::Empty, Cell::Cid),
+                Cell::text(&self.name),
+                Cell::Peer(self.peer),
+                Cell::text(match (self.cid, self.from_cluster) {
+                    (None, _) => "",
+                    (_, true) => "cluster",
+                    (_, false) => "others",
+                }),
+                Cell::error(&self.error),
+            ],
+        ))
+    }
+}

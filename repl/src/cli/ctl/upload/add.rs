@@ -1,0 +1,315 @@
+//! The `add` command: uploads files to a peer and optionally waits until they are pinned.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use cluster_compat::api::Upload;
+use cluster_compat::client::Wait;
+use cluster_compat::go::query::Query;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{AddParams, AddedOutput, Cid, PinOptions, TrackerStatus};
+use futures::{StreamExt, TryStreamExt, stream};
+use indicatif::{ProgressBar, ProgressStyle};
+use serde::{Serialize, Serializer};
+use tokio::io::BufReader;
+
+use super::car_files;
+use super::files::{FileOptions, Files, Stdin};
+use crate::answer::Rows;
+use crate::cli::ctl::lookup::peer_names;
+use crate::cli::ctl::output::format::{Lines, Text};
+use crate::cli::ctl::output::{Failure, Output};
+use crate::cli::ctl::pinset::pin::{POLL_INTERVAL, expire_at};
+use crate::cli::ctl::pinset::wait::wait;
+use crate::cli::ctl::pinset::{pin, wait};
+use crate::cli::ctl::request::{Request, metadata};
+
+/// Default value of the `--hash` flag.
+const DEFAULT_HASH: &str = "sha2-256";
+
+/// Maximum number of pins that `--wait` polls concurrently.
+const MAX_CONCURRENT_WAITS: usize = 8;
+
+/// Redraw interval of the progress bar, which must keep updating while the upload is stalled.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Multicodec code of DAG-CBOR, the codec of shards and cluster DAGs.
+pub(crate) const DAG_CBOR: u64 = 0x71;
+
+/// An added file or directory. With `quiet`, its text output is only the CID; the JSON output is
+/// unaffected.
+struct Added {
+    output: AddedOutput,
+    quiet: bool,
+}
+
+impl Text for Added {
+    fn text(&self, now: Time, out: &mut Lines) {
+        match self.output.cid {
+            Some(cid) if self.quiet => out.line(cid),
+            _ => self.output.text(now, out),
+        }
+    }
+
+    fn rows(&self, is_alone: bool) -> Option<Rows> {
+        self.output.rows(is_alone)
+    }
+}
+
+impl Serialize for Added {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.output.serialize(serializer)
+    }
+}
+
+/// Runs the `add` command.
+pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let flags = request.flags;
+    if request.args.is_empty() {
+        return Err(Failure::new("", "need at least one path"));
+    }
+    let (params, query) = parameters(request)?;
+    if params.wrap_with_directory && flags.string("format") == "car" {
+        let cause = "only a single CAR file can be added and wrap-with-directory is not supported";
+        return Err(Failure::new("", cause));
+    }
+    let options = FileOptions {
+        recursive: params.recursive,
+        hidden: params.hidden,
+        no_copy: params.no_copy,
+    };
+    let name = Some(flags.string("stdin-name"))
+        .filter(|name| !name.is_empty())
+        .map(Into::into);
+    let stdin = Stdin {
+        name,
+        reader: Box::new(BufReader::new(tokio::io::stdin())),
+    };
+    let files = Files::new(request.args, options, stdin).await;
+    let mut files = files.map_err(|error| Failure::new("", error))?;
+    let is_car = flags.string("format") == "car";
+    let joins_cars = is_car && request.args.len() > 1;
+    if !joins_cars {
+        files
+            .check_names()
+            .map_err(|error| Failure::new("", error))?;
+        for warning in files
+            .link_warnings()
+            .map_err(|error| Failure::new("", error))?
+        {
+            output.note(&warning);
+        }
+    }
+    let show_progress = if flags.is_set("progress") {
+        flags.bool("progress")
+    } else {
+        output.wants_progress() && !flags.bool("quiet") && !flags.bool("quieter")
+    };
+    let bar = show_progress.then(|| progress_bar(files.local_bytes()));
+    if let Some(bar) = &bar {
+        files = files.with_progress(bar.clone());
+        output.show_progress(bar);
+    }
+
+    let is_last_only = flags.bool("quieter");
+    let quiet = flags.bool("quiet") || is_last_only;
+    let is_buffered = flags.bool("no-stream");
+    // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that
+    // it is pinned.
+    let mut buffered: Vec<Added> = Vec::new();
+    // `--wait` waits for the last root, for all roots of a CAR file, or for all shards and the
+    // cluster DAG of a sharded add.
+    let mut awaited: Vec<Cid> = Vec::new();
+    let mut result = Ok(());
+    let tally = std::sync::Arc::clone(&files.tally);
+    let (upload, car_names) = if joins_cars {
+        car_files::join(request.args, bar.clone())
+            .await
+            .map_err(|error| Failure::new("", error))?
+    } else {
+        (Box::new(files) as Box<dyn Upload>, HashMap::new())
+    };
+    let mut outputs = request.client.add(&query, upload);
+    while let Some(item) = outputs.next().await {
+        match item {
+            Ok(item) if item.cid.is_none() => {}
+            Ok(mut item) => {
+                if let Some(name) = item.cid.and_then(|cid| car_names.get(&cid)) {
+                    item.name.clone_from(name);
+                }
+                let is_shard_metadata =
+                    params.shard && is_shard_metadata(&item, &params.options.name);
+                match item.cid {
+                    Some(cid) if is_shard_metadata || (is_car && !params.shard) => {
+                        awaited.push(cid)
+                    }
+                    Some(cid) if !params.shard => awaited = vec![cid],
+                    _ => {}
+                }
+                let added = Added {
+                    output: item,
+                    quiet,
+                };
+                if is_last_only {
+                    // Only the root of the added content is to be printed, so ignore shards, which
+                    // the peer may still report after the root.
+                    if !is_shard_metadata {
+                        buffered = vec![added];
+                    }
+                } else {
+                    buffered.push(added);
+                }
+            }
+            Err(error) => result = Err(Failure::from(error)),
+        }
+    }
+    if let Some(bar) = bar {
+        bar.finish_and_clear();
+    }
+    result?;
+    if let Some(note) = tally.lock().hidden_note() {
+        output.note(&note);
+    }
+    if let Some(root) = buffered.last().filter(|_| !params.shard && !params.local) {
+        let wanted = params.options.user_allocations.as_deref();
+        peer_names::warn_unallocated(wanted, &root.output.allocations, output);
+    }
+    if let Some(root) = buffered
+        .last()
+        .filter(|_| !params.options.expire_at.is_zero())
+    {
+        warn_shared_expiry(request, &root.output, output).await;
+    }
+    let expire_at = params.options.expire_at;
+    let factors = params.options.factors();
+    if let Some(cid) = buffered.last().and_then(|root| root.output.cid)
+        && (!expire_at.is_zero() || factors.0 > 0 || factors.1 > 0)
+        && let Ok(found) = request.client.file(cid).await
+    {
+        pin::warn_overruled(&found.pin, expire_at, factors, output);
+    }
+    if is_buffered {
+        output.list(Some(&buffered[..]))?
+    } else {
+        buffered.iter().try_for_each(|added| output.show(added))?
+    }
+    if flags.bool("wait") {
+        let timeout = flags.duration("wait-timeout").to_std();
+        let client = &request.client;
+        let requested = params.options.replication_factor_min;
+        let wait_for = |cid| async move {
+            let stored = client.allocation(cid).await;
+            let limit = stored.map_or(requested, |pin| pin.options.replication_factor_min);
+            Wait {
+                cid,
+                target: TrackerStatus::PINNED,
+                limit,
+                every: POLL_INTERVAL,
+                timeout,
+            }
+        };
+        if let [cid] = awaited[..] {
+            return wait(request, output, wait_for(cid).await).await.map(|_| ());
+        }
+        let waits = stream::iter(awaited).map(Ok).try_for_each_concurrent(
+            MAX_CONCURRENT_WAITS,
+            |cid| async move {
+                wait::wait_quietly(client, wait_for(cid).await)
+                    .await
+                    .map(|_| ())
+            },
+        );
+        waits.await?;
+    }
+    Ok(())
+}
+
+/// Warns if an upload has given its expiry time to the same content under another name.
+async fn warn_shared_expiry(request: &Request<'_>, root: &AddedOutput, output: &mut Output<'_>) {
+    let Some(cid) = root.cid else { return };
+    // The upload has succeeded, and a peer that knows no file names cannot tell.
+    let Ok(found) = request.client.file(cid).await else {
+        return;
+    };
+    let other = found
+        .file
+        .names()
+        .find(|name| *name != root.name && *name != found.pin.options.name);
+    if let Some(other) = other.filter(|_| !found.pin.options.expire_at.is_zero()) {
+        output.note(&format!(
+            "{other:?} has the same content, so it shares the pin and expires too. To keep it, run \
+             \"pin edit --expire-in never {cid}\"."
+        ));
+    }
+}
+
+/// Returns whether an item in the `add` response describes a shard or a cluster DAG (the node that
+/// links all shards).
+pub(crate) fn is_shard_metadata(output: &AddedOutput, name: &str) -> bool {
+    let is_numbered = output
+        .name
+        .strip_prefix("shard-")
+        .is_some_and(|n| n.parse::<u64>().is_ok());
+    output.cid.is_some_and(|cid| cid.codec() == DAG_CBOR)
+        && (is_numbered || output.name.strip_suffix("-clusterDAG") == Some(name))
+}
+
+/// Converts the flags into add parameters and the URL query to send. Layout and format are sent
+/// unchecked, because the peer validates them.
+pub(crate) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Failure> {
+    let flags = request.flags;
+    let user_allocations = peer_names::ids(flags.string("allocations"))?;
+    let defaults = AddParams::default();
+    let no_copy = flags.bool("nocopy");
+    let shard_size = flags.size("shard-size");
+    let cid_version = if flags.string("hash") == DEFAULT_HASH {
+        flags.int("cid-version")
+    } else {
+        1
+    };
+    let params = AddParams {
+        options: PinOptions {
+            replication_factor_min: flags.int("replication-min"),
+            replication_factor_max: flags.int("replication-max"),
+            name: flags.string("name").into(),
+            expire_at: expire_at(flags.string("expire-in"))?,
+            metadata: Some(metadata(flags.list("metadata"))?),
+            user_allocations,
+            shard_size,
+            ..defaults.options.clone()
+        },
+        shard: flags.bool("shard"),
+        no_pin: flags.bool("no-pin"),
+        recursive: flags.bool("recursive"),
+        local: flags.bool("local"),
+        chunker: flags.string("chunker").into(),
+        raw_leaves: flags.bool("raw-leaves") || cid_version > 0 || no_copy,
+        hidden: flags.bool("hidden"),
+        wrap_with_directory: flags.bool("wrap-with-directory")
+            || request.args.len() > 1 && flags.string("format") != "car",
+        cid_version,
+        hash: flags.string("hash").into(),
+        no_copy,
+        ..defaults
+    };
+    let mut query = params.to_query();
+    query.set("format", flags.string("format"));
+    query.set("layout", flags.string("layout"));
+    Ok((params, query))
+}
+
+/// Creates the progress bar of a transfer on standard error. It shows the remaining time if `total`
+/// is known.
+pub(crate) fn progress_bar(total: Option<u64>) -> ProgressBar {
+    let template = match total {
+        Some(_) => "{bar:30} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left",
+        None => "{spinner} {bytes} sent, {bytes_per_sec}",
+    };
+    let style =
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner());
+    let bar = total
+        .map_or_else(ProgressBar::no_length, ProgressBar::new)
+        .with_style(style);
+    bar.enable_steady_tick(REDRAW_INTERVAL);
+    bar
+}
