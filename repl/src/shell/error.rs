@@ -3,6 +3,7 @@
 use cluster_compat::client;
 
 use crate::answer::essence;
+use crate::cli::ctl::lookup::names::NameError;
 use crate::cli::ctl::lookup::peer_names::Unresolved;
 use crate::cli::ctl::output::Failure;
 
@@ -36,6 +37,18 @@ impl From<Unresolved> for CommandError {
         match error {
             Unresolved::Name(error) => Self::Usage(error.to_string()),
             Unresolved::Lookup(error) => error.into(),
+        }
+    }
+}
+
+impl From<NameError> for CommandError {
+    fn from(error: NameError) -> Self {
+        match error {
+            NameError::Ambiguous(failure) => match failure.into() {
+                Self::Message(text) => Self::Usage(text),
+                error => error,
+            },
+            NameError::Other(failure) => failure.into(),
         }
     }
 }
@@ -105,6 +118,20 @@ pub(crate) fn with_suggestion(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_ambiguous_name_is_a_usage_error() {
+        let failure = || Failure::new("finding the pin", "no");
+        let text = || "finding the pin: no".to_owned();
+        assert_eq!(
+            CommandError::from(NameError::Ambiguous(failure())),
+            CommandError::Usage(text())
+        );
+        assert_eq!(
+            CommandError::from(NameError::Other(failure())),
+            CommandError::Message(text())
+        );
+    }
 
     #[test]
     fn failures_suggest_what_to_try() {

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use cluster_compat::types::Cid;
 
-use crate::cli::ctl::lookup::names::{AMBIGUOUS, Lookup, find_pin};
+use crate::cli::ctl::lookup::names::{Lookup, NameError, find_pin};
 use crate::cli::ctl::lookup::peer_names::PeerResolver;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::table::Run;
@@ -66,9 +66,10 @@ async fn resolve_pin(
     pipe: &mut Pipe,
 ) -> Result<Cid, CommandError> {
     let found = Box::pin(find_pin(&host.client, text, lookup, &mut Output::to(pipe))).await;
-    host.is_reachable = !matches!(&found, Err(Failure::Call(error)) if error.code == 0);
+    host.is_reachable =
+        !matches!(&found, Err(NameError::Other(Failure::Call(error))) if error.code == 0);
     let shown = excerpt(text, 60);
-    match found.map_err(CommandError::from) {
+    match found {
         Ok(Some(cid)) => Ok(cid),
         Ok(None) if text.contains('…') => Err(CommandError::Usage(format!(
             "no pinned CID matches {shown}"
@@ -77,10 +78,7 @@ async fn resolve_pin(
             "\"{shown}\" is neither a CID nor the name of a pin; use find to search for part of \
              a name"
         ))),
-        Err(CommandError::Message(text)) if text.contains(AMBIGUOUS) => {
-            Err(CommandError::Usage(text))
-        }
-        Err(error) => Err(error),
+        Err(error) => Err(error.into()),
     }
 }
 

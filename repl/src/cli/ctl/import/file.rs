@@ -11,7 +11,7 @@ use cluster_compat::text::to_utf8;
 use cluster_compat::types::{Cid, PinMode};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::labels::{Labels, not_a_cid};
+use super::labels::{Fault, Labels};
 use super::listing::{Entry, Listing};
 use super::progress::Progress;
 use super::{json, lines, scan};
@@ -84,7 +84,7 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
         let fault = labels.bad_lines.remove(&number);
         let is_comment = !is_json && lines::is_comment(line);
         let is_reported =
-            |text: &str| is_comment || fault.as_ref().is_some_and(|fault| fault.contains(text));
+            |text: &str| is_comment || fault.as_ref().is_some_and(|fault| fault.quotes(text));
         let names: BTreeSet<&str> = scan::ipns_names(line).collect();
         for name in names
             .iter()
@@ -109,19 +109,22 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
                     listing,
                 )?,
                 None if is_reported(token.text) => {}
-                None => listing.reject(&format!("line {number}"), not_a_cid(token.text)),
+                None => listing.reject(
+                    &format!("line {number}"),
+                    Fault::not_a_cid(token.text).to_string(),
+                ),
             }
         }
         if let Some(fault) = fault {
             listing.check_space()?;
-            listing.reject(&format!("line {number}"), fault);
+            listing.reject(&format!("line {number}"), fault.to_string());
         }
     }
     // JSON can be cut after its last line, and can spell a CID with escape sequences.
     labels
         .bad_lines
         .values()
-        .for_each(|fault| listing.reject("the end of the file", fault.clone()));
+        .for_each(|fault| listing.reject("the end of the file", fault.to_string()));
     let mut decoded = labels.subjects.keys().chain(labels.companions.keys());
     decoded.try_for_each(|cid| {
         if listing.knows(cid) {

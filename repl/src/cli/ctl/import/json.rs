@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::labels::{
-    CID_HEADINGS, Labels, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers, not_a_cid,
+    CID_HEADINGS, Fault, Labels, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers,
 };
 use super::listing::Listing;
 use super::scan;
@@ -37,10 +37,9 @@ pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
         match document {
             Ok(value) => visit(&value, "", Record::default(), labels, listing),
             Err(cause) => {
-                labels.bad_lines.insert(
-                    cause.line().max(1),
-                    format!("the JSON is damaged or cut: {cause}"),
-                );
+                labels
+                    .bad_lines
+                    .insert(cause.line().max(1), Fault::DamagedJson(cause));
                 return;
             }
         }
@@ -144,7 +143,10 @@ fn visit<'a>(
             let needs_cid =
                 key.ends_with("cid") && CID_HEADINGS.contains(&key) || key == "ipfspinhash";
             if needs_cid && record.kind != "failed" && scan::tokens(text).next().is_none() {
-                listing.reject(&format!("the record {:?}", record.name), not_a_cid(text));
+                listing.reject(
+                    &format!("the record {:?}", record.name),
+                    Fault::not_a_cid(text).to_string(),
+                );
             }
         }
         Value::Array(items) => items

@@ -2,6 +2,7 @@
 //! all.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 
 use cluster_compat::types::{Cid, PinMode};
 
@@ -40,6 +41,33 @@ pub(super) const PEER_ID: &str = "it is a peer ID";
 pub(super) const REQUEST_ID: &str = "it is a request ID";
 const INDIRECT: &str = "it is a part of a recursive pin";
 
+/// What is wrong with a part of a file.
+pub(super) enum Fault {
+    /// A CID was expected, but this text was found. A long text is shortened.
+    NotACid(String),
+    DamagedJson(serde_json::Error),
+}
+
+impl Fault {
+    pub(super) fn not_a_cid(text: &str) -> Self {
+        Self::NotACid(excerpt(text.trim(), 120))
+    }
+
+    /// Returns whether the message shows `token`, which then needs no message of its own.
+    pub(super) fn quotes(&self, token: &str) -> bool {
+        matches!(self, Self::NotACid(found) if found.contains(token))
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotACid(found) => write!(f, "{found:?} is not a CID"),
+            Self::DamagedJson(cause) => write!(f, "the JSON is damaged or cut: {cause}"),
+        }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Labels {
     /// The name and the mode of each CID that is the subject of a record.
@@ -49,7 +77,7 @@ pub(super) struct Labels {
     /// Why a CID needs no pin, unless it is also a subject.
     pub(super) excuses: HashMap<Cid, &'static str>,
     /// What is wrong with lines, by their numbers.
-    pub(super) bad_lines: BTreeMap<usize, String>,
+    pub(super) bad_lines: BTreeMap<usize, Fault>,
     /// The highest total that a page of a service's list states, and the number of records on all
     /// pages.
     pub(super) n_counted: u64,
@@ -120,6 +148,18 @@ pub(super) fn names_peers(heading: &str) -> bool {
     ) || heading.ends_with("peerid")
 }
 
-pub(super) fn not_a_cid(text: &str) -> String {
-    format!("{:?} is not a CID", excerpt(text.trim(), 120))
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_quotes_only_the_text_that_was_found() {
+        let fault = Fault::not_a_cid(" /ipns/example.org ");
+        assert_eq!(fault.to_string(), "\"/ipns/example.org\" is not a CID");
+        assert!(fault.quotes("example.org"));
+        assert!(!fault.quotes("not"));
+
+        let cause = serde_json::from_str::<u8>("{").unwrap_err();
+        assert!(!Fault::DamagedJson(cause).quotes("JSON"));
+    }
 }

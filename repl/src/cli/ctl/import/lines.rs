@@ -7,7 +7,7 @@
 use cluster_compat::types::Cid;
 
 use super::labels::{
-    CID_HEADINGS, Labels, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers, not_a_cid,
+    CID_HEADINGS, Fault, Labels, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers,
 };
 use super::scan;
 use crate::render::view::excerpt;
@@ -39,7 +39,7 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
     let start = header.map_or(first_at, |(at, _)| at);
     for (at, line) in above.take_while(|(at, _)| *at < start) {
         if header.is_none() || words(line).any(resembles_cid) {
-            drop(labels.bad_lines.insert(at + 1, not_a_cid(line)))
+            drop(labels.bad_lines.insert(at + 1, Fault::not_a_cid(line)))
         } else {
             note(&format!(
                 "line {} is above the header, and is skipped: {}",
@@ -220,7 +220,7 @@ fn parse_plain<'a>(lines: impl Iterator<Item = (usize, &'a str)> + Clone, labels
                 label(labels, line, cid, &unquote(name), kind);
             }
             None if has_cid(line) => {}
-            None => drop(labels.bad_lines.insert(at + 1, not_a_cid(line))),
+            None => drop(labels.bad_lines.insert(at + 1, Fault::not_a_cid(line))),
         }
     }
 }
@@ -386,7 +386,7 @@ impl Columns {
     }
 
     /// Labels the CIDs of a row, or returns what is wrong with it.
-    fn label(&self, fields: &[String], delimiter: char, labels: &mut Labels) -> Result<(), String> {
+    fn label(&self, fields: &[String], delimiter: char, labels: &mut Labels) -> Result<(), Fault> {
         let row = fields.join(" ");
         let text = fields.get(self.cid).map_or("", String::as_str);
         // A hand-written list may mix its separators.
@@ -401,7 +401,7 @@ impl Columns {
             return if text.trim().is_empty() && has_cid(&row) {
                 Ok(())
             } else {
-                Err(not_a_cid(text))
+                Err(Fault::not_a_cid(text))
             };
         };
         let name = match self.name {

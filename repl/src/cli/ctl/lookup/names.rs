@@ -23,9 +23,28 @@ pub(crate) const MAX_CANDIDATES: usize = 1000;
 /// Maximum number of candidates that are listed for an ambiguous name.
 const MAX_LISTED: usize = 10;
 
-/// What the error says about an ambiguous name.
-pub(crate) const AMBIGUOUS: &str = "matches several pins";
 const ERROR_CONTEXT: &str = "finding the pin";
+
+/// Why a name was not resolved to one pin.
+#[derive(Debug)]
+pub(crate) enum NameError {
+    /// The name matches several pins. The failure says how to choose one.
+    Ambiguous(Failure),
+    /// The lookup failed, or the command does not accept this name.
+    Other(Failure),
+}
+
+impl From<Failure> for NameError {
+    fn from(failure: Failure) -> Self {
+        Self::Other(failure)
+    }
+}
+
+impl From<client::Error> for NameError {
+    fn from(error: client::Error) -> Self {
+        Self::Other(error.into())
+    }
+}
 
 /// What an argument may be besides a CID. Each kind includes abbreviated CIDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,10 +103,10 @@ pub(crate) async fn resolve_pins(
                 output.use_names();
                 *arg = cid.to_string().into();
             }
-            Err(Failure::Call(error)) => {
+            Err(NameError::Other(Failure::Call(error))) => {
                 output.note(&format!("cannot look up a pin named {text:?}: {error}"))
             }
-            Err(failure) => return Err(failure),
+            Err(NameError::Ambiguous(failure) | NameError::Other(failure)) => return Err(failure),
         }
     }
     Ok(args)
@@ -100,15 +119,14 @@ pub(crate) async fn find_pin(
     text: &str,
     lookup: Lookup,
     output: &mut Output<'_>,
-) -> Result<Option<Cid>, Failure> {
+) -> Result<Option<Cid>, NameError> {
     match matching_pins(client, text, lookup).await?[..] {
         [] => Ok(None),
         [cid] => Ok(Some(cid)),
-        ref several => Err(ambiguous(
-            text,
-            labels::pins_of(client, several).await?,
-            output,
-        )),
+        ref several => {
+            let candidates = labels::pins_of(client, several).await?;
+            Err(NameError::Ambiguous(ambiguous(text, candidates, output)))
+        }
     }
 }
 
@@ -337,8 +355,8 @@ pub(crate) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output
         "listed above".to_owned()
     };
     let cause = format!(
-        "{text:?} {AMBIGUOUS}, {listed} with the time when each was last pinned or restored; \
-         give the CID of one in place of its name"
+        "{text:?} matches several pins, {listed} with the time when each was last pinned or \
+         restored; give the CID of one in place of its name"
     );
     Failure::new(ERROR_CONTEXT, cause)
 }
