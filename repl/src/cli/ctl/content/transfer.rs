@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_compat::backoff::Policy;
 use cluster_compat::client::{self, Items, RestClient};
 use cluster_compat::types::{ContentFormat, ContentPath};
 use futures::TryStreamExt as _;
 use tokio::time::{sleep, timeout};
 
-/// How often a request is repeated without progress. The pause doubles each time.
+/// How often a request is repeated without progress.
 const MAX_RETRIES: u32 = 4;
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// The pauses before those retries.
+const BACKOFF: Policy = Policy::new(Duration::from_millis(250), Duration::from_secs(2));
 /// How long a response may pause before its connection counts as broken. A peer gives up on a block
 /// sooner.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -26,7 +28,7 @@ impl Retries {
     pub(super) async fn wait(&mut self, error: client::Error) -> client::Result<()> {
         match error.code {
             0 | 429 | 502..=504 if self.n_failed < MAX_RETRIES => {
-                sleep(FIRST_PAUSE * (1 << self.n_failed)).await;
+                sleep(BACKOFF.delay(self.n_failed)).await;
                 self.n_failed += 1;
             }
             _ => return Err(error),

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use cluster_compat::backoff::Policy;
 use percent_encoding::percent_decode_str;
 use reqwest::header::{ACCEPT, RETRY_AFTER};
 use reqwest::{Client, Method, Response, Url};
@@ -26,9 +27,8 @@ const MAX_ERROR_BYTES: usize = 1 << 20;
 const MAX_RETRIES: u32 = 4;
 const MAX_RATE_LIMITS: u32 = 30;
 
-/// The first pause before a retry, which doubles up to [`MAX_BACKOFF`].
-const FIRST_BACKOFF: Duration = Duration::from_millis(500);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// The pauses before retries, unless the response asks for one.
+const BACKOFF: Policy = Policy::new(Duration::from_millis(500), Duration::from_secs(60));
 
 /// The longest `Retry-After` that is waited for.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
@@ -81,8 +81,10 @@ impl Attempts {
             0 | 408 | 500 | 502..=504 | 506..=599 => (&mut self.n_failures, MAX_RETRIES),
             _ => return Err(error),
         };
-        let backoff = (FIRST_BACKOFF * 2_u32.pow((*n_attempts).min(10))).min(MAX_BACKOFF);
-        let pause = asked_pause.map_or(backoff, |pause| pause.max(FIRST_BACKOFF));
+        let pause = match asked_pause {
+            Some(asked) => asked.max(BACKOFF.first()),
+            None => BACKOFF.delay(*n_attempts),
+        };
         *n_attempts += 1;
         if pause > MAX_RETRY_AFTER {
             let message = format!("{}; it asks to wait {} s", error.message, pause.as_secs());

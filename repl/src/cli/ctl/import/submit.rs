@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_compat::backoff::Policy;
 use cluster_compat::client::{self, RestClient};
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType};
@@ -25,11 +26,9 @@ const MAX_QUERY_BYTES: usize = 3000;
 const TOO_LONG: u16 = 431;
 
 /// The pauses before the retries of a request to a peer that is busy or unreachable.
-const BACKOFF: [Duration; 3] = [
-    Duration::from_millis(250),
-    Duration::from_secs(1),
-    Duration::from_secs(4),
-];
+const BACKOFF: Policy =
+    Policy::new(Duration::from_millis(250), Duration::from_secs(4)).with_factor(4.0);
+const MAX_RETRIES: u32 = 3;
 
 /// Submits every entry, counts it in `report`, and returns the pins that are in the pinset. Fails
 /// if the peer cannot be used at all.
@@ -100,10 +99,10 @@ pub(super) async fn all<'a>(
 pub(super) async fn retry<T, F: Future<Output = client::Result<T>>>(
     request: impl Fn() -> F,
 ) -> client::Result<T> {
-    for pause in BACKOFF {
+    for n_earlier in 0..MAX_RETRIES {
         match request().await {
             Err(error) if matches!(error.code, 0 | 429 | 502..=504) => {
-                tokio::time::sleep(pause).await
+                tokio::time::sleep(BACKOFF.delay(n_earlier)).await
             }
             result => return result,
         }
