@@ -110,6 +110,7 @@ pub fn essence(error: &str) -> String {
             text.replace_range(start..start + end + 3, "");
         }
     }
+
     text
 }
 
@@ -143,15 +144,12 @@ impl Rows {
     /// Creates a card, which displays one object as a list of field names and values. Empty fields
     /// are omitted.
     pub fn card(fields: Vec<(&'static str, Cell)>) -> Self {
-        let given = fields
+        let rows = fields
             .into_iter()
-            .filter(|(_, value)| *value != Cell::Empty);
-        Self::new(
-            &CARD,
-            given
-                .map(|(name, value)| vec![Cell::Text(name.into()), value])
-                .collect(),
-        )
+            .filter(|(_, value)| *value != Cell::Empty)
+            .map(|(name, value)| vec![Cell::Text(name.into()), value])
+            .collect();
+        Self::new(&CARD, rows)
     }
 }
 

@@ -31,6 +31,7 @@ pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
         .await
         .map_err(timed_out)?;
     let id = id.map_err(|error| crate::shell::error::describe_call_error(&error))?;
+
     let others = async {
         tokio::join!(
             client.summary(),
@@ -38,6 +39,7 @@ pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
             client.health_summary()
         )
     };
+
     let mut statistics = Statistics {
         id,
         ..Statistics::default()
@@ -55,18 +57,36 @@ pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
         });
         statistics.health = health.ok();
     }
+
     Ok(statistics.text())
 }
 
 impl Statistics {
     fn text(&self) -> String {
-        let pluralize = |n: Option<u64>, one: &str| match n {
-            Some(1) => format!("1 {one}"),
-            Some(n) => format!("{n} {one}s"),
-            None => format!("… {one}s"),
-        };
-        let summary = self.summary.as_ref();
-        let members = match summary {
+        let state = self
+            .health
+            .as_ref()
+            .map_or(HealthState::Unknown, |health| health.state);
+        let mut lines = vec![self.identity_line(), self.status_line(state)];
+
+        let problems = self.health.iter().flat_map(|health| &health.problems);
+        lines.extend(problems.take(MAX_PROBLEMS).map(health::headline));
+        if state != HealthState::Healthy {
+            lines.push("Type errors for details.".to_owned());
+        }
+
+        lines.join("\n") + "\n"
+    }
+
+    /// Returns the peer's name and version, the consensus, and the number of members.
+    fn identity_line(&self) -> String {
+        let peers = self.health.iter().flat_map(|health| &health.peers);
+        let build = peers
+            .filter(|peer| Some(peer.id) == self.id.id)
+            .find_map(|peer| peer.build.clone());
+        let version = build.unwrap_or_else(|| format!("ipfs-cluster {}", self.id.version));
+
+        let n_members = match &self.summary {
             Some(summary) => Some(summary.members),
             None => self
                 .id
@@ -74,41 +94,48 @@ impl Statistics {
                 .as_ref()
                 .map(|peers| peers.len() as u64),
         };
-        let peers = self.health.iter().flat_map(|health| &health.peers);
-        let build = peers
-            .filter(|peer| Some(peer.id) == self.id.id)
-            .find_map(|peer| peer.build.clone());
-        let version = build.unwrap_or_else(|| format!("ipfs-cluster {}", self.id.version));
-        let mut first = vec![
+
+        let mut parts = vec![
             clean(&self.id.peername).into_owned(),
             clean(&version).into_owned(),
         ];
-        first.extend(summary.map(|summary| clean(&summary.consensus).into_owned()));
-        first.push(pluralize(members, "peer"));
-        let state = self
-            .health
-            .as_ref()
-            .map_or(HealthState::Unknown, |health| health.state);
-        let mut second = vec![
+        if let Some(summary) = &self.summary {
+            parts.push(clean(&summary.consensus).into_owned());
+        }
+        parts.push(pluralize(n_members, "peer"));
+        parts.join(" · ")
+    }
+
+    /// Returns the cluster's health, the number of pins, and the free space.
+    fn status_line(&self, state: HealthState) -> String {
+        let summary = self.summary.as_ref();
+        let mut parts = vec![
             format!("Health: {state}"),
             pluralize(summary.map(|summary| summary.pins), "pin"),
         ];
-        if let Some(summary) = summary.filter(|summary| summary.queued + summary.pinning > 0) {
-            second.push(format!("{} in progress", summary.queued + summary.pinning));
+
+        let n_in_progress = summary.map_or(0, |summary| summary.queued + summary.pinning);
+        if n_in_progress > 0 {
+            parts.push(format!("{n_in_progress} in progress"));
         }
-        second.push(self.free.map_or("… free".into(), |free| {
-            format!("{} free", size::ibytes(free))
-        }));
+        parts.push(match self.free {
+            Some(free) => format!("{} free", size::ibytes(free)),
+            None => "… free".into(),
+        });
         if !self.id.ipfs.error.is_empty() {
-            second.push("its IPFS daemon is offline".into());
+            parts.push("its IPFS daemon is offline".into());
         }
-        let mut lines = vec![first.join(" · "), second.join(" · ")];
-        let problems = self.health.iter().flat_map(|health| &health.problems);
-        lines.extend(problems.take(MAX_PROBLEMS).map(health::headline));
-        if state != HealthState::Healthy {
-            lines.push("Type errors for details.".to_owned());
-        }
-        lines.join("\n") + "\n"
+
+        parts.join(" · ")
+    }
+}
+
+/// Formats a number with a noun. An unknown number is shown as `…`.
+fn pluralize(n: Option<u64>, noun: &str) -> String {
+    match n {
+        Some(1) => format!("1 {noun}"),
+        Some(n) => format!("{n} {noun}s"),
+        None => format!("… {noun}s"),
     }
 }
 

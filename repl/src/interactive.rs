@@ -42,9 +42,11 @@ pub(crate) fn run(
         signal(SignalKind::interrupt())
     };
     let mut interrupts = interrupts.map_err(|error| format!("listening for Ctrl-C: {error}"))?;
+
     session.uses_pager = true;
     print_banner(runtime, &mut session, &mut line);
-    let mut interrupted_at: Option<Instant> = None;
+
+    let mut last_interrupt = LastInterrupt::default();
     loop {
         runtime.block_on(refresh_host(&mut session));
         let completion_state = CompletionState {
@@ -52,13 +54,13 @@ pub(crate) fn run(
             hosts: session.hosts.iter().map(|host| host.name.clone()).collect(),
             peer: Some((session.host().client.clone(), runtime.clone())),
         };
+
         let text = match line.read(&session.prompt(), completion_state) {
             Input::Line(text) => text,
             Input::Interrupted => {
-                if interrupted_at.is_some_and(|at| at.elapsed() < DOUBLE_INTERRUPT_WINDOW) {
+                if last_interrupt.is_repeated() {
                     return Ok(());
                 }
-                interrupted_at = Some(Instant::now());
                 session
                     .screen
                     .print("Press Ctrl-C again or Ctrl-D to exit.\n");
@@ -69,14 +71,10 @@ pub(crate) fn run(
                 return Ok(());
             }
         };
-        let n_commands =
-            parse::statements(&text, &|_| Some(String::new())).map_or(0, |found| found.len());
-        if text.contains('\n') && n_commands > MAX_PASTED {
-            let question = format!("Run the {n_commands} commands that were pasted");
-            if session.confirmer().confirm(&question).is_err() {
-                continue;
-            }
+        if !is_paste_confirmed(&session, &text) {
+            continue;
         }
+
         session.history = line.history();
         session.screen.disable_echo();
         let outcome = runtime.block_on(async {
@@ -89,18 +87,42 @@ pub(crate) fn run(
         });
         session.screen.clear_progress();
         session.screen.restore_echo();
+
         match outcome {
             Some(None) => return Ok(()),
             Some(Some(_)) => {}
             None => {
-                if interrupted_at.is_some_and(|at| at.elapsed() < DOUBLE_INTERRUPT_WINDOW) {
+                if last_interrupt.is_repeated() {
                     return Ok(());
                 }
-                interrupted_at = Some(Instant::now());
                 session.screen.print("stopped\n");
             }
         }
     }
+}
+
+/// The time of the last Ctrl-C.
+#[derive(Default)]
+struct LastInterrupt(Option<Instant>);
+
+impl LastInterrupt {
+    /// Records a Ctrl-C, and returns whether it follows the last one closely enough to exit.
+    fn is_repeated(&mut self) -> bool {
+        let previous = self.0.replace(Instant::now());
+        previous.is_some_and(|at| at.elapsed() < DOUBLE_INTERRUPT_WINDOW)
+    }
+}
+
+/// Asks whether to run `text` if it is a paste of many commands. Other input needs no confirmation.
+fn is_paste_confirmed(session: &Session, text: &str) -> bool {
+    let n_commands =
+        parse::statements(text, &|_| Some(String::new())).map_or(0, |found| found.len());
+    if !text.contains('\n') || n_commands <= MAX_PASTED {
+        return true;
+    }
+
+    let question = format!("Run the {n_commands} commands that were pasted");
+    session.confirmer().confirm(&question).is_ok()
 }
 
 /// Prints the banner. If the peer responds slowly, the banner is printed above the prompt when it
@@ -115,6 +137,7 @@ fn print_banner(runtime: &Handle, session: &mut Session, line: &mut Line) {
     };
     session.background.spawn(task);
     session.host().cache.refresh(&session.host().client);
+
     match runtime.block_on(async { tokio::time::timeout(BANNER_TIMEOUT, rx.recv()).await }) {
         Ok(Some(Ok(text))) => drop(session.screen.print(&text)),
         Ok(Some(Err(text))) => {
@@ -134,14 +157,14 @@ fn print_banner(runtime: &Handle, session: &mut Session, line: &mut Line) {
             });
         }
     }
+
     session.screen.print("Type help to list the commands.\n");
 }
 
 /// Checks whether an offline peer is reachable again. If the peer is reachable, refreshes the
 /// cached peer names and pins.
 async fn refresh_host(session: &mut Session) {
-    let current = session.current;
-    let host = &mut session.hosts[current];
+    let host = &mut session.hosts[session.current];
     if !host.is_reachable {
         let answer = tokio::time::timeout(PROBE_TIMEOUT, host.client.version()).await;
         host.is_reachable = matches!(answer, Ok(Ok(_)));
@@ -149,6 +172,7 @@ async fn refresh_host(session: &mut Session) {
             host.cache.invalidate();
         }
     }
+
     if host.is_reachable {
         host.cache.refresh(&host.client);
     }

@@ -57,16 +57,15 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
             return if code == 0 { 0 } else { 2 };
         }
     };
+
     let texts: Vec<String> = rest
         .iter()
         .map(|text| text.to_string_lossy().into_owned())
         .collect();
     match texts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["completion", shell] => {
-            return exit_code(
-                complete::script(&app.name, &complete::levels_with_values(&app), shell)
-                    .map(|text| exit::print(&text)),
-            );
+            let script = complete::script(&app.name, &complete::levels_with_values(&app), shell);
+            return exit_code(script.map(|text| exit::print(&text)));
         }
         ["completion", "values", line] => {
             return offers::print(&app, line, env, &dialer)
@@ -78,6 +77,7 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
         }
         _ => {}
     }
+
     shell(&values, &values, rest, env, dialer)
 }
 
@@ -102,13 +102,9 @@ pub fn shell(
 ) -> u8 {
     let mode = match mode(flags, &args) {
         Ok(mode) => mode,
-        Err(text) => {
-            return exit_code(Err(Failure {
-                line: text,
-                code: 2,
-            }));
-        }
+        Err(line) => return exit_code(Err(Failure { line, code: 2 })),
     };
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(N_WORKERS)
         .enable_all()
@@ -121,26 +117,34 @@ pub fn shell(
         Ok(client) => client,
         Err(line) => return exit_code(Err(Failure { line, code: 2 })),
     };
+
     let args: Vec<String> = args
         .iter()
         .map(|text| text.to_string_lossy().into_owned())
         .collect();
+    let hosts: Vec<_> = globals
+        .string("host")
+        .split(',')
+        .map(without_credentials)
+        .collect();
+
+    let may_ask = mode == Way::Interactive && !flags.bool("yes");
     let mut session = Session::new(SessionArgs {
         client,
-        address: globals
-            .string("host")
-            .split(',')
-            .map(without_credentials)
-            .collect::<Vec<_>>()
-            .join(","),
+        address: hosts.join(","),
         connector: connector(globals, dialer),
         screen: Screen::stdout(env),
-        asks: (mode != Way::Interactive || flags.bool("yes")).then(|| flags.bool("yes")),
+        asks: if may_ask {
+            None
+        } else {
+            Some(flags.bool("yes"))
+        },
         clock: Time::now,
     });
     if globals.string("encoding") == "json" {
         session.format = Format::Json;
     }
+
     let code = run(
         runtime.handle(),
         session,
@@ -165,38 +169,39 @@ pub fn run(
     history: Option<PathBuf>,
 ) -> u8 {
     session.keep_going = keep_going;
-    let text = match mode {
+
+    match mode {
         Way::Interactive => {
-            return exit_code(
-                interactive::run(runtime, session, history)
-                    .map_err(|line| Failure { line, code: 1 }),
-            );
+            let result = interactive::run(runtime, session, history);
+            exit_code(result.map_err(|line| Failure { line, code: 1 }))
         }
-        Way::Script(text) => text,
-    };
-    session.set_arguments(args);
-    runtime.block_on(session.run(&text)).unwrap_or(0)
+        Way::Script(text) => {
+            session.set_arguments(args);
+            runtime.block_on(session.run(&text)).unwrap_or(0)
+        }
+    }
 }
 
 /// Chooses between interactive and script mode from the flags, the arguments and standard input.
 fn mode(flags: &Values, args: &[OsString]) -> Result<Way, String> {
-    let commands = flags.string("c");
-    let file = flags.string("file");
-    match (flags.is_set("c"), flags.is_set("file")) {
-        (true, true) => Err("-c and -f cannot both be given".into()),
-        (true, false) => Ok(Way::Script(script::normalize_line_ends(commands))),
-        (false, true) => script::read(file).map(Way::Script),
-        // Treat the program's arguments as one shell command to run, as `ipfs-cluster-ctl` does.
-        (false, false) if !args.is_empty() => {
-            let quoted =
-                |arg: &OsString| format!("'{}'", arg.to_string_lossy().replace('\'', "'\\''"));
-            Ok(Way::Script(
-                args.iter().map(quoted).collect::<Vec<_>>().join(" "),
-            ))
-        }
-        (false, false) if std::io::stdin().is_terminal() => Ok(Way::Interactive),
-        (false, false) => script::text(std::io::stdin(), "standard input").map(Way::Script),
+    if flags.is_set("c") && flags.is_set("file") {
+        return Err("-c and -f cannot both be given".into());
     }
+
+    let text = if flags.is_set("c") {
+        script::normalize_line_ends(flags.string("c"))
+    } else if flags.is_set("file") {
+        script::read(flags.string("file"))?
+    } else if !args.is_empty() {
+        // Treat the program's arguments as one shell command to run, as `ipfs-cluster-ctl` does.
+        let quoted = |arg: &OsString| format!("'{}'", arg.to_string_lossy().replace('\'', "'\\''"));
+        args.iter().map(quoted).collect::<Vec<_>>().join(" ")
+    } else if std::io::stdin().is_terminal() {
+        return Ok(Way::Interactive);
+    } else {
+        script::text(std::io::stdin(), "standard input")?
+    };
+    Ok(Way::Script(text))
 }
 
 /// Creates an API client for an address, using the default values of ctl's flags.

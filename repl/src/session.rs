@@ -129,11 +129,11 @@ impl Session {
     /// Returns the prompt, which shows the selected connection and whether its peer is offline.
     pub(crate) fn prompt(&self) -> String {
         let host = self.host();
-        match (host.is_reachable, self.hosts.len()) {
-            (false, 1) => "cluster(offline)> ".to_owned(),
-            (true, 1) => "cluster> ".to_owned(),
-            (false, _) => format!("cluster[{}](offline)> ", host.name),
-            (true, _) => format!("cluster[{}]> ", host.name),
+        let state = if host.is_reachable { "" } else { "(offline)" };
+        if self.hosts.len() == 1 {
+            format!("cluster{state}> ")
+        } else {
+            format!("cluster[{}]{state}> ", host.name)
         }
     }
 
@@ -148,6 +148,7 @@ impl Session {
         // cannot restore it if they are cancelled.
         let before = (self.screen.clone(), self.confirm_policy, self.script_depth);
         let arguments = self.arguments();
+
         let outcome = until_interrupted(Box::pin(self.run(text)), stop).await;
         if outcome.is_none() {
             (self.screen, self.confirm_policy, self.script_depth) = before;
@@ -171,17 +172,20 @@ impl Session {
                 return Some(2);
             }
         };
+
         let mut code = 0;
         for span in spans {
             if self.script_depth == 0 {
                 self.checkpoint_host = self.current;
             }
+
             let started_at = Instant::now();
             let done = self.expand_and_run(&text[span]).await;
             if self.show_timing {
                 self.screen
                     .print(&format!("{}\n", took(started_at.elapsed())));
             }
+
             let (text, found) = match done {
                 Ok(()) => continue,
                 Err(CommandError::Exit) => return None,
@@ -209,68 +213,77 @@ impl Session {
         Ok(())
     }
 
+    /// Runs a statement: a local program, a command for the selected connection, or
+    /// `@NAME COMMAND`.
     async fn statement(&mut self, statement: &Statement) -> CommandResult {
-        let Some(first) = statement.words.first() else {
-            let line = statement.program.as_deref().unwrap_or_default();
-            let mut program = self
-                .screen
-                .start(line, false)
-                .map_err(|error| CommandError::Message(format!("{line}: {error}")))?;
-            return match program.wait() {
-                Ok(0) => Ok(()),
-                Ok(code) => Err(CommandError::Message(format!(
-                    "the program ended with exit code {code}"
-                ))),
-                Err(error) => Err(CommandError::Message(format!(
-                    "waiting for the program: {error}"
-                ))),
-            };
+        let Some((first, command)) = statement.words.split_first() else {
+            return self.run_program(statement.program.as_deref().unwrap_or_default());
         };
         let text = first.to_string();
         let Some(name) = text.strip_prefix('@') else {
             return self.command(statement, &statement.words).await;
         };
-        if statement.words.len() < 2 {
+        if command.is_empty() {
             return Err(CommandError::Usage(format!(
                 "{text} needs a command, as in {text} peers"
             )));
         }
-        let targets: Vec<usize> = match name {
-            "all" => (0..self.hosts.len()).collect(),
-            name => vec![self.host_index(name)?],
-        };
-        if name == "all" {
+
+        let is_all = name == "all";
+        let targets = if is_all {
             self.confirmer()
-                .confirm_all(&self.app, &statement.words[1..], self.hosts.len())?;
-        }
-        let before = self.current;
+                .confirm_all(&self.app, command, self.hosts.len())?;
+            0..self.hosts.len()
+        } else {
+            let at = self.host_index(name)?;
+            at..at + 1
+        };
+
+        let selected = self.current;
         let mut result = Ok(());
         for at in targets {
             self.current = at;
-            if name == "all" {
-                let heading = format!("── {} ──\n", self.host().name);
-                if self.format == Format::Table {
-                    self.screen.print(&heading);
-                }
+            if is_all && self.format == Format::Table {
+                self.screen.print(&format!("── {} ──\n", self.host().name));
             }
-            match self.command(statement, &statement.words[1..]).await {
+
+            match self.command(statement, command).await {
+                Ok(()) => {}
                 // A failure on one peer must not prevent the command from running on the others.
-                Err(CommandError::Message(text) | CommandError::Finding(text)) if name == "all" => {
+                Err(CommandError::Message(text) | CommandError::Finding(text)) if is_all => {
                     self.print_error(&text);
                     result = Err(CommandError::Message(format!(
                         "the command failed on at least one of the {} peers",
                         self.hosts.len()
                     )));
                 }
-                Ok(()) => {}
-                other => {
-                    self.current = before;
-                    return other;
+                Err(error) => {
+                    result = Err(error);
+                    break;
                 }
             }
         }
-        self.current = before;
+
+        self.current = selected;
         result
+    }
+
+    /// Runs a command line of the system's shell, and waits for it to end.
+    fn run_program(&self, line: &str) -> CommandResult {
+        let mut program = self
+            .screen
+            .start(line, false)
+            .map_err(|error| CommandError::Message(format!("{line}: {error}")))?;
+
+        match program.wait() {
+            Ok(0) => Ok(()),
+            Ok(code) => Err(CommandError::Message(format!(
+                "the program ended with exit code {code}"
+            ))),
+            Err(error) => Err(CommandError::Message(format!(
+                "waiting for the program: {error}"
+            ))),
+        }
     }
 
     /// Returns the index of the connection with the given name.
@@ -291,50 +304,93 @@ impl Session {
     /// Runs the command in `words` and sends its output through the statement's pipeline.
     async fn command(&mut self, statement: &Statement, words: &[Word]) -> CommandResult {
         let action = catalog::resolve(&self.app, words).map_err(CommandError::Usage)?;
+        let run = match &action {
+            Action::Run(run) => Some(run),
+            Action::Help(_) => None,
+        };
+        if let Some(run) = run
+            && run.path == ["watch"]
+        {
+            let statement = Statement {
+                words: words.to_vec(),
+                ..statement.clone()
+            };
+            return self.watch(run, &statement).await;
+        }
+
         let mut stages = Vec::new();
-        match &action {
-            Action::Run(run) if run.path == ["watch"] => {
-                let statement = Statement {
-                    words: words.to_vec(),
-                    ..statement.clone()
-                };
-                return self.watch(run, &statement).await;
-            }
-            Action::Run(run) if run.path == ["pins"] => {
-                stages = pins::stages(&words[1..]).map_err(CommandError::Usage)?;
-            }
-            _ => {}
+        if run.is_some_and(|run| run.path == ["pins"]) {
+            stages = pins::stages(&words[1..]).map_err(CommandError::Usage)?;
         }
         stages.extend(statement.stages.iter().cloned());
+
         // The stages after `each` apply to the output of the command that `each` runs.
         let each_at = stages
             .iter()
             .position(|stage| stage[0].to_string() == "each");
         let stages_after_each = each_at.map(|at| stages.split_off(at + 1));
-        let needs_names = matches!(&action, Action::Run(run) if !catalog::is_session_command(run));
-        if matches!(&action, Action::Run(run) if resolve::needs_member_names(run, words)) {
+
+        let needs_names = run.is_some_and(|run| !catalog::is_session_command(run));
+        if run.is_some_and(|run| resolve::needs_member_names(run, words)) {
             let host = &self.hosts[self.current];
             host.cache.add_member_names(&host.client).await;
         }
         let view = self.view(needs_names).await;
+
+        let is_last_command = each_at.is_none();
         let mut pipe = Pipe::new(PipeArgs {
             stages: &stages,
-            program: statement.program.as_deref().filter(|_| each_at.is_none()),
-            redirect: statement.redirect.as_ref().filter(|_| each_at.is_none()),
+            program: if is_last_command {
+                statement.program.as_deref()
+            } else {
+                None
+            },
+            redirect: if is_last_command {
+                statement.redirect.as_ref()
+            } else {
+                None
+            },
             delivery: self.delivery(&action),
             format: self.format,
             view,
             screen: &self.screen,
             clock: self.clock,
         })?;
-        pipe.is_write = matches!(&action, Action::Run(run) if catalog::is_write(run));
+        pipe.is_write = run.is_some_and(catalog::is_write);
+
         let done = match action {
             Action::Help(path) => {
-                let width = pipe.view().width.filter(|_| !pipe.has_stages());
+                let width = if pipe.has_stages() {
+                    None
+                } else {
+                    pipe.view().width
+                };
                 help::page(&self.app, &path, width).map(|text| _ = pipe.print_line(&text))
             }
             Action::Run(run) => self.dispatch(&run, words, &mut pipe).await,
         };
+        let (last_cid, collected) = self.finish_pipe(pipe, done)?;
+        if let Some(cid) = last_cid {
+            self.variables.insert("_".to_owned(), cid);
+        }
+
+        if let (Some(each), Some(stages)) = (stages.last(), stages_after_each) {
+            let rest = Statement {
+                stages,
+                ..statement.clone()
+            };
+            return self.each(&each[1..], collected, rest).await;
+        }
+        Ok(())
+    }
+
+    /// Ends the output of a command whose result is `done`. Returns the last CID that was printed,
+    /// and the CIDs that were collected for `each`.
+    fn finish_pipe(
+        &self,
+        pipe: Pipe,
+        done: CommandResult,
+    ) -> Result<(Option<String>, Vec<String>), CommandError> {
         let finding = match done {
             // A closed output is not an error; `| head` closes it deliberately.
             Ok(()) | Err(CommandError::OutputClosed) => None,
@@ -345,28 +401,13 @@ impl Session {
                 return Err(error);
             }
         };
+
         let finished = pipe.finish();
         self.screen.clear_progress();
-        if let Some(finding) = finding {
-            return Err(finished.err().map_or(finding, CommandError::Message));
-        }
-        let (last_cid, collected) = finished.map_err(CommandError::Message)?;
-        if let Some(cid) = last_cid {
-            self.variables.insert("_".to_owned(), cid);
-        }
-        match (stages.last(), stages_after_each) {
-            (Some(each), Some(stages)) => {
-                self.each(
-                    &each[1..],
-                    collected,
-                    Statement {
-                        stages,
-                        ..statement.clone()
-                    },
-                )
-                .await
-            }
-            _ => Ok(()),
+        let cids = finished.map_err(CommandError::Message)?;
+        match finding {
+            Some(finding) => Err(finding),
+            None => Ok(cids),
         }
     }
 
@@ -391,10 +432,12 @@ impl Session {
             policy: self.confirm_policy,
             screen: &self.screen,
         };
+
         let run =
             &resolve::resolve_arguments(host, &local_paths::expand(run, words)?, pipe).await?;
         let args: Vec<_> = run.args.iter().map(|arg| arg.to_string_lossy()).collect();
         let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
+
         match run.path[..] {
             ["why"] => why::run(host, &args, pipe).await,
             ["pins"] => pins::pins(host, (self.clock)(), &words[1..], pipe).await,
@@ -407,11 +450,8 @@ impl Session {
             }
             ["completion" | "man"] => {
                 let text = complete::answer(&self.app, run, true).transpose();
-                pipe.print_line(
-                    &text
-                        .map_err(|failure| CommandError::Usage(failure.line))?
-                        .unwrap_or_default(),
-                );
+                let text = text.map_err(|failure| CommandError::Usage(failure.line))?;
+                pipe.print_line(&text.unwrap_or_default());
                 Ok(())
             }
             ["top"] => top::run(host.client.clone(), &self.screen).await,
@@ -439,7 +479,7 @@ impl Session {
             ("exit", _) => return Err(CommandError::Exit),
             ("clear", _) => self.screen.clear(),
             ("connect", _) => {
-                self.current = connect::run(&mut self.hosts, &self.connector, args, pipe).await?
+                self.current = connect::run(&mut self.hosts, &self.connector, args, pipe).await?;
             }
             ("use", [name]) => self.current = self.host_index(name)?,
             ("hosts", _) => settings::hosts(&self.hosts, self.current, pipe),
@@ -489,6 +529,7 @@ impl Session {
             clock: self.clock,
         };
         let mut watch = Watch::start(run, statement, args)?;
+
         let outcome = loop {
             let (capture, memory) = self.screen.captured();
             let screen = std::mem::replace(&mut self.screen, capture);
@@ -514,6 +555,7 @@ impl Session {
                 "usage: | each COMMAND, as in | each pin rm".into(),
             ));
         };
+
         let mut words = command.to_vec();
         match catalog::resolve(&self.app, &words).map_err(CommandError::Usage)? {
             Action::Run(run) if catalog::is_session_command(&run) => {
@@ -524,7 +566,7 @@ impl Session {
             Action::Run(run) => {
                 self.confirmer()
                     .confirm_each(&self.host().client, &run, &cids)
-                    .await?
+                    .await?;
             }
             Action::Help(_) => {
                 return Err(CommandError::Usage(format!(
@@ -532,13 +574,16 @@ impl Session {
                 )));
             }
         }
+
         if cids.is_empty() {
             return Ok(());
         }
+
         words.extend(cids.iter().map(|cid| Word {
             chars: cid.chars().map(|c| (c, true)).collect(),
             empty_quotes: Vec::new(),
         }));
+
         let policy = std::mem::replace(&mut self.confirm_policy, ConfirmPolicy::Automatic(true));
         let statement = Statement {
             words: words.clone(),
@@ -573,24 +618,27 @@ impl Session {
                 "{path}: scripts are nested more than {MAX_SCRIPT_DEPTH} deep"
             )));
         }
+
         let text = crate::shell::script::read(path).map_err(CommandError::Message)?;
+
         let before = self.arguments();
         self.set_arguments(arguments);
         self.script_depth += 1;
         let code = Box::pin(self.run(&text)).await;
         self.script_depth -= 1;
         self.restore_arguments(before);
+
+        let failed = || {
+            format!(
+                "{} did not complete because of an error",
+                excerpt(path, 200)
+            )
+        };
         match code {
             None => Err(CommandError::Exit),
             Some(0) => Ok(()),
-            Some(2) => Err(CommandError::Usage(format!(
-                "{} did not complete because of an error",
-                excerpt(path, 200)
-            ))),
-            Some(_) => Err(CommandError::Message(format!(
-                "{} did not complete because of an error",
-                excerpt(path, 200)
-            ))),
+            Some(2) => Err(CommandError::Usage(failed())),
+            Some(_) => Err(CommandError::Message(failed())),
         }
     }
 

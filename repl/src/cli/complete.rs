@@ -88,15 +88,39 @@ pub struct Level {
     /// The command names that lead to this level, separated by spaces.
     path: String,
     /// The name and description of each subcommand.
+    /// The name and description of each subcommand.
     commands: Vec<(String, String)>,
-    /// For each flag: its name with dashes, its description, and whether it takes a value.
-    flags: Vec<(String, String, bool)>,
+    flags: Vec<FlagCandidate>,
     /// A shell command that prints user-defined names as further candidates, one per line. If it is
     /// set, any typed word is treated as such a name and leads to the next command level.
     lister: Option<String>,
     /// Whether the script asks the program for flag values and arguments. Otherwise it offers file
     /// names.
     has_values: bool,
+}
+
+impl Level {
+    /// Returns the flags that take a value, separated by spaces.
+    fn valued_flags(&self) -> String {
+        let valued = self.flags.iter().filter(|flag| flag.takes_value);
+        joined(valued.map(|flag| flag.name.as_str()))
+    }
+
+    /// Returns the assignment of the lister to the variable `more` of bash and zsh, or nothing.
+    fn lister_assignment(&self) -> String {
+        match &self.lister {
+            Some(lister) => format!(" more={}", quoted(lister)),
+            None => String::new(),
+        }
+    }
+}
+
+/// One name of a flag.
+struct FlagCandidate {
+    /// The name with its dashes.
+    name: String,
+    usage: String,
+    takes_value: bool,
 }
 
 /// Returns the completion candidates for each command level of a program that supports
@@ -130,33 +154,45 @@ pub fn levels_of_named(app: &App, named: &App, lister: &str) -> Vec<Level> {
     levels
 }
 
-fn walk(path: &str, commands: &[Command], flags: &[Flag], levels: &mut Vec<Level>) {
-    let shown: Vec<&Command> = commands.iter().filter(|command| !command.hidden).collect();
-    let mut candidates: Vec<(String, String, bool)> = Vec::new();
+/// Returns the names of the visible flags, and `--help`.
+fn flag_candidates(flags: &[Flag]) -> Vec<FlagCandidate> {
+    let mut candidates = Vec::new();
     for flag in flags.iter().filter(|flag| !flag.hidden) {
         let usage = flag.usage.replace('`', "").replace('\n', " ");
         for name in &flag.names {
             let dashes = if name.len() == 1 { "-" } else { "--" };
-            candidates.push((
-                format!("{dashes}{name}"),
-                usage.clone(),
-                flag.kind != Kind::Bool,
-            ));
+            candidates.push(FlagCandidate {
+                name: format!("{dashes}{name}"),
+                usage: usage.clone(),
+                takes_value: flag.kind != Kind::Bool,
+            });
         }
     }
+
     if !flags.iter().any(|flag| flag.name() == "help") {
-        candidates.push(("--help".to_owned(), "show help".to_owned(), false));
+        candidates.push(FlagCandidate {
+            name: "--help".to_owned(),
+            usage: "show help".to_owned(),
+            takes_value: false,
+        });
     }
+    candidates
+}
+
+/// Appends the level at `path`, and all levels below it, to `levels`.
+fn walk(path: &str, commands: &[Command], flags: &[Flag], levels: &mut Vec<Level>) {
+    let shown: Vec<&Command> = commands.iter().filter(|command| !command.hidden).collect();
     levels.push(Level {
         path: path.to_owned(),
         commands: shown
             .iter()
             .map(|command| (command.name.to_owned(), command.usage.to_owned()))
             .collect(),
-        flags: candidates,
+        flags: flag_candidates(flags),
         lister: None,
         has_values: false,
     });
+
     for command in shown {
         let below = if path.is_empty() {
             command.name.to_owned()
@@ -195,22 +231,13 @@ fn joined<'a>(words: impl Iterator<Item = &'a str>) -> String {
 
 fn bash(program: &str, levels: &[Level]) -> String {
     let name = function(program);
+
     let mut cases = String::new();
     for level in levels {
         let commands = joined(level.commands.iter().map(|(name, _)| name.as_str()));
-        let flags = joined(level.flags.iter().map(|(name, ..)| name.as_str()));
-        let valued = joined(
-            level
-                .flags
-                .iter()
-                .filter(|(.., is_valued)| *is_valued)
-                .map(|(name, ..)| name.as_str()),
-        );
-        let more = level
-            .lister
-            .as_ref()
-            .map(|lister| format!(" more={}", quoted(lister)))
-            .unwrap_or_default();
+        let flags = joined(level.flags.iter().map(|flag| flag.name.as_str()));
+        let valued = level.valued_flags();
+        let more = level.lister_assignment();
         cases.push_str(&format!(
             "        {}) commands={} flags={} valued={}{more} ;;\n",
             quoted(&level.path),
@@ -219,6 +246,7 @@ fn bash(program: &str, levels: &[Level]) -> String {
             quoted(&format!(" {valued} "))
         ));
     }
+
     let values = if levels.iter().any(|level| level.has_values) {
         format!(
             r#"    local line=${{COMP_LINE:0:COMP_POINT}} found word start=
@@ -238,6 +266,7 @@ fn bash(program: &str, levels: &[Level]) -> String {
     } else {
         "    compopt -o default".to_owned()
     };
+
     format!(
         r#"# bash completion for {program}
 {name}_at() {{
@@ -302,20 +331,11 @@ fn zsh(program: &str, levels: &[Level]) -> String {
         let flags: Vec<String> = level
             .flags
             .iter()
-            .map(|(name, usage, _)| described(name, usage))
+            .map(|flag| described(&flag.name, &flag.usage))
             .collect();
-        let valued = joined(
-            level
-                .flags
-                .iter()
-                .filter(|(.., is_valued)| *is_valued)
-                .map(|(name, ..)| name.as_str()),
-        );
-        let more = level
-            .lister
-            .as_ref()
-            .map(|lister| format!(" more={}", quoted(lister)))
-            .unwrap_or_default();
+        let valued = level.valued_flags();
+        let more = level.lister_assignment();
+
         cases.push_str(&format!(
             "        ({}) commands=({}) flags=({}) valued=({valued}){more} ;;\n",
             quoted(&level.path),
@@ -323,6 +343,7 @@ fn zsh(program: &str, levels: &[Level]) -> String {
             flags.join(" ")
         ));
     }
+
     let values = if levels.iter().any(|level| level.has_values) {
         format!(
             r#"    local line="${{(j: :)words[1,CURRENT-1]}} $PREFIX" text
@@ -336,6 +357,7 @@ fn zsh(program: &str, levels: &[Level]) -> String {
     } else {
         "    _files".to_owned()
     };
+
     format!(
         r#"#compdef {program}
 {name}_at() {{
@@ -406,22 +428,31 @@ fn fish(program: &str, levels: &[Level]) -> String {
         if let Some(lister) = &level.lister {
             lines.push_str(&format!("{at} -f -a {}\n", quoted(&format!("({lister})"))));
         }
-        for (flag, usage, is_valued) in &level.flags {
-            let (kind, word) = match flag.strip_prefix("--") {
+
+        for flag in &level.flags {
+            let (kind, word) = match flag.name.strip_prefix("--") {
                 Some(long) => ("-l", long),
-                None => ("-s", flag.trim_start_matches('-')),
+                None => ("-s", flag.name.trim_start_matches('-')),
             };
-            let value = match (*is_valued, level.has_values) {
-                (false, _) => String::new(),
-                (true, false) => " -r".to_owned(),
-                (true, true) => format!(" -r -f -a '({name}_values)'"),
+            let value = if !flag.takes_value {
+                String::new()
+            } else if level.has_values {
+                format!(" -r -f -a '({name}_values)'")
+            } else {
+                " -r".to_owned()
             };
-            lines.push_str(&format!("{at} {kind} {word}{value} -d {}\n", quoted(usage)));
-            if *is_valued && !valued.contains(&flag.as_str()) {
-                valued.push(flag);
+
+            lines.push_str(&format!(
+                "{at} {kind} {word}{value} -d {}\n",
+                quoted(&flag.usage)
+            ));
+
+            if flag.takes_value && !valued.contains(&flag.name.as_str()) {
+                valued.push(&flag.name);
             }
         }
     }
+
     let paths: Vec<String> = levels.iter().map(|level| quoted(&level.path)).collect();
     let values = if levels.iter().any(|level| level.has_values) {
         format!(
@@ -439,12 +470,14 @@ end
     } else {
         String::new()
     };
+
     let is_named = levels.iter().any(|level| level.lister.is_some());
     let first = if is_named {
         "test -z \"$at\"; and set word '*'"
     } else {
         "true"
     };
+
     format!(
         r#"# fish completion for {program}
 function {name}_at
@@ -532,12 +565,9 @@ mod tests {
             line.join(" "),
             words.len() - 1
         );
-        let output = match Process::new("bash").args(["-c", &ask]).output() {
-            Ok(output) => output,
-            Err(_) => {
-                skip("there is no bash");
-                return None;
-            }
+        let Ok(output) = Process::new("bash").args(["-c", &ask]).output() else {
+            skip("there is no bash");
+            return None;
         };
         assert!(
             output.stderr.is_empty(),

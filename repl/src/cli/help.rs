@@ -46,25 +46,21 @@ pub fn app(app: &App) -> String {
     );
     page += &format!("VERSION:\n   {}\n\n", app.version);
     page += &described(app.description);
+
     page += "COMMANDS:\n";
     let has_own_help = app.commands.iter().any(|command| command.name == "help");
     page += &by_task(commands(&app.commands, !has_own_help));
+
     page += "\nGLOBAL OPTIONS:\n";
     wrapped(&(page + &aligned(&options(global_flags(app).iter()))))
 }
 
 /// Lists the commands of a program. Those of ctl and the shell are grouped by task.
 fn by_task(mut rows: Vec<(String, String)>) -> String {
-    let place = |name: &str| {
-        let mut tasks = TASKS.iter().enumerate();
-        let found = tasks.find_map(|(task, (_, names))| {
-            Some((task, names.iter().position(|known| *known == name)?))
-        });
-        found.unwrap_or((TASKS.len() - 1, 0))
-    };
     if !rows.iter().any(|(name, _)| name == "pin") {
         return aligned(&rows);
     }
+
     rows.sort_by_key(|(name, _)| place(name));
     let mut text = String::new();
     let mut last = None;
@@ -78,6 +74,16 @@ fn by_task(mut rows: Vec<(String, String)>) -> String {
     text
 }
 
+/// Returns the index of a command's task in [`TASKS`], and its position among that task's commands.
+fn place(name: &str) -> (usize, usize) {
+    for (task, (_, names)) in TASKS.iter().enumerate() {
+        if let Some(position) = names.iter().position(|known| *known == name) {
+            return (task, position);
+        }
+    }
+    (TASKS.len() - 1, 0)
+}
+
 /// Breaks the lines that are too long. The rest of a row continues in its second column.
 fn wrapped(page: &str) -> String {
     let mut out = String::new();
@@ -88,6 +94,7 @@ fn wrapped(page: &str) -> String {
             .map_or(line, |(_, right)| right)
             .trim_start();
         let indent = " ".repeat((line.len() - second.len()).min(MAX_COLUMNS / 2));
+
         let mut rest = line.to_owned();
         while rest.len() > MAX_COLUMNS {
             let space = rest.as_bytes()[..=MAX_COLUMNS]
@@ -119,6 +126,7 @@ pub fn group(program: &str, path: &[&Command]) -> String {
     let Some(group) = path.last() else {
         return String::new();
     };
+
     let mut page = format!("NAME:\n   {name} - {}\n\n", group.usage);
     page += &format!("USAGE:\n   {name} command [command options] [arguments...]\n\nCOMMANDS:\n");
     page += &aligned(&commands(&group.commands, false));
@@ -133,6 +141,7 @@ pub fn leaf(program: &str, path: &[&Command]) -> String {
     let Some(command) = path.last() else {
         return String::new();
     };
+
     let flags = aligned(&options(command.flags.iter()));
     let args = if command.args_usage.is_empty() {
         "[arguments...]"
@@ -144,6 +153,7 @@ pub fn leaf(program: &str, path: &[&Command]) -> String {
     } else {
         " [command options]"
     };
+
     let mut page = format!(
         "NAME:\n   {name} - {}\n\nUSAGE:\n   {name}{bracket} {args}\n",
         command.usage
@@ -156,6 +166,7 @@ pub fn leaf(program: &str, path: &[&Command]) -> String {
             .as_str();
         page += "\n\n";
     }
+
     if !command.commands.is_empty() {
         page += &format!(
             "\nCOMMANDS:\n{}",
@@ -211,6 +222,7 @@ fn option(flag: &Flag) -> (String, String) {
         [before, word, after] => (word, format!("{before}{word}{after}")),
         _ => ("value", flag.usage.to_owned()),
     };
+
     let name = |name: &&str| {
         let dashes = if name.len() == 1 { "-" } else { "--" };
         let value = if flag.kind == Kind::Bool {
@@ -221,6 +233,7 @@ fn option(flag: &Flag) -> (String, String) {
         format!("{dashes}{name}{value}")
     };
     let names: Vec<String> = flag.names.iter().map(name).collect();
+
     let default = match &flag.kind {
         Kind::Bool | Kind::List => String::new(),
         Kind::String(text) if text.is_empty() => String::new(),
@@ -246,6 +259,7 @@ pub fn aligned(rows: &[(String, String)]) -> String {
             .position(|(_, right)| right.contains('\n'))
             .map_or(rest.len(), |at| at + 1);
         let (rows, others) = rest.split_at(block);
+
         let width = rows
             .iter()
             .map(|(left, _)| left.chars().count())

@@ -82,6 +82,7 @@ fn paragraphs(text: &str) -> String {
         .filter(|paragraph| !paragraph.is_empty())
     {
         page.push_str(".PP\n");
+
         let is_shown = paragraph
             .lines()
             .any(|line| line.starts_with([' ', '$']) || line.contains("  "));

@@ -94,13 +94,15 @@ pub fn parse_flags(
             }
             break;
         }
-        let body = text.strip_prefix("--").unwrap_or(&text[1..]);
         if text == "--" {
             break;
         }
+
+        let body = text.strip_prefix("--").unwrap_or(&text[1..]);
         if body.is_empty() || body.starts_with('-') || body.starts_with('=') {
             return Err(Stop::Usage(format!("bad flag syntax: {text}")));
         }
+
         let (name, inline) = match body.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (body, None),
@@ -113,6 +115,7 @@ pub fn parse_flags(
                 "flag provided but not defined: -{name}"
             )));
         };
+
         let value = match (inline, &flag.kind) {
             (Some(value), _) => value,
             (None, Kind::Bool) => "true".to_owned(),
@@ -121,6 +124,7 @@ pub fn parse_flags(
                 None => return Err(Stop::Usage(format!("flag needs an argument: -{name}"))),
             },
         };
+
         values
             .set(flag, name, &value)
             .map_err(|reason| Stop::value(flag, reason))?;
@@ -128,10 +132,19 @@ pub fn parse_flags(
         typed.entry(flag.name()).or_default().push(name.to_owned());
     }
     rest.extend(args);
+
+    check_one_form(flags, &typed)?;
+    Ok(rest)
+}
+
+/// Fails if a flag was given under two of its names. `typed` has the names that were given, by
+/// canonical name.
+fn check_one_form(flags: &[Flag], typed: &BTreeMap<&'static str, Vec<String>>) -> Result<(), Stop> {
     for flag in flags {
         let Some(names) = typed.get(flag.name()) else {
             continue;
         };
+
         let mut used = flag
             .names
             .iter()
@@ -141,7 +154,7 @@ pub fn parse_flags(
             return Err(Stop::TwoForms(text));
         }
     }
-    Ok(rest)
+    Ok(())
 }
 
 /// Overrides the defaults of `flags` with the values of their environment variables.
@@ -190,17 +203,20 @@ impl App {
         let mut globals = Values::defaults(&self.flags);
         apply_env(&self.flags, &mut globals, env)
             .map_err(|stop| self.stop_output(stop, &Page::App))?;
+
         let mut own = self.flags.clone();
         own.push(Flag::bool("version, v", ""));
         globals.declare("version");
         let rest = parse_flags(&own, &mut globals, args, false)
             .map_err(|stop| self.stop_output(stop, &Page::App))?;
+
         if globals.bool("version") {
             return Err(printed(format!("{} version {}\n", self.name, self.version)));
         }
         Ok((globals, rest))
     }
 
+    /// Follows the command names at the start of `rest` down to a command, and parses its flags.
     fn descend(&self, globals: Values, mut rest: Vec<OsString>) -> Result<Run, Done> {
         let mut path: Vec<&Command> = Vec::new();
         let mut commands = &self.commands;
@@ -219,6 +235,7 @@ impl App {
                     ..Done::default()
                 });
             }
+
             let word = rest.remove(0).to_string_lossy().into_owned();
             if word == "help" || word == "h" {
                 return Err(self.help_on(&path, commands, &page, rest.first()));
@@ -233,6 +250,7 @@ impl App {
                 }
                 return Err(unknown_command(&word, commands));
             };
+
             path.push(command);
             if command.commands.is_empty() {
                 let mut flags = Values::defaults(&command.flags);
@@ -246,6 +264,7 @@ impl App {
                     args,
                 });
             }
+
             rest = parse_flags(&[], &mut Values::default(), rest, false)
                 .map_err(|stop| self.stop_output(stop, &Page::Group(&path)))?;
             commands = &command.commands;
@@ -281,32 +300,23 @@ impl App {
         } else {
             '.'
         };
-        match stop {
-            Stop::Help => printed(help),
-            Stop::Value { reason, advice } => Done {
-                stdout: format!("Incorrect Usage{mark} {reason}\n{advice}.\n"),
-                code: 1,
-                ..Done::default()
+
+        let stdout = match stop {
+            Stop::Help => return printed(help),
+            Stop::Value { reason, advice } => {
+                format!("Incorrect Usage{mark} {reason}\n{advice}.\n")
+            }
+            Stop::TwoForms(text) => match page {
+                Page::Leaf(_) => format!("Incorrect Usage: {text}\n\n{help}"),
+                Page::App | Page::Group(_) => format!("{text}\n{help}"),
             },
-            Stop::TwoForms(text) => {
-                let stdout = match page {
-                    Page::Leaf(_) => format!("Incorrect Usage: {text}\n\n{help}"),
-                    Page::App | Page::Group(_) => format!("{text}\n{help}"),
-                };
-                Done {
-                    stdout,
-                    code: 1,
-                    ..Done::default()
-                }
-            }
-            Stop::Usage(reason) => {
-                let stdout = format!("Incorrect Usage{mark} {reason}\n\n{help}");
-                Done {
-                    stdout,
-                    code: 1,
-                    ..Done::default()
-                }
-            }
+            Stop::Usage(reason) => format!("Incorrect Usage{mark} {reason}\n\n{help}"),
+        };
+
+        Done {
+            stdout,
+            code: 1,
+            ..Done::default()
         }
     }
 
@@ -344,7 +354,9 @@ fn unknown_command(word: &str, commands: &[Command]) -> Done {
         .filter(|command| !command.hidden)
         .map(|command| command.name);
     // A word of one or two letters is close to too many commands for a useful suggestion.
-    if let Some(name) = nearest(word, names).filter(|_| word.len() > 2) {
+    if word.len() > 2
+        && let Some(name) = nearest(word, names)
+    {
         done.stderr.push_str(&format!("Did you mean '{name}'?\n"));
     }
     done
@@ -355,6 +367,7 @@ pub(crate) fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> O
     if word.len() > 40 {
         return None;
     }
+
     let distances = names.map(|name| (strsim::damerau_levenshtein(word, name), name));
     distances
         .filter(|(distance, name)| *distance <= 1 + name.len() / 4)

@@ -45,6 +45,7 @@ impl Values {
                 Kind::Duration(default) => Value::Duration(*default),
                 Kind::List => Value::List(Vec::new()),
             };
+
             values.values.insert(
                 flag.name(),
                 FlagValue {
@@ -178,6 +179,7 @@ impl Values {
                 Value::List(texts)
             }
         };
+
         self.values.insert(
             flag.name(),
             FlagValue {
@@ -197,10 +199,10 @@ fn integer(flag: &Flag, text: &str) -> Result<i64, NumberError> {
             let bytes = parse_size(text).map_err(|_| NumberError::Syntax)?;
             // Zero often means "no limit", so a fraction of a byte must not become zero.
             let is_fraction = bytes == 0 && text.contains(|c: char| ('1'..='9').contains(&c));
-            i64::try_from(bytes)
-                .ok()
-                .filter(|_| !is_fraction)
-                .ok_or(NumberError::Range)
+            if is_fraction {
+                return Err(NumberError::Range);
+            }
+            i64::try_from(bytes).map_err(|_| NumberError::Range)
         }
         Err(NumberError::Syntax) if flag.is_seconds() => {
             let nanos = parse_duration(text).map_err(|_| NumberError::Syntax)?.0;

@@ -41,6 +41,7 @@ pub(crate) fn select(rows: Option<Rows>, names: &[String]) -> Result<Option<Sele
         return Ok(rows.map(Selection::from));
     }
     let rows = rows.ok_or("columns: this output is not a table")?;
+
     let find = |name: &String| {
         position(rows.columns, name).ok_or_else(|| {
             format!(
@@ -54,6 +55,7 @@ pub(crate) fn select(rows: Option<Rows>, names: &[String]) -> Result<Option<Sele
         .iter()
         .map(find)
         .collect::<Result<Vec<usize>, String>>()?;
+
     let cells = |row: &Vec<Cell>| -> Vec<Cell> {
         indexes
             .iter()

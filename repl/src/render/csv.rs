@@ -17,6 +17,7 @@ pub(crate) fn field(text: &str) -> String {
     } else {
         text.to_owned()
     };
+
     // Some spreadsheets also split at semicolons and tabs, which would start a cell in the middle
     // of the text.
     if text.contains([',', ';', '\t', '"', '\n', '\r']) {

@@ -43,6 +43,7 @@ impl Table {
                 ..Self::default()
             };
         }
+
         let n_shared = if view.is_terminal() { rows.n_shared } else { 0 };
         for (n, row) in rows.rows.into_iter().enumerate() {
             let cells = row.into_iter().enumerate();
@@ -55,6 +56,7 @@ impl Table {
                 self.draw(&row, view, out);
             }
         }
+
         if self.buffered.len() >= N_MEASURED {
             self.flush(view, out);
         }
@@ -65,25 +67,29 @@ impl Table {
         if self.buffered.is_empty() {
             return;
         }
+
         let buffered = std::mem::take(&mut self.buffered);
         self.widths = self.measure(&buffered, view);
         if self.columns != CARD {
-            let head = self.columns.iter().zip(&self.widths);
-            let mut line = String::new();
-            for (name, width) in head.filter(|(_, width)| **width > 0) {
-                let _ = write!(
-                    line,
-                    "{:w$}",
-                    truncate(&name.to_uppercase(), *width),
-                    w = width + GAP
-                );
-            }
-            out.push_str(line.trim_end());
-            out.push('\n');
+            self.draw_header(out);
         }
+
         for row in &buffered {
             self.draw(row, view, out);
         }
+    }
+
+    fn draw_header(&self, out: &mut String) {
+        let mut line = String::new();
+        for (name, &width) in self.columns.iter().zip(&self.widths) {
+            if width > 0 {
+                let title = truncate(&name.to_uppercase(), width);
+                let _ = write!(line, "{title:w$}", w = width + GAP);
+            }
+        }
+
+        out.push_str(line.trim_end());
+        out.push('\n');
     }
 
     /// Computes the width of each column. A column that is empty in all rows gets width 0 and is
@@ -97,16 +103,19 @@ impl Table {
                 let Some(cell) = cell.as_ref().filter(|cell| **cell != Cell::Empty) else {
                     continue;
                 };
+
                 let n = width(&view.cell(cell));
-                wanted[at] = wanted[at].max(n);
-                is_id[at] |= matches!(cell, Cell::Cid(_) | Cell::Id(_));
-                min_widths[at] = min_widths[at].max(n.min(match cell {
-                    Cell::Cid(_) | Cell::Id(_) => MIN_ID_WIDTH,
-                    Cell::Text(_) | Cell::Peers(_) => MIN_TEXT_WIDTH,
+                let shrunk = match cell {
+                    Cell::Cid(_) | Cell::Id(_) => n.min(MIN_ID_WIDTH),
+                    Cell::Text(_) | Cell::Peers(_) => n.min(MIN_TEXT_WIDTH),
                     _ => n,
-                }));
+                };
+                wanted[at] = wanted[at].max(n);
+                min_widths[at] = min_widths[at].max(shrunk);
+                is_id[at] |= matches!(cell, Cell::Cid(_) | Cell::Id(_));
             }
         }
+
         if self.columns != CARD {
             for (at, name) in self.columns.iter().enumerate() {
                 if wanted[at] > 0 {
@@ -115,24 +124,9 @@ impl Table {
                 }
             }
         }
-        let Some(max_width) = view.width else {
-            return wanted;
-        };
-        // Shrink ID columns first, and then the column that is furthest above its minimum width.
-        let gaps = GAP
-            * wanted
-                .iter()
-                .filter(|width| **width > 0)
-                .count()
-                .saturating_sub(1);
-        while wanted.iter().sum::<usize>() + gaps > max_width {
-            let shrinkable = (0..wanted.len()).filter(|at| wanted[*at] > min_widths[*at]);
-            let Some(widest) =
-                shrinkable.max_by_key(|at| (is_id[*at], wanted[*at] - min_widths[*at]))
-            else {
-                break;
-            };
-            wanted[widest] -= 1;
+
+        if let Some(max_width) = view.width {
+            shrink(&mut wanted, &min_widths, &is_id, max_width);
         }
         wanted
     }
@@ -144,12 +138,11 @@ impl Table {
             .iter()
             .rposition(|width| *width > 0)
             .unwrap_or(0);
-        for (at, (cell, &max)) in row
-            .iter()
-            .zip(&self.widths)
-            .enumerate()
-            .filter(|(_, (_, max))| **max > 0)
-        {
+        for (at, (cell, &max)) in row.iter().zip(&self.widths).enumerate() {
+            if max == 0 {
+                continue;
+            }
+
             let text = cell
                 .as_ref()
                 .map(|cell| view.cell(cell))
@@ -158,24 +151,41 @@ impl Table {
                 wrap(&text, max, &" ".repeat(self.widths[0] + GAP), &mut line);
                 continue;
             }
+
             let shown = match cell {
                 _ if !view.is_terminal() => text,
                 Some(Cell::Cid(_) | Cell::Id(_)) => truncate_middle(&text, max),
                 _ => truncate(&text, max),
             };
-            let n = width(&shown);
-            line.push_str(
-                &cell
-                    .as_ref()
-                    .map_or(Tone::Plain, View::tone)
-                    .paint(&shown, view.colour),
-            );
+
+            let tone = cell.as_ref().map_or(Tone::Plain, View::tone);
+            line.push_str(&tone.paint(&shown, view.colour));
             if at != last {
-                line.extend(std::iter::repeat_n(' ', max.saturating_sub(n) + GAP));
+                line.extend(std::iter::repeat_n(
+                    ' ',
+                    max.saturating_sub(width(&shown)) + GAP,
+                ));
             }
         }
+
         out.push_str(line.trim_end());
         out.push('\n');
+    }
+}
+
+/// Narrows columns until a row fits into `max_width`, or all have their minimum width. ID columns
+/// shrink first, and then the column that is furthest above its minimum.
+fn shrink(widths: &mut [usize], min_widths: &[usize], is_id: &[bool], max_width: usize) {
+    let n_visible = widths.iter().filter(|width| **width > 0).count();
+    let gaps = GAP * n_visible.saturating_sub(1);
+
+    while widths.iter().sum::<usize>() + gaps > max_width {
+        let shrinkable = (0..widths.len()).filter(|at| widths[*at] > min_widths[*at]);
+        let Some(widest) = shrinkable.max_by_key(|at| (is_id[*at], widths[*at] - min_widths[*at]))
+        else {
+            break;
+        };
+        widths[widest] -= 1;
     }
 }
 
@@ -190,6 +200,7 @@ pub(crate) fn wrap(text: &str, max: usize, indent: &str, out: &mut String) {
             out.push_str(indent);
             used = 0;
         }
+
         // A word that is longer than a line is broken at the line's end.
         for c in word.chars() {
             let n = unicode_width::UnicodeWidthChar::width(c).unwrap_or(0);

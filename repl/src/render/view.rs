@@ -49,12 +49,16 @@ impl Tone {
     /// Returns the colour in which a pin status is displayed.
     pub(crate) fn of(status: TrackerStatus) -> Self {
         let is = |other: TrackerStatus| status.0 & other.0 != 0;
-        match () {
-            () if is(TrackerStatus::ERROR) || is(TrackerStatus::UNEXPECTEDLY_UNPINNED) => Self::Bad,
-            () if is(TrackerStatus::PINNED) || is(TrackerStatus::SHARDED) => Self::Good,
-            () if is(TrackerStatus::REMOTE) || is(TrackerStatus::UNPINNED) => Self::Faint,
-            () if status == TrackerStatus::UNDEFINED => Self::Plain,
-            () => Self::Waiting,
+        if is(TrackerStatus::ERROR) || is(TrackerStatus::UNEXPECTEDLY_UNPINNED) {
+            Self::Bad
+        } else if is(TrackerStatus::PINNED) || is(TrackerStatus::SHARDED) {
+            Self::Good
+        } else if is(TrackerStatus::REMOTE) || is(TrackerStatus::UNPINNED) {
+            Self::Faint
+        } else if status == TrackerStatus::UNDEFINED {
+            Self::Plain
+        } else {
+            Self::Waiting
         }
     }
 
@@ -92,6 +96,7 @@ pub(crate) fn truncate(text: &str, max: usize) -> String {
     if width(text) <= max {
         return text.to_owned();
     }
+
     let mut out = String::new();
     let mut used = 1;
     for c in text.chars() {
@@ -101,6 +106,7 @@ pub(crate) fn truncate(text: &str, max: usize) -> String {
         }
         out.push(c);
     }
+
     if max > 0 {
         out.push('…');
     }
@@ -113,6 +119,7 @@ pub(crate) fn truncate_middle(text: &str, max: usize) -> String {
     if n <= max || max < 5 {
         return truncate(text, max);
     }
+
     let n_left = (max - 1).div_ceil(2);
     let n_right = max - 1 - n_left;
     let left: String = text.chars().take(n_left).collect();

@@ -110,7 +110,7 @@ async fn cancelled_line_restores_session_state() {
     // The effect of a `use` command that finished before the cancellation is kept.
     let stopped = session
         .run_until("use main; version", async || {
-            requested.recv().await.unwrap()
+            requested.recv().await.unwrap();
         })
         .await;
     assert_eq!((stopped, session.current), (None, 0));
@@ -121,7 +121,7 @@ async fn cancelled_each_restores_the_confirmation_policy() {
     let (mut session, memory, mut requested, _serving) = session().await;
     let stopped = session
         .run_until("pins where status=error | each status", async || {
-            requested.recv().await.unwrap()
+            requested.recv().await.unwrap();
         })
         .await;
     assert_eq!(

@@ -80,6 +80,7 @@ impl Cache {
     /// Starts background refreshes of the peer names and pins if they are stale.
     pub(crate) fn refresh(&self, client: &RestClient) {
         self.refresh_names(client);
+
         let mut state = self.lock();
         if is_due(&mut state.pins_at, PINS_MAX_AGE) {
             state
@@ -94,6 +95,7 @@ impl Cache {
         let mut state = self.lock();
         // Reap the refresh tasks that have finished.
         while state.tasks.try_join_next().is_some() {}
+
         if is_due(&mut state.names_at, NAMES_MAX_AGE) {
             state
                 .tasks
@@ -150,6 +152,7 @@ impl CacheSnapshot {
         let names = tokio::time::timeout(limit, fetch_names(client.clone(), Arc::clone(&snapshot)));
         let pins = pins(client).take_until(Box::pin(tokio::time::sleep(limit)));
         let (_, pins) = tokio::join!(names, pins.collect::<Vec<_>>());
+
         let names = Arc::clone(&snapshot.borrow().names);
         Self {
             names,
@@ -162,6 +165,7 @@ impl CacheSnapshot {
 async fn fetch_names(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapshot>>) {
     let (pings, expired) = tokio::join!(client.metrics("ping"), expired_names(&client));
     let online = ping_names(&pings.ok().flatten().unwrap_or_default());
+
     snapshot.send_modify(|snapshot| {
         let mut all = HashMap::clone(&snapshot.names);
         all.extend(expired.into_iter().chain(online));

@@ -67,13 +67,17 @@ pub(crate) fn app() -> App {
         flag.names.retain(|name| *name != "f");
     }
     flags.extend(ctl::script_flags());
+
     let mut commands: Vec<Command> = ctl
         .commands
         .into_iter()
         .filter(|command| !EXCLUDED.contains(&command.name))
         .collect();
-    commands.iter_mut().for_each(unhide);
+    for command in &mut commands {
+        unhide(command);
+    }
     commands.extend(shell_commands());
+
     App {
         name: NAME.to_owned(),
         usage: "An interactive console for IPFS Cluster".to_owned(),
@@ -89,7 +93,9 @@ pub(crate) fn app() -> App {
 /// implementation lacks, but the shell shows them.
 fn unhide(command: &mut Command) {
     command.hidden = false;
-    command.commands.iter_mut().for_each(unhide);
+    for subcommand in &mut command.commands {
+        unhide(subcommand);
+    }
 }
 
 /// Declares the commands that exist only in the shell.
@@ -307,11 +313,8 @@ pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     // `rebalance` has its own `--dry-run` flag, which the peer implements.
     // So have `pin import` and `archive prune`. The other `archive` commands send too many requests
     // to print.
-    writes(path)
-        && path.first() != Some(&"archive")
-        && path != ["pin", "import"]
-        && path != ["rebalance"]
-        || path == ["errors"]
+    let is_excepted = matches!(path, ["rebalance"] | ["pin", "import"] | ["archive", ..]);
+    (writes(path) && !is_excepted) || path == ["errors"]
 }
 
 /// Looks up the command that `words` name and parses its flags. Errors are one-line messages.
@@ -320,38 +323,31 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     let mut path: Vec<&'static str> = Vec::new();
     let mut commands = &app.commands;
     let mut rest = &texts[..];
+
     let command = loop {
         let at = path.join(" ");
         let Some((word, others)) = rest.split_first() else {
             // A group without a subcommand lists what it manages. `archive ls` needs an argument.
-            match commands
+            let listing = commands
                 .iter()
-                .find(|command| matches!(command.name, "ls" | "summary") && at != "archive")
-            {
-                Some(command) => {
-                    path.push(command.name);
-                    break command;
-                }
-                None => {
-                    return Ok(Action::Help(
-                        path.iter().map(|name| (*name).to_owned()).collect(),
-                    ));
-                }
-            }
+                .find(|command| matches!(command.name, "ls" | "summary") && at != "archive");
+            let Some(command) = listing else {
+                return Ok(help_on(&path));
+            };
+            path.push(command.name);
+            break command;
         };
+
         let name = match word.as_str() {
             "quit" if path.is_empty() => "exit",
             "help" if path.is_empty() => return Ok(Action::Help(others.to_vec())),
-            "--help" | "-h" | "help" => {
-                return Ok(Action::Help(
-                    path.iter().map(|name| (*name).to_owned()).collect(),
-                ));
-            }
+            "--help" | "-h" | "help" => return Ok(help_on(&path)),
             name => name,
         };
         let Some(command) = commands.iter().find(|command| command.name == name) else {
             return Err(unknown_command(&at, name, commands));
         };
+
         rest = others;
         path.push(command.name);
         if command.commands.is_empty() {
@@ -359,40 +355,15 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
         }
         commands = &command.commands;
     };
-    // These commands take free text or expressions, in which a leading dash does not mark a flag.
-    let (args, tail) = match path[..] {
-        ["pins" | "source" | "find" | "history" | "set"]
-            if rest.first().is_none_or(|word| !is_help(word)) =>
-        {
-            (&rest[..0], rest)
-        }
-        _ => (rest, &rest[..0]),
-    };
-    let mut flags = command.flags.clone();
-    if supports_dry_run(&path) {
-        flags.push(Flag::bool(DRY_RUN, ""));
-    }
-    let is_watch = path == ["watch"];
-    let mut values = Values::defaults(&flags);
-    let args: Vec<OsString> = args.iter().map(OsString::from).collect();
-    let parsed = if is_watch {
-        parse_watch_flags(&flags, &mut values, args)
-    } else {
-        parse_flags(&flags, &mut values, args, true)
-    };
-    match parsed {
-        Ok(mut args) => {
-            args.extend(tail.iter().map(OsString::from));
-            Ok(Action::Run(Run {
-                path,
-                globals: Values::default(),
-                flags: values,
-                args,
-            }))
-        }
-        Err(Stop::Help) => Ok(Action::Help(
-            path.iter().map(|name| (*name).to_owned()).collect(),
-        )),
+
+    match parse_arguments(command, &path, rest) {
+        Ok((flags, args)) => Ok(Action::Run(Run {
+            path,
+            globals: Values::default(),
+            flags,
+            args,
+        })),
+        Err(Stop::Help) => Ok(help_on(&path)),
         Err(Stop::Value { reason, advice }) => Err(format!(
             "{}: {}; {advice}",
             path.join(" "),
@@ -406,6 +377,34 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
             ))
         }
     }
+}
+
+fn help_on(path: &[&str]) -> Action {
+    Action::Help(path.iter().map(|name| (*name).to_owned()).collect())
+}
+
+/// Splits the words after a command's name into its flags and its positional arguments.
+fn parse_arguments(
+    command: &Command,
+    path: &[&str],
+    words: &[String],
+) -> Result<(Values, Vec<OsString>), Stop> {
+    let mut flags = command.flags.clone();
+    if supports_dry_run(path) {
+        flags.push(Flag::bool(DRY_RUN, ""));
+    }
+    let mut values = Values::defaults(&flags);
+
+    let asks_for_help = words.first().is_some_and(|word| is_help(word));
+    let args: Vec<OsString> = words.iter().map(OsString::from).collect();
+    let args = match path {
+        // These commands take free text or expressions, in which a leading dash does not mark a
+        // flag.
+        ["pins" | "source" | "find" | "history" | "set"] if !asks_for_help => args,
+        ["watch"] => parse_watch_flags(&flags, &mut values, args)?,
+        _ => parse_flags(&flags, &mut values, args, true)?,
+    };
+    Ok((values, args))
 }
 
 fn is_help(word: &str) -> bool {
@@ -428,6 +427,7 @@ fn parse_watch_flags(
             .split('=')
             .next()
             .unwrap_or_default();
+
         if text.starts_with('-') && flags.iter().any(|flag| flag.names.contains(&name)) {
             let mut flag_args = vec![arg];
             if !text.contains('=') {
@@ -446,14 +446,15 @@ fn parse_watch_flags(
 fn unknown_command(at: &str, name: &str, commands: &[Command]) -> String {
     let shown = excerpt(name, 40);
     let nearest = nearest(name, commands.iter().map(|command| command.name));
-    let where_ = if at.is_empty() {
+    let group = if at.is_empty() {
         String::new()
     } else {
         format!(" {at}")
     };
+
     match nearest {
-        Some(near) => format!("there is no command{where_} {shown}; did you mean{where_} {near}?"),
-        None => format!("there is no command{where_} {shown}; help{where_} lists the commands"),
+        Some(near) => format!("there is no command{group} {shown}; did you mean{group} {near}?"),
+        None => format!("there is no command{group} {shown}; help{group} lists the commands"),
     }
 }
 

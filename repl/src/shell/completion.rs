@@ -9,6 +9,7 @@ use crate::cli::ctl::lookup::arguments::{self, Argument, LOCAL_FLAGS};
 use crate::cli::table::{App, Command, Flag, Kind};
 use crate::render::view::truncate_middle;
 use crate::shell::cache::CacheSnapshot;
+use crate::shell::catalog;
 use crate::shell::filter::FIELDS;
 use crate::shell::local_paths::with_home;
 use crate::shell::parse::{Word, quote, unquote};
@@ -57,6 +58,7 @@ pub(crate) fn typed(line: &str) -> PartialCommand<'_> {
     let mut quote = None;
     let mut is_stage = false;
     let mut is_escaped = false;
+
     for (at, c) in line.char_indices() {
         match (quote, c) {
             _ if is_escaped => is_escaped = false,
@@ -78,6 +80,7 @@ pub(crate) fn typed(line: &str) -> PartialCommand<'_> {
             _ => {}
         }
     }
+
     PartialCommand {
         words,
         last: &line[start..],
@@ -93,6 +96,7 @@ pub(crate) fn complete(line: &str, context: &Context<'_>) -> Completions {
         start: typed.start,
         ..Completions::default()
     };
+
     if typed
         .words
         .first()
@@ -100,22 +104,19 @@ pub(crate) fn complete(line: &str, context: &Context<'_>) -> Completions {
     {
         typed.words.remove(0);
     }
-    if typed.is_stage {
-        match typed.words[..] {
-            [] => offer(
-                &mut completions,
-                typed.last,
-                STAGES.iter().map(|(name, ..)| *name),
-            ),
-            ["each", ..] => {
-                typed.words.remove(0);
-                command(&mut completions, &typed, context);
-            }
-            _ => {}
-        }
-        return completions;
+
+    if !typed.is_stage {
+        command(&mut completions, &typed, context);
+    } else if typed.words.is_empty() {
+        offer(
+            &mut completions,
+            typed.last,
+            STAGES.iter().map(|(name, ..)| *name),
+        );
+    } else if typed.words[0] == "each" {
+        typed.words.remove(0);
+        command(&mut completions, &typed, context);
     }
-    command(&mut completions, &typed, context);
     completions
 }
 
@@ -146,32 +147,33 @@ pub(crate) fn files(word: &str) -> Vec<(String, String)> {
     let Ok(entries) = Path::new(".").join(path).read_dir() else {
         return Vec::new();
     };
+
     let candidate = |entry: std::fs::DirEntry| {
         let name = entry.file_name().into_string().ok();
         let name = name.filter(|name| name.starts_with(start) && !name.contains(is_control))?;
+
         // A path that begins with a dash would be read as a flag.
         let directory = if directory.is_empty() && name.starts_with('-') {
             "./"
         } else {
             directory
         };
+
         let slash = if entry.path().is_dir() { "/" } else { "" };
-        let word = quote(&format!("{directory}{name}{slash}"));
-        // The tilde must stay unquoted.
-        Some((
-            name,
-            if is_home {
-                word.replacen("\\~", "~", 1)
-            } else {
-                word
-            },
-        ))
+        let mut word = quote(&format!("{directory}{name}{slash}"));
+        if is_home {
+            // The tilde must stay unquoted.
+            word = word.replacen("\\~", "~", 1);
+        }
+        Some((name, word))
     };
+
     let mut candidates: Vec<_> = entries.flatten().filter_map(candidate).collect();
     candidates.sort_unstable();
     candidates
 }
 
+/// Completes the name of a command or a subcommand or, once those are complete, its arguments.
 fn command(completions: &mut Completions, typed: &PartialCommand<'_>, context: &Context<'_>) {
     let mut commands = &context.app.commands;
     let mut path: Vec<&str> = Vec::new();
@@ -180,6 +182,7 @@ fn command(completions: &mut Completions, typed: &PartialCommand<'_>, context: &
         // The argument of `watch` and `help` is itself a command.
         words = rest;
     }
+
     while let [name, rest @ ..] = words {
         let Some(command) = commands.iter().find(|command| command.name == *name) else {
             break;
@@ -194,6 +197,7 @@ fn command(completions: &mut Completions, typed: &PartialCommand<'_>, context: &
     if !words.is_empty() {
         return;
     }
+
     offer(
         completions,
         typed.last,
@@ -206,6 +210,52 @@ fn command(completions: &mut Completions, typed: &PartialCommand<'_>, context: &
     }
 }
 
+/// Returns the names of a flag as they are typed, with their dashes.
+fn dashed_names(flag: &Flag) -> Vec<String> {
+    flag.names
+        .iter()
+        .map(|name| format!("{}{name}", if name.len() == 1 { "-" } else { "--" }))
+        .collect()
+}
+
+fn find_flag<'a>(command: &'a Command, word: &str) -> Option<&'a Flag> {
+    command
+        .flags
+        .iter()
+        .find(|flag| dashed_names(flag).iter().any(|name| name == word))
+}
+
+/// Returns the flag whose value follows `words`, if they end in one.
+fn flag_awaiting_value<'a>(command: &'a Command, words: &[&str]) -> Option<&'a Flag> {
+    find_flag(command, words.last()?).filter(|flag| flag.kind != Kind::Bool)
+}
+
+/// Completes a word that starts with a dash: the name of a flag, or the value after its `=`.
+fn flag(
+    completions: &mut Completions,
+    last: &str,
+    path: &[&str],
+    command: &Command,
+    context: &Context<'_>,
+) {
+    if let Some((name, value)) = last.split_once('=') {
+        if let Some(flag) = find_flag(command, name) {
+            completions.start += name.len() + 1;
+            values(completions, value, path, flag.name(), context);
+        }
+        return;
+    }
+
+    let visible = command.flags.iter().filter(|flag| !flag.hidden);
+    let mut names: Vec<String> = visible.flat_map(dashed_names).collect();
+    if catalog::supports_dry_run(path) {
+        names.push(format!("--{}", catalog::DRY_RUN));
+    }
+    names.push("--help".to_owned());
+    offer(completions, last, names.iter().map(String::as_str));
+}
+
+/// Completes the word `last`, which follows the name of a command and its finished `words`.
 fn arguments(
     completions: &mut Completions,
     last: &str,
@@ -214,53 +264,23 @@ fn arguments(
     words: &[&str],
     context: &Context<'_>,
 ) {
-    let names = |flag: &Flag| -> Vec<String> {
-        flag.names
-            .iter()
-            .map(|name| format!("{}{name}", if name.len() == 1 { "-" } else { "--" }))
-            .collect()
-    };
-    let takes_value = |word: &&str| {
-        let named = command
-            .flags
-            .iter()
-            .find(|flag| names(flag).iter().any(|name| name == word));
-        named.filter(|flag| flag.kind != Kind::Bool)
-    };
-    if let Some(flag) = words.last().and_then(takes_value) {
+    if let Some(flag) = flag_awaiting_value(command, words) {
         return values(completions, last, path, flag.name(), context);
     }
-    if let Some((name, value)) = last.split_once('=').filter(|_| last.starts_with('-')) {
-        let named = command
-            .flags
-            .iter()
-            .find(|flag| names(flag).iter().any(|other| other == name));
-        if let Some(flag) = named {
-            completions.start += name.len() + 1;
-            values(completions, value, path, flag.name(), context);
-        }
-        return;
-    }
     if last.starts_with('-') {
-        let mut flags: Vec<String> = command
-            .flags
-            .iter()
-            .filter(|flag| !flag.hidden)
-            .flat_map(names)
-            .collect();
-        if crate::shell::catalog::supports_dry_run(path) {
-            flags.push(format!("--{}", crate::shell::catalog::DRY_RUN));
-        }
-        flags.push("--help".to_owned());
-        return offer(completions, last, flags.iter().map(String::as_str));
+        return flag(completions, last, path, command, context);
     }
-    let peers = || context.snapshot.names.values().map(String::as_str);
+
     let is_argument = |at: &usize| {
-        !words[*at].starts_with('-') && words[..*at].last().and_then(takes_value).is_none()
+        !words[*at].starts_with('-') && flag_awaiting_value(command, &words[..*at]).is_none()
     };
-    let Some(kind) = arguments::kind(path, (0..words.len()).filter(is_argument).count()) else {
+    let n_arguments = (0..words.len()).filter(is_argument).count();
+    let Some(kind) = arguments::kind(path, n_arguments) else {
         return;
     };
+
+    let peers = || context.snapshot.names.values().map(String::as_str);
+
     match kind {
         Argument::Local | Argument::Locals => completions.files = true,
         Argument::Pin => {
@@ -285,6 +305,7 @@ fn arguments(
     }
 }
 
+/// Completes the value of the flag with the canonical name `flag`.
 fn values(
     completions: &mut Completions,
     last: &str,
@@ -296,13 +317,13 @@ fn values(
         (["status"], "filter") => {
             let names = TrackerStatus::all().skip(1).filter_map(TrackerStatus::name);
             return in_list(completions, last, |completions, last| {
-                offer(completions, last, names)
+                offer(completions, last, names);
             });
         }
         (["pin", "ls"], "filter") => {
             let types = ["all", "pin", "meta-pin", "clusterdag-pin", "shard-pin"].into_iter();
             return in_list(completions, last, |completions, last| {
-                offer(completions, last, types)
+                offer(completions, last, types);
             });
         }
         (_, "mode") => &["recursive", "direct"],
@@ -318,23 +339,15 @@ fn values(
         ],
         (["pin", "removed" | "restore"], "since") => &["10m", "1h", "24h"],
         (["watch"], "until") => &["pinned", "unpinned"],
-        (["pin", "move"], "to" | "from") => {
-            peer_ids(completions, last, context);
-            &[]
-        }
-        (_, "allocations") => {
+        (["pin", "move"], "to" | "from") => return peer_ids(completions, last, context),
+        (_, "allocations" | "peer") => {
             return in_list(completions, last, |completions, last| {
-                peer_ids(completions, last, context)
-            });
-        }
-        (_, "peer") => {
-            return in_list(completions, last, |completions, last| {
-                peer_ids(completions, last, context)
+                peer_ids(completions, last, context);
             });
         }
         (_, "cid") => {
             return in_list(completions, last, |completions, last| {
-                pins(completions, last, context)
+                pins(completions, last, context);
             });
         }
         (_, flag) if LOCAL_FLAGS.contains(&flag) => {
@@ -356,6 +369,7 @@ fn in_list(
     let at = list.rfind(',').map_or(0, |at| at + 1);
     completions.start += at;
     complete(completions, &list[at..]);
+
     let chosen: Vec<&str> = list[..at].split(',').collect();
     completions
         .candidates
@@ -371,6 +385,7 @@ fn peer_ids(completions: &mut Completions, last: &str, context: &Context<'_>) {
         .iter()
         .map(|(id, name)| (id.to_string(), name));
     let matching = peers.filter(|(id, name)| id.starts_with(last) || name.starts_with(last));
+
     let shown = |(id, name): (String, &String)| {
         (
             format!("{}  {name}", truncate_middle(&id, 13)),
@@ -390,6 +405,7 @@ fn pins(completions: &mut Completions, last: &str, context: &Context<'_>) {
     let fits = |(cid, name): &&(String, String)| {
         cid.starts_with(last) || (!last.is_empty() && name.to_lowercase().contains(&lower))
     };
+
     let matching = context
         .snapshot
         .pins
@@ -406,6 +422,7 @@ fn pins(completions: &mut Completions, last: &str, context: &Context<'_>) {
     }));
 }
 
+/// Completes a word of the query of `pins`.
 fn condition<'a>(
     completions: &mut Completions,
     last: &str,
@@ -422,6 +439,7 @@ fn condition<'a>(
             ["name", "added", "expires", "cid", "since"].into_iter(),
         );
     }
+
     let full = last;
     let last = full.trim_start_matches('(');
     completions.start += full.len() - last.len();
@@ -429,16 +447,11 @@ fn condition<'a>(
         let full: Vec<String> = names.iter().map(|name| format!("{field}={name}")).collect();
         offer(completions, last, full.iter().map(String::as_str));
     };
+
     match last.split_once('=') {
         Some(("status", _)) => {
-            values(
-                completions,
-                "status",
-                TrackerStatus::all()
-                    .skip(1)
-                    .filter_map(TrackerStatus::name)
-                    .collect(),
-            );
+            let names = TrackerStatus::all().skip(1).filter_map(TrackerStatus::name);
+            values(completions, "status", names.collect());
         }
         Some(("peer", _)) => values(completions, "peer", peers.collect()),
         Some(_) => {}
@@ -451,13 +464,10 @@ fn condition<'a>(
             completions
                 .candidates
                 .extend(matching.map(|name| (name.to_owned(), name.to_owned())));
-            offer(
-                completions,
-                last,
-                ["and", "or", "not", "sort", "limit"]
-                    .into_iter()
-                    .filter(|_| words.len() > 1),
-            );
+            if words.len() > 1 {
+                let keywords = ["and", "or", "not", "sort", "limit"];
+                offer(completions, last, keywords.into_iter());
+            }
         }
     }
 }
@@ -469,29 +479,38 @@ pub(crate) fn hint(line: &str, app: &App) -> Option<String> {
     if typed.is_stage || typed.words.is_empty() && typed.last.is_empty() {
         return None;
     }
+
     let mut words = typed.words.clone();
-    words.extend(Some(typed.last).filter(|last| !last.is_empty()));
-    let mut commands = &app.commands;
-    for (at, word) in words.iter().enumerate() {
-        let command = commands.iter().find(|command| command.name == *word)?;
-        if at + 1 < words.len() {
-            commands = &command.commands;
-            continue;
-        }
-        let rest = if command.commands.is_empty() {
-            command.args_usage.trim().to_owned()
-        } else {
-            command
-                .commands
-                .iter()
-                .map(|command| command.name)
-                .collect::<Vec<_>>()
-                .join("|")
-        };
-        let gap = if typed.last.is_empty() { "" } else { " " };
-        return Some(format!("{gap}{rest}")).filter(|_| !rest.is_empty());
+    if !typed.last.is_empty() {
+        words.push(typed.last);
     }
-    None
+
+    let (last, groups) = words.split_last()?;
+    let mut commands = &app.commands;
+    for group in groups {
+        commands = &commands
+            .iter()
+            .find(|command| command.name == *group)?
+            .commands;
+    }
+    let command = commands.iter().find(|command| command.name == *last)?;
+
+    let expected = if command.commands.is_empty() {
+        command.args_usage.trim().to_owned()
+    } else {
+        let names: Vec<&str> = command
+            .commands
+            .iter()
+            .map(|command| command.name)
+            .collect();
+        names.join("|")
+    };
+    if expected.is_empty() {
+        return None;
+    }
+
+    let gap = if typed.last.is_empty() { "" } else { " " };
+    Some(format!("{gap}{expected}"))
 }
 
 #[cfg(test)]

@@ -143,6 +143,7 @@ impl OutputFile {
             spill: None,
             memory: Vec::new(),
         };
+
         let path = &redirect.path;
         match fs::metadata(path) {
             Ok(metadata) if metadata.is_file() => drop(File::options().append(true).open(path)?),
@@ -158,6 +159,7 @@ impl OutputFile {
                 Err(error) => return Err(error),
             },
         }
+
         Ok(file)
     }
 
@@ -166,11 +168,13 @@ impl OutputFile {
         if self.is_live {
             return self.flush();
         }
+
         if self.memory.len() > MAX_MEMORY_BYTES {
-            let spill = self.spill.take().map_or_else(temporary_file, Ok)?;
-            self.spill
-                .insert(spill)
-                .write_all(&std::mem::take(&mut self.memory))?;
+            let spill = match &mut self.spill {
+                Some(spill) => spill,
+                none => none.insert(temporary_file()?),
+            };
+            spill.write_all(&std::mem::take(&mut self.memory))?;
         }
         Ok(())
     }
@@ -178,16 +182,19 @@ impl OutputFile {
     /// Opens the file if necessary, and writes all waiting output to it.
     fn flush(&mut self) -> io::Result<()> {
         let Redirect { path, append } = &self.redirect;
-        let open = || {
-            File::options()
-                .create(true)
-                .write(true)
-                .append(*append)
-                .truncate(!append)
-                .open(path)
+        let target = match &mut self.target {
+            Some(target) => target,
+            none => {
+                let mut options = File::options();
+                options
+                    .create(true)
+                    .write(true)
+                    .append(*append)
+                    .truncate(!append);
+                none.insert(options.open(path)?)
+            }
         };
-        let target = self.target.take().map_or_else(open, Ok)?;
-        let target = self.target.insert(target);
+
         if let Some(mut spill) = self.spill.take() {
             spill.rewind()?;
             io::copy(&mut spill, target)?;
@@ -204,6 +211,7 @@ fn temporary_file() -> io::Result<File> {
         std::process::id(),
         Time::now().unix_nanos()
     ));
+
     let file = File::options()
         .read(true)
         .write(true)
@@ -217,6 +225,7 @@ fn temporary_file() -> io::Result<File> {
                 "cannot buffer the output in {directory}: {cause}; set TMPDIR to another directory"
             ))
         })?;
+
     fs::remove_file(&path)?;
     Ok(file)
 }

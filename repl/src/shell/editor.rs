@@ -78,16 +78,13 @@ impl Completer for ShellHelper {
             hosts: &completion_state.hosts,
             max_candidates: completion::MAX_SHOWN,
         };
+
         let mut found = completion::complete(&line[..at], &context);
         if let (Some(kind), Some((client, runtime))) = (found.listed, &completion_state.peer) {
-            found
-                .candidates
-                .extend(runtime.block_on(listing::candidates(
-                    client,
-                    kind,
-                    &line[found.start..at],
-                )));
+            let listed = listing::candidates(client, kind, &line[found.start..at]);
+            found.candidates.extend(runtime.block_on(listed));
         }
+
         let candidates = if found.files {
             completion::files(&line[found.start..at])
         } else {
@@ -165,6 +162,7 @@ impl Line {
             .map_err(|error| error.to_string())?
             .build();
         let mut editor = Editor::with_config(config).map_err(|error| error.to_string())?;
+
         let completion_state = Arc::<Mutex<CompletionState>>::default();
         editor.set_helper(Some(ShellHelper {
             app: crate::shell::catalog::app(),
@@ -175,6 +173,7 @@ impl Line {
             // If the history file is unreadable, start with an empty history.
             let _ = editor.load_history(path);
         }
+
         Ok(Self {
             editor,
             completion_state,
@@ -205,6 +204,7 @@ impl Line {
         if line.is_empty() || line.len() > MAX_HISTORY_LINE_BYTES || has_secret(line) {
             return;
         }
+
         if let (Ok(true), Some(path)) = (self.editor.add_history_entry(line), &self.file) {
             // A failure to save the history, for example on a full disk, must not end the shell.
             let _ = self.editor.append_history(path);
@@ -258,26 +258,30 @@ pub(crate) fn has_secret(line: &str) -> bool {
     let has_password = line
         .rsplit_once('@')
         .is_some_and(|(before, _)| before.replace("://", "").contains(':'));
+
     // An API key can also appear as the user name of a URL, without a password.
     let has_user = line.split_whitespace().any(|word| {
-        let address = word
-            .split_once("://")
-            .map(|(_, rest)| rest)
-            .or(lower.contains("connect").then_some(word));
-        address
-            .and_then(|address| address.split('/').next())
-            .is_some_and(|host| host.find('@') > Some(0))
+        let address = match word.split_once("://") {
+            Some((_, rest)) => rest,
+            None if lower.contains("connect") => word,
+            None => return false,
+        };
+        let host = address.split('/').next().unwrap_or_default();
+        host.find('@').is_some_and(|at| at > 0)
     });
+
     let has_curl_user = lower.contains("curl") && line.contains(" -u");
     let has_key = line
         .split(|c: char| !c.is_ascii_hexdigit())
         .any(|digits| digits.len() >= SECRET_DIGITS);
     // Detect JSON Web Tokens by their fixed prefix "eyJ".
+    let has_jwt = line.contains("eyJ");
+
     has_password
         || has_user
         || has_curl_user
         || has_key
-        || line.contains("eyJ")
+        || has_jwt
         || SECRET_WORDS.iter().any(|word| lower.contains(word))
 }
 
@@ -298,6 +302,7 @@ pub fn history_file(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
         None => PathBuf::from(env("HOME").filter(|home| !home.is_empty())?).join(".local/state"),
     };
     let directory = state.join("ipfs-cluster");
+
     let mut builder = std::fs::DirBuilder::new();
     std::os::unix::fs::DirBuilderExt::mode(builder.recursive(true), 0o700);
     builder.create(&directory).ok()?;

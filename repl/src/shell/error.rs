@@ -101,6 +101,7 @@ pub(crate) fn with_suggestion(message: &str) -> String {
         let cause = cause.replace(": connect: ", ": ");
         return format!("the peer cannot be reached at {cause}; is it running?");
     }
+
     let next = match message {
         "pin is not part of the pinset" => "; use find TEXT to search by name",
         _ if message.starts_with("not enough peers to allocate") => "; run peers to list the peers",
@@ -109,6 +110,7 @@ pub(crate) fn with_suggestion(message: &str) -> String {
         _ if message.ends_with("EOF") => "; the peer closed the connection",
         _ => "",
     };
+
     match message.strip_suffix('.') {
         Some(message) if !next.is_empty() => format!("{message}{next}"),
         _ => format!("{message}{next}"),

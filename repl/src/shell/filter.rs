@@ -136,6 +136,7 @@ impl Filter {
         tokens.reverse();
         let mut parser = Parser { tokens, depth: 0 };
         let node = parser.any()?;
+
         match parser.tokens.pop() {
             None => Ok(Self { node }),
             Some(token) => Err(format!(
@@ -189,6 +190,7 @@ impl Filter {
                 Node::Comparison(comparison) => wanted(comparison),
             }
         }
+
         walk(&self.node, wanted)
     }
 
@@ -199,8 +201,11 @@ impl Filter {
             let (Field::Peer, Value::Text(text)) = (&comparison.field, &comparison.value) else {
                 return false;
             };
+            if names.is_empty() {
+                return false;
+            }
+
             error = match find_peer(text, names) {
-                _ if names.is_empty() => None,
                 Err(error) => Some(error.to_string()),
                 Ok(peer) if names.get(&peer) == Some(text) || peer.to_string() == *text => None,
                 Ok(peer) => Some(format!(
@@ -231,14 +236,12 @@ impl Filter {
                     .min_by_key(|status| status.0.count_ones()),
                 Node::Any(nodes) => nodes
                     .iter()
-                    .map(walk)
-                    .collect::<Option<Vec<_>>>()
-                    .map(|all| {
-                        all.into_iter()
-                            .fold(TrackerStatus::UNDEFINED, TrackerStatus::union)
+                    .try_fold(TrackerStatus::UNDEFINED, |all, node| {
+                        Some(all.union(walk(node)?))
                     }),
             }
         }
+
         walk(&self.node).unwrap_or(TrackerStatus::UNDEFINED)
     }
 
@@ -263,7 +266,6 @@ impl Comparison {
             pin,
             file,
             info,
-            names,
             now,
             ..
         } = subject;
@@ -272,81 +274,23 @@ impl Comparison {
             .map(|pin| pin.timestamp)
             .or(info.map(|info| info.created))
             .unwrap_or(Time::ZERO);
+
         match &self.field {
-            Field::Name => {
-                let mut all = pin.map(|pin| every_name(pin, *file)).unwrap_or_default();
-                if all.is_empty() {
-                    all.push(info.map(|info| info.name.clone()).unwrap_or_default());
-                }
-                all.iter().any(|name| self.matches_text(name))
-                    == matches!(self.op, Op::Is | Op::Matches)
-            }
+            Field::Name => self.any_name(subject),
             Field::Size => {
                 let size = file.and_then(|file| file.size);
                 size.is_some_and(|size| self.number(i64::try_from(size).unwrap_or(i64::MAX)))
             }
             Field::Cid => self.text(&subject.cid.to_string()),
-            Field::Status => info.is_some_and(|info| {
-                let mut rows = info.peer_map.values().map(|short| short.status);
-                let Value::Status(wanted) = self.value else {
-                    return false;
-                };
-                match self.op {
-                    Op::Is => rows.any(|status| status.0 & wanted.0 != 0),
-                    // `status!=X` ignores `remote` peers, because the pin is not allocated to them.
-                    _ => rows
-                        .any(|status| status != TrackerStatus::REMOTE && status.0 & wanted.0 == 0),
-                }
-            }),
-            Field::Error => info.is_some_and(|info| {
-                let mut errors = info
-                    .peer_map
-                    .values()
-                    .map(|short| short.error.as_str())
-                    .filter(|error| !error.is_empty());
-                match self.op {
-                    Op::IsNot | Op::MatchesNot => errors.all(|error| self.text(error)),
-                    _ => errors.any(|error| self.text(error)),
-                }
-            }),
-            Field::Peer => {
-                let is_wanted = |peer: &PeerId| {
-                    names.get(peer).is_some_and(|name| self.matches_text(name))
-                        || self.matches_text(&peer.to_string())
-                };
-                let peers = pin
-                    .map(|pin| &pin.allocations)
-                    .or(info.map(|info| &info.allocations));
-                let mut peers = peers.into_iter().flatten().flatten().peekable();
-                let is_allocated = match peers.peek() {
-                    // A pin without allocations is pinned on every peer.
-                    None => names.keys().any(is_wanted),
-                    Some(_) => peers.any(is_wanted),
-                };
-                is_allocated == matches!(self.op, Op::Is | Op::Matches)
-            }
+            Field::Status => info.is_some_and(|info| self.any_status(info)),
+            Field::Error => info.is_some_and(|info| self.errors(info)),
+            Field::Peer => self.any_allocation(subject),
             Field::Created => !created.is_zero() && self.number(created.unix_nanos()),
             Field::Age => {
                 !created.is_zero() && self.number(now.unix_nanos() - created.unix_nanos())
             }
-            Field::Expires => {
-                let at = options.map_or(Time::ZERO, |options| options.expire_at);
-                match (&self.value, at.is_zero()) {
-                    // The only text value that `expires` accepts is "never".
-                    (Value::Text(_), is_never) => is_never == (self.op == Op::Is),
-                    (_, true) => false,
-                    (_, false) => self.number(at.unix_nanos()),
-                }
-            }
-            Field::Copies => info.is_some_and(|info| {
-                let held = TrackerStatus::PINNED.0 | TrackerStatus::SHARDED.0;
-                self.number(
-                    info.peer_map
-                        .values()
-                        .map(|short| i64::from(short.status.0 & held != 0))
-                        .sum(),
-                )
-            }),
+            Field::Expires => self.expiry(options.map_or(Time::ZERO, |options| options.expire_at)),
+            Field::Copies => info.is_some_and(|info| self.number(n_replicas(info))),
             Field::Min => {
                 options.is_some_and(|options| self.number(options.replication_factor_min))
             }
@@ -362,12 +306,87 @@ impl Comparison {
                 let metadata: Option<&BTreeMap<String, String>> = options
                     .and_then(|options| options.metadata.as_ref())
                     .or(info.and_then(|info| info.metadata.as_ref()));
-                self.text(
-                    metadata
-                        .and_then(|metadata| metadata.get(key))
-                        .map_or("", String::as_str),
-                )
+                let value = metadata.and_then(|metadata| metadata.get(key));
+                self.text(value.map_or("", String::as_str))
             }
+        }
+    }
+
+    /// Returns whether the operator is `=` or `~`, and not a negation of them.
+    fn is_positive(&self) -> bool {
+        matches!(self.op, Op::Is | Op::Matches)
+    }
+
+    /// Compares the names of a pin. One must match or, with a negated operator, none.
+    fn any_name(&self, subject: &Subject<'_>) -> bool {
+        let mut names = subject
+            .pin
+            .map(|pin| every_name(pin, subject.file))
+            .unwrap_or_default();
+        if names.is_empty() {
+            names.push(
+                subject
+                    .info
+                    .map(|info| info.name.clone())
+                    .unwrap_or_default(),
+            );
+        }
+
+        names.iter().any(|name| self.matches_text(name)) == self.is_positive()
+    }
+
+    /// Returns whether the status on some peer satisfies the comparison.
+    fn any_status(&self, info: &GlobalPinInfo) -> bool {
+        let Value::Status(wanted) = self.value else {
+            return false;
+        };
+
+        let mut statuses = info.peer_map.values().map(|short| short.status);
+        match self.op {
+            Op::Is => statuses.any(|status| status.0 & wanted.0 != 0),
+            // `status!=X` ignores `remote` peers, because the pin is not allocated to them.
+            _ => statuses.any(|status| status != TrackerStatus::REMOTE && status.0 & wanted.0 == 0),
+        }
+    }
+
+    /// Compares the errors of the peers. One must match or, with a negated operator, none.
+    fn errors(&self, info: &GlobalPinInfo) -> bool {
+        let mut errors = info
+            .peer_map
+            .values()
+            .map(|short| short.error.as_str())
+            .filter(|error| !error.is_empty());
+        errors.any(|error| self.matches_text(error)) == self.is_positive()
+    }
+
+    /// Compares the names and IDs of the allocated peers. One must match or, with a negated
+    /// operator, none.
+    fn any_allocation(&self, subject: &Subject<'_>) -> bool {
+        let Subject {
+            pin, info, names, ..
+        } = subject;
+        let is_wanted = |peer: &PeerId| {
+            names.get(peer).is_some_and(|name| self.matches_text(name))
+                || self.matches_text(&peer.to_string())
+        };
+
+        let allocations = pin
+            .map(|pin| &pin.allocations)
+            .or(info.map(|info| &info.allocations));
+        let is_allocated = match allocations.and_then(Option::as_deref) {
+            // A pin without allocations is pinned on every peer.
+            None | Some([]) => names.keys().any(is_wanted),
+            Some(peers) => peers.iter().any(is_wanted),
+        };
+        is_allocated == self.is_positive()
+    }
+
+    /// Compares an expiry time, which is zero if the pin never expires.
+    fn expiry(&self, at: Time) -> bool {
+        match self.value {
+            // The only text value that `expires` accepts is "never".
+            Value::Text(_) => at.is_zero() == (self.op == Op::Is),
+            _ => !at.is_zero() && self.number(at.unix_nanos()),
         }
     }
 
@@ -382,13 +401,14 @@ impl Comparison {
     }
 
     fn text(&self, text: &str) -> bool {
-        self.matches_text(text) == matches!(self.op, Op::Is | Op::Matches)
+        self.matches_text(text) == self.is_positive()
     }
 
     fn number(&self, number: i64) -> bool {
         let (Value::Number(value) | Value::Nanos(value)) = self.value else {
             return false;
         };
+
         match self.op {
             Op::Is => number == value,
             Op::IsNot => number != value,
@@ -399,6 +419,15 @@ impl Comparison {
             Op::Matches | Op::MatchesNot => false,
         }
     }
+}
+
+/// Counts the peers that have pinned the content.
+fn n_replicas(info: &GlobalPinInfo) -> i64 {
+    let held = TrackerStatus::PINNED.0 | TrackerStatus::SHARDED.0;
+    info.peer_map
+        .values()
+        .map(|short| i64::from(short.status.0 & held != 0))
+        .sum()
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -429,59 +458,73 @@ impl Token {
 fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
     let mut found = Vec::new();
     for word in words {
-        let chars = &word.chars;
-        let mut text: Option<(String, bool)> = None;
-        // After a comparison operator, the value may contain any character except an unbalanced
-        // closing parenthesis.
-        let mut at = 0;
-        let mut is_value = matches!(found.last(), Some(Token::Op(_)));
-        let mut n_open = 0;
-        while let Some(&(c, is_quoted)) = chars.get(at) {
-            if text.is_none() && word.empty_quotes.contains(&at) {
-                text = Some((String::new(), true));
-            }
-            let bare: String = chars[at..]
-                .iter()
-                .take(2)
-                .take_while(|(_, quoted)| !quoted)
-                .map(|(c, _)| c)
-                .collect();
-            let op = OPS
-                .iter()
-                .find(|(sign, _)| !is_value && bare.starts_with(sign));
-            let token = match c {
-                _ if is_quoted => None,
-                '(' if !is_value => Some(Token::Open),
-                ')' if n_open == 0 => Some(Token::Close),
-                _ => op.map(|(_, op)| Token::Op(*op)),
-            };
-            if let Some(token) = token {
-                found.extend(text.take().map(|(text, quoted)| Token::Text(text, quoted)));
-                at += op.map_or(1, |(sign, _)| sign.len());
-                is_value = matches!(token, Token::Op(_));
-                found.push(token);
-                continue;
-            }
-            match c {
-                '(' if !is_quoted => n_open += 1,
-                ')' if !is_quoted => n_open -= 1,
-                _ => {}
-            }
-            let (known, quoted) = text.get_or_insert_with(Default::default);
-            known.push(c);
-            *quoted |= is_quoted;
-            at += 1;
-        }
-        if text.is_none() && word.empty_quotes.contains(&at) {
-            text = Some((String::new(), true));
-        }
-        found.extend(text.map(|(text, quoted)| Token::Text(text, quoted)));
+        split_word(word, &mut found);
     }
+
     if found.is_empty() {
         Err("nothing follows where: try where status=error".into())
     } else {
         Ok(found)
     }
+}
+
+/// Appends the tokens of one word to those that were `found` before it.
+fn split_word(word: &Word, found: &mut Vec<Token>) {
+    // The text token that is being read, and whether a part of it was quoted.
+    let mut text: Option<(String, bool)> = None;
+    // After a comparison operator, the value may contain any character except an unbalanced
+    // closing parenthesis.
+    let mut is_value = matches!(found.last(), Some(Token::Op(_)));
+    let mut n_open = 0;
+
+    let mut at = 0;
+    loop {
+        if text.is_none() && word.empty_quotes.contains(&at) {
+            text = Some((String::new(), true));
+        }
+        let Some(&(c, is_quoted)) = word.chars.get(at) else {
+            break;
+        };
+
+        let sign = match c {
+            _ if is_quoted => None,
+            ')' if n_open == 0 => Some((Token::Close, 1)),
+            _ if is_value => None,
+            '(' => Some((Token::Open, 1)),
+            _ => operator(&word.chars[at..]),
+        };
+        if let Some((token, n_chars)) = sign {
+            found.extend(text.take().map(|(text, quoted)| Token::Text(text, quoted)));
+            is_value = matches!(token, Token::Op(_));
+            found.push(token);
+            at += n_chars;
+            continue;
+        }
+
+        match c {
+            '(' if !is_quoted => n_open += 1,
+            ')' if !is_quoted => n_open -= 1,
+            _ => {}
+        }
+        let (known, quoted) = text.get_or_insert_with(Default::default);
+        known.push(c);
+        *quoted |= is_quoted;
+        at += 1;
+    }
+
+    found.extend(text.map(|(text, quoted)| Token::Text(text, quoted)));
+}
+
+/// Returns the unquoted operator with which `chars` start, and its length.
+fn operator(chars: &[(char, bool)]) -> Option<(Token, usize)> {
+    let bare: String = chars
+        .iter()
+        .take(2)
+        .take_while(|(_, quoted)| !quoted)
+        .map(|(c, _)| c)
+        .collect();
+    let (sign, op) = OPS.iter().find(|(sign, _)| bare.starts_with(sign))?;
+    Some((Token::Op(*op), sign.len()))
 }
 
 /// Returns whether the last two words of an unfinished condition end in a field name, so that an
@@ -503,8 +546,12 @@ struct Parser {
 }
 
 impl Parser {
+    /// Consumes the next token if it is the unquoted keyword `word`.
     fn word(&mut self, word: &str) -> bool {
-        let is_wanted = matches!(self.tokens.last(), Some(Token::Text(text, false)) if text.eq_ignore_ascii_case(word));
+        let is_wanted = match self.tokens.last() {
+            Some(Token::Text(text, false)) => text.eq_ignore_ascii_case(word),
+            _ => false,
+        };
         if is_wanted {
             self.tokens.pop();
         }
@@ -542,6 +589,7 @@ impl Parser {
                 "the expression is nested more than {MAX_DEPTH} deep"
             ));
         }
+
         let node = if self.word("not") {
             Node::Not(Box::new(self.one()?))
         } else if self.tokens.last() == Some(&Token::Open) {
@@ -554,6 +602,7 @@ impl Parser {
         } else {
             Node::Comparison(self.comparison()?)
         };
+
         self.depth -= 1;
         Ok(node)
     }
@@ -570,18 +619,17 @@ impl Parser {
             None => return Err("the expression ends where a condition is expected".into()),
         };
         let field = field(&name)?;
-        let op = match self.tokens.pop() {
-            Some(Token::Op(op)) => op,
-            _ => {
-                return Err(format!(
-                    "{name} needs an operator and a value; try {name}=… or {name}~…"
-                ));
-            }
+
+        let Some(Token::Op(op)) = self.tokens.pop() else {
+            return Err(format!(
+                "{name} needs an operator and a value; try {name}=… or {name}~…"
+            ));
         };
-        let text = match self.tokens.pop() {
-            Some(Token::Text(text, _)) => text,
-            _ => return Err(format!("{name} needs a value after the operator")),
+
+        let Some(Token::Text(text, _)) = self.tokens.pop() else {
+            return Err(format!("{name} needs a value after the operator"));
         };
+
         let value = value(&field, &name, op, text)?;
         Ok(Comparison { field, op, value })
     }
@@ -614,53 +662,38 @@ fn field(name: &str) -> Result<Field, String> {
     })
 }
 
+/// Parses the value of a comparison, and checks that the field, typed as `name`, supports the
+/// operator.
 fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, String> {
     let is_order = matches!(op, Op::Less | Op::Greater | Op::AtMost | Op::AtLeast);
     let is_match = matches!(op, Op::Matches | Op::MatchesNot);
     let shown = excerpt(&text, 60);
+    let invalid =
+        |kind: &str, examples: &str| format!("\"{shown}\" is not {kind}: {name} takes {examples}");
+
     let value = match field {
         Field::Created | Field::Expires if text != "never" => {
-            let time = parse_date(&text).ok_or_else(|| {
-                format!(
-                    "\"{shown}\" is not a date: {name} takes 2026-01-31 or 2026-01-31T10:00:00Z"
-                )
-            })?;
+            let time = parse_date(&text)
+                .ok_or_else(|| invalid("a date", "2026-01-31 or 2026-01-31T10:00:00Z"))?;
             Value::Nanos(time.unix_nanos())
         }
-        Field::Age => Value::Nanos(
-            parse_span(&text)
+        Field::Age => {
+            let nanos = parse_span(&text)
                 .map(|span| span.0)
-                .filter(|nanos| *nanos >= 0)
-                .ok_or_else(|| {
-                    format!("\"{shown}\" is not a duration: {name} takes 30m, 12h, 7d")
-                })?,
-        ),
+                .filter(|nanos| *nanos >= 0);
+            Value::Nanos(nanos.ok_or_else(|| invalid("a duration", "30m, 12h, 7d"))?)
+        }
         Field::Copies | Field::Min | Field::Max => Value::Number(
             text.parse()
-                .map_err(|_| format!("\"{shown}\" is not a number: {name} takes an integer"))?,
+                .map_err(|_| invalid("a number", "an integer"))?,
         ),
-        Field::Size => Value::Number(
-            parse_size(&text)
+        Field::Size => {
+            let size = parse_size(&text)
                 .ok()
-                .and_then(|size| i64::try_from(size).ok())
-                .ok_or_else(|| {
-                    format!("\"{shown}\" is not a size: {name} takes 4096, 10MB, 1.5GiB")
-                })?,
-        ),
-        Field::Status => {
-            let status = TrackerStatus::all()
-                .find(|status| status.0 != 0 && status.name() == Some(&text.to_ascii_lowercase()));
-            Value::Status(status.ok_or_else(|| {
-                let known: Vec<_> = TrackerStatus::all()
-                    .skip(1)
-                    .filter_map(TrackerStatus::name)
-                    .collect();
-                format!(
-                    "there is no status \"{shown}\"; choose from {}",
-                    known.join(", ")
-                )
-            })?)
+                .and_then(|size| i64::try_from(size).ok());
+            Value::Number(size.ok_or_else(|| invalid("a size", "4096, 10MB, 1.5GiB"))?)
         }
+        Field::Status => Value::Status(parse_status(&text)?),
         _ if is_match => return Ok(Value::Pattern(Box::new(expression(&text)?))),
         _ if is_order => {
             return Err(format!(
@@ -669,6 +702,7 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
         }
         _ => Value::Text(text),
     };
+
     if is_match || (is_order && matches!(value, Value::Status(_) | Value::Text(_))) {
         return Err(format!(
             "{name} cannot be compared by {}",
@@ -676,6 +710,23 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
         ));
     }
     Ok(value)
+}
+
+fn parse_status(text: &str) -> Result<TrackerStatus, String> {
+    let name = text.to_ascii_lowercase();
+    let status = TrackerStatus::all().find(|status| status.0 != 0 && status.name() == Some(&name));
+
+    status.ok_or_else(|| {
+        let known: Vec<_> = TrackerStatus::all()
+            .skip(1)
+            .filter_map(TrackerStatus::name)
+            .collect();
+        format!(
+            "there is no status \"{}\"; choose from {}",
+            excerpt(text, 60),
+            known.join(", ")
+        )
+    })
 }
 
 /// Parses a date with an optional time. The time zone defaults to UTC.

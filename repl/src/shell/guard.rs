@@ -22,7 +22,8 @@ pub(crate) fn check_arguments(run: &Run) -> CommandResult {
         .map(|arg| arg.to_string_lossy().into_owned())
         .collect();
     let name = run.path.join(" ");
-    let is_cid = |text: &str| match parse_cid(text) {
+
+    let check_cid = |text: &str| match parse_cid(text) {
         Ok(_) => Ok(()),
         Err(cause) => {
             let cause = cause.trim_start_matches("invalid cid: ").to_owned();
@@ -32,14 +33,15 @@ pub(crate) fn check_arguments(run: &Run) -> CommandResult {
             )))
         }
     };
+
     match run.path[..] {
         ["status" | "recover" | "repin"] | ["orphans", "rm"] => {
-            args.iter().try_for_each(|text| is_cid(text))
+            args.iter().try_for_each(|text| check_cid(text))
         }
         ["pin", "edit"] if args.is_empty() => {
             Err(CommandError::Usage("pin edit: a CID is needed".into()))
         }
-        ["pin", "ls" | "edit" | "move"] => args.iter().try_for_each(|text| is_cid(text)),
+        ["pin", "ls" | "edit" | "move"] => args.iter().try_for_each(|text| check_cid(text)),
         ["pin", "restore"] if args.is_empty() != run.flags.is_set("since") => {
             Err(CommandError::Usage(
                 "pin restore: give either CIDs or a duration such as --since 1h".into(),
@@ -54,10 +56,10 @@ pub(crate) fn check_arguments(run: &Run) -> CommandResult {
         ["pin", "update"] if args.len() < 2 => Err(CommandError::Usage(
             "pin update: the existing CID and the new one are needed".into(),
         )),
-        ["pin", "update"] if !args[0].contains('/') => is_cid(&args[0]),
+        ["pin", "update"] if !args[0].contains('/') => check_cid(&args[0]),
         ["pin", "add" | "rm"] => args.iter().try_for_each(|text| {
             let is_path = text.contains('/');
-            if is_path { Ok(()) } else { is_cid(text) }
+            if is_path { Ok(()) } else { check_cid(text) }
         }),
         ["peers", "rm" | "drain" | "undrain"] if args.is_empty() => {
             Err(CommandError::Usage(format!("{name}: a peer is needed")))
@@ -80,12 +82,14 @@ fn question(run: &Run, names: &Names) -> Option<String> {
     if run.flags.bool(catalog::DRY_RUN) {
         return None;
     }
+
     let local = run.flags.bool("local");
     let whose = if local {
         "the contacted peer"
     } else {
         "every peer"
     };
+
     match run.path[..] {
         ["pin", "rm"] if run.args.len() > 1 => Some(format!(
             "Unpin {} and allow their content to be deleted",
@@ -161,6 +165,7 @@ impl Confirmer<'_> {
         let Some(question) = question(run, names) else {
             return Ok(());
         };
+
         match run.path[..] {
             ["pin", "rm" | "forget"] => {
                 let args: Vec<String> = run
@@ -184,6 +189,7 @@ impl Confirmer<'_> {
         if cids.is_empty() || !catalog::is_write(run) {
             return Ok(());
         }
+
         let question = format!(
             "Run {} for {}",
             run.path.join(" "),
@@ -203,6 +209,7 @@ impl Confirmer<'_> {
         if self.policy == ConfirmPolicy::Automatic(true) {
             return Ok(());
         }
+
         let shown = &args[..args.len().min(MAX_NAMED)];
         let cids: Vec<_> = shown.iter().filter_map(|arg| parse_cid(arg).ok()).collect();
         let are_removed = matches!(run.path[..], ["pin", "forget" | "restore"]);
@@ -212,6 +219,7 @@ impl Confirmer<'_> {
             .await
             .unwrap_or_default()
             .into_iter();
+
         let name = |arg: &String| {
             parse_cid(arg)
                 .ok()
@@ -224,9 +232,11 @@ impl Confirmer<'_> {
             .map(|name| excerpt(&name, 200))
             .collect::<Vec<_>>()
             .join(", ");
+
         if args.len() > shown.len() {
             list.push_str(&format!(" and {} more", args.len() - shown.len()));
         }
+
         self.confirm(&format!("{question}: {list}"))
     }
 
@@ -258,6 +268,7 @@ impl Confirmer<'_> {
                 crate::shell::editor::ask(&format!("{question}? [y/N] "))
             }
         };
+
         if is_yes {
             Ok(())
         } else {

@@ -28,6 +28,7 @@ fn wrap_line(line: &str, max: usize) -> String {
     if width(line) <= max {
         return format!("{line}\n");
     }
+
     let text = line.trim_start();
     let (left, right) = text
         .split_once("  ")
@@ -41,6 +42,7 @@ fn wrap_line(line: &str, max: usize) -> String {
         out.push_str("\n      ");
         (out, 6)
     };
+
     wrap(
         right,
         max.saturating_sub(indent),
@@ -84,9 +86,11 @@ fn unwrapped_page(app: &App, path: &[String], joins_lines: bool) -> Result<Strin
                 excerpt(name, 40)
             )));
         };
+
         found.push(command);
         commands = &command.commands;
     }
+
     match found.last() {
         None => Ok(overview(app)),
         Some(last) if !last.commands.is_empty() => {
@@ -114,6 +118,7 @@ const FEATURED_COMMAND: &str = "why";
 /// commands are listed by name only, and the other commands with their summaries.
 fn overview(app: &App) -> String {
     let ctl = crate::cli::ctl::app();
+
     let names = |wanted: &dyn Fn(&Command) -> bool| {
         let found = app
             .commands
@@ -127,6 +132,7 @@ fn overview(app: &App) -> String {
             && ctl.commands.iter().any(|known| known.name == command.name)
     };
     let is_session_command = |command: &Command| catalog::SESSION_COMMANDS.contains(&command.name);
+
     let others = app
         .commands
         .iter()
@@ -135,6 +141,7 @@ fn overview(app: &App) -> String {
         .map(|command| (command.name.to_owned(), command.usage.to_owned()))
         .collect();
     let stages: Vec<&str> = STAGES.iter().map(|(name, ..)| *name).collect();
+
     format!(
         "Commands of ipfs-cluster-ctl:\n   {}\n\n{}\nSession commands:\n   {}\n\n\
          After a command, add > FILE, or | and one of:\n   {}\n\n\
@@ -151,6 +158,7 @@ fn leaf(path: &[&Command], joins_lines: bool) -> String {
     let Some(command) = path.last() else {
         return String::new();
     };
+
     let names: Vec<&str> = path.iter().map(|command| command.name).collect();
     let mut flags = help::options(command.flags.iter());
     if catalog::supports_dry_run(&names) {
@@ -159,26 +167,27 @@ fn leaf(path: &[&Command], joins_lines: bool) -> String {
             "print the requests instead of sending them".to_owned(),
         ));
     }
+
     let bracket = if flags.is_empty() { "" } else { " [FLAGS]" };
     let head = format!("{}{bracket} {}", names.join(" "), command.args_usage.trim());
     let mut page = format!("{}\n{}\n", head.trim_end(), command.usage);
+
     if !command.description.is_empty() {
         let text = command
             .description
             .trim_matches('\n')
             .replace(help::PROGRAM, catalog::NAME);
-        page.push_str(&format!(
-            "\n{}\n",
-            if joins_lines {
-                join_paragraphs(&text)
-            } else {
-                text
-            }
-        ));
+        let text = if joins_lines {
+            join_paragraphs(&text)
+        } else {
+            text
+        };
+        page.push_str(&format!("\n{text}\n"));
     }
     if !flags.is_empty() {
         page.push_str(&format!("\n{}", help::aligned(&flags)));
     }
+
     page
 }
 

@@ -30,10 +30,12 @@ pub(crate) async fn candidates(
     let mut found = Vec::new();
     let _ =
         tokio::time::timeout(TIMEOUT, Box::pin(collect(client, kind, &typed, &mut found))).await;
+
     found.retain(|name| name.starts_with(&typed) && !name.contains(is_control));
     found.sort_unstable();
     found.dedup();
     found.truncate(MAX_SHOWN);
+
     let candidate = |name: String| {
         // A path may follow the name of content.
         let word = format!(
@@ -46,25 +48,22 @@ pub(crate) async fn candidates(
     found.into_iter().map(candidate).collect()
 }
 
+/// Adds candidates to `found` as they arrive, so that a timeout keeps the earlier ones.
 async fn collect(client: &RestClient, kind: Argument, typed: &str, found: &mut Vec<String>) {
     if kind == Argument::Token {
-        let tokens = client.tokens().await.unwrap_or_default().into_iter();
-        return found.extend(
-            tokens
-                .filter(|token| token.revoked_at.is_none())
-                .map(|token| token.name),
-        );
+        let tokens = client.tokens().await.unwrap_or_default();
+        let valid = tokens
+            .into_iter()
+            .filter(|token| token.revoked_at.is_none());
+        found.extend(valid.map(|token| token.name));
+        return;
     }
+
     if kind != Argument::Removed && !typed.contains('/') {
-        found.extend(
-            client
-                .published_names()
-                .await
-                .unwrap_or_default()
-                .into_iter()
-                .map(|found| found.name),
-        );
+        let published = client.published_names().await.unwrap_or_default();
+        found.extend(published.into_iter().map(|published| published.name));
     }
+
     let pins = match kind {
         Argument::Removed => client
             .removed_files(None)
@@ -72,16 +71,15 @@ async fn collect(client: &RestClient, kind: Argument, typed: &str, found: &mut V
             .boxed(),
         Argument::Content => {
             entries(client, typed, found).await;
-            labels::pins(
-                client,
-                &PinQuery {
-                    text: typed.to_owned(),
-                    ..PinQuery::default()
-                },
-            )
+            let query = PinQuery {
+                text: typed.to_owned(),
+                ..PinQuery::default()
+            };
+            labels::pins(client, &query)
         }
         _ => return,
     };
+
     let words = |FilePin { pin, file }: FilePin| {
         let mut names = labels::every_name(&pin, Some(&file));
         if names.is_empty() || !typed.is_empty() {
@@ -90,6 +88,7 @@ async fn collect(client: &RestClient, kind: Argument, typed: &str, found: &mut V
         names.retain(|name| name.starts_with(typed));
         stream::iter(names)
     };
+
     let mut names = pins
         .filter_map(|pin| future::ready(pin.ok()))
         .flat_map(words)
@@ -104,13 +103,17 @@ async fn entries(client: &RestClient, typed: &str, found: &mut Vec<String>) {
     let Some((directory, start)) = typed.rsplit_once('/') else {
         return;
     };
+
     let resolved =
         names::content_path(client, OsStr::new(directory), &mut Output::to(&mut Silence)).await;
     let Ok((path, _)) = resolved else { return };
     let Ok(mut entries) = client.content_list(&path).await else {
         return;
     };
-    while let Some(Ok(entry)) = entries.next().await.filter(|_| found.len() < MAX_SHOWN) {
+
+    while let Some(Ok(entry)) = entries.next().await
+        && found.len() < MAX_SHOWN
+    {
         if entry.name.starts_with(start) {
             let slash = if entry.kind == FileKind::Directory {
                 "/"

@@ -1,6 +1,7 @@
 //! Expands `~` and `*` in the arguments and flags that are paths on this machine. Quoted characters
 //! stay as they are.
 
+use std::error::Error;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -12,49 +13,56 @@ use crate::render::view::excerpt;
 use crate::shell::error::CommandError;
 use crate::shell::parse::Word;
 
+/// An unquoted `*` in a [`Word`].
+const STAR: (char, bool) = ('*', false);
+
 /// Returns the command with its local paths expanded. `words` is the line that it was parsed from.
 pub(crate) fn expand(run: &Run, words: &[Word]) -> Result<Run, CommandError> {
     let mut flags = run.flags.clone();
-    let mut args = Vec::new();
-    for flag in LOCAL_FLAGS {
-        let word = words
-            .iter()
-            .find(|word| word.to_string() == run.flags.string(flag));
-        if let Some(word) = word.filter(|_| run.flags.is_set(flag)) {
+    for flag in LOCAL_FLAGS
+        .into_iter()
+        .filter(|flag| run.flags.is_set(flag))
+    {
+        let value = run.flags.string(flag);
+        if let Some(word) = words.iter().find(|word| word.to_string() == value) {
             flags.put(flag, with_home(word).to_string());
         }
     }
+
+    let mut args = Vec::new();
     let mut rest = words.iter().skip(run.path.len());
     for (n, arg) in run.args.iter().enumerate() {
         let text = arg.to_string_lossy();
-        let word = rest
-            .find(|word| word.to_string() == text)
-            .filter(|_| !text.contains("://"));
+        let word = rest.find(|word| word.to_string() == text);
         match (word, arguments::kind(&run.path, n)) {
-            (Some(word), Some(kind @ (Argument::Local | Argument::Locals))) => {
-                let paths = matching(&with_home(word))?;
-                if paths.is_empty() || (paths.len() > 1 && kind == Argument::Local) {
-                    let found = if paths.is_empty() {
-                        "no file"
-                    } else {
-                        "several files, but one is needed"
-                    };
-                    return Err(CommandError::Usage(format!(
-                        "{} matches {found}",
-                        excerpt(&text, 200)
-                    )));
-                }
-                args.extend(paths);
+            (Some(word), Some(kind @ (Argument::Local | Argument::Locals)))
+                if !text.contains("://") =>
+            {
+                args.extend(paths_of(word, kind)?);
             }
             _ => args.push(arg.clone()),
         }
     }
+
     Ok(Run {
         path: run.path.clone(),
         globals: run.globals.clone(),
         flags,
         args,
     })
+}
+
+/// Expands one argument. Fails unless it matches as many paths as its `kind` allows.
+fn paths_of(word: &Word, kind: Argument) -> Result<Vec<OsString>, CommandError> {
+    let paths = matching(&with_home(word))?;
+    let found = match paths.len() {
+        0 => "no file",
+        2.. if kind == Argument::Local => "several files, but one is needed",
+        _ => return Ok(paths),
+    };
+
+    let shown = excerpt(&word.to_string(), 200);
+    Err(CommandError::Usage(format!("{shown} matches {found}")))
 }
 
 /// Replaces a leading `~` with the home directory.
@@ -77,57 +85,67 @@ pub(crate) fn with_home(word: &Word) -> Word {
 /// Returns the paths that match a word, in order. As in a POSIX shell, `*` matches neither a slash
 /// nor a leading dot.
 fn matching(word: &Word) -> Result<Vec<OsString>, CommandError> {
-    const STAR: (char, bool) = ('*', false);
     if !word.chars.contains(&STAR) {
         return Ok(vec![word.to_string().into()]);
     }
-    let text = |chars: &[(char, bool)]| chars.iter().map(|(c, _)| c).collect::<String>();
-    let failure = |cause: &dyn std::fmt::Display| {
-        CommandError::Message(format!(
-            "expanding {}: {cause}",
-            excerpt(&word.to_string(), 200)
-        ))
-    };
-    let mut paths = vec![PathBuf::from(if word.to_string().starts_with('/') {
+
+    let root = if word.to_string().starts_with('/') {
         "/"
     } else {
         ""
-    })];
+    };
+    let mut paths = vec![PathBuf::from(root)];
+
     for part in word.chars.split(|(c, _)| *c == '/') {
-        if !part.contains(&STAR) {
-            paths.iter_mut().for_each(|path| path.push(text(part)));
-            continue;
-        }
-        let pieces: Vec<String> = part
-            .split(|c| *c == STAR)
-            .map(|piece| regex::escape(&text(piece)))
-            .collect();
-        let pattern =
-            Regex::new(&format!("(?s)^{}$", pieces.join(".*"))).map_err(|cause| failure(&cause))?;
-        let mut found = Vec::new();
-        for path in paths
-            .iter()
-            .filter(|path| Path::new(".").join(path).is_dir())
-        {
-            for entry in Path::new(".")
-                .join(path)
-                .read_dir()
-                .map_err(|cause| failure(&cause))?
-            {
-                let name = entry.map_err(|cause| failure(&cause))?.file_name();
-                let shown = name.to_string_lossy();
-                if pattern.is_match(&shown)
-                    && (!shown.starts_with('.') || text(part).starts_with('.'))
-                {
-                    found.push(path.join(&name));
-                }
+        if part.contains(&STAR) {
+            paths = matching_entries(&paths, part).map_err(|cause| {
+                let shown = excerpt(&word.to_string(), 200);
+                CommandError::Message(format!("expanding {shown}: {cause}"))
+            })?;
+        } else {
+            for path in &mut paths {
+                path.push(text(part));
             }
         }
-        paths = found;
     }
+
     paths.retain(|path| path.symlink_metadata().is_ok());
     paths.sort();
     Ok(paths.into_iter().map(PathBuf::into_os_string).collect())
+}
+
+/// Returns the entries of `directories` whose names match `part`, a part of a path with a `*`.
+fn matching_entries(
+    directories: &[PathBuf],
+    part: &[(char, bool)],
+) -> Result<Vec<PathBuf>, Box<dyn Error>> {
+    let pieces: Vec<String> = part
+        .split(|c| *c == STAR)
+        .map(|piece| regex::escape(&text(piece)))
+        .collect();
+    let pattern = Regex::new(&format!("(?s)^{}$", pieces.join(".*")))?;
+    let allows_hidden = text(part).starts_with('.');
+
+    let mut found = Vec::new();
+    for directory in directories {
+        let readable = Path::new(".").join(directory);
+        if !readable.is_dir() {
+            continue;
+        }
+
+        for entry in readable.read_dir()? {
+            let name = entry?.file_name();
+            let shown = name.to_string_lossy();
+            if pattern.is_match(&shown) && (allows_hidden || !shown.starts_with('.')) {
+                found.push(directory.join(&name));
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn text(chars: &[(char, bool)]) -> String {
+    chars.iter().map(|(c, _)| c).collect()
 }
 
 #[cfg(test)]

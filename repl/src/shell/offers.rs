@@ -15,7 +15,7 @@ use crate::cli::ctl::{DialerOf, connect};
 use crate::cli::exit::{self, Failure};
 use crate::cli::table::{App, Flag, Kind};
 use crate::shell::cache::{CacheSnapshot, MAX_PINS};
-use crate::shell::completion::{self, Completions, Context, typed};
+use crate::shell::completion::{self, Context, typed};
 use crate::shell::listing;
 use crate::shell::parse::unquote;
 
@@ -35,26 +35,24 @@ pub fn print(
     env: &dyn Fn(&str) -> Option<String>,
     dialer: DialerOf<'_>,
 ) -> Result<(), Failure> {
-    let offered = offers(
-        app,
-        line,
-        &|globals| {
-            ask(app, globals, env, dialer, async |client| {
-                CacheSnapshot::within(&client, TIMEOUT).await
-            })
-        },
-        &|globals, kind, word| {
-            ask(app, globals, env, dialer, async |client| {
-                listing::candidates(&client, kind, word).await
-            })
-        },
-    );
-    let Some(words) = offered else {
+    let snapshot = |globals| {
+        ask(app, globals, env, dialer, async |client| {
+            CacheSnapshot::within(&client, TIMEOUT).await
+        })
+    };
+    let listed = |globals, kind, word: &str| {
+        ask(app, globals, env, dialer, async |client| {
+            listing::candidates(&client, kind, word).await
+        })
+    };
+
+    let Some(words) = offers(app, line, &snapshot, &listed) else {
         return Err(Failure {
             line: String::new(),
             code: 1,
         });
     };
+
     let lines = words.into_iter().map(|(word, description)| {
         if description.is_empty() {
             format!("{word}\n")
@@ -75,6 +73,8 @@ fn offers(
     listed: Listed<'_>,
 ) -> Option<Vec<(String, String)>> {
     let typed = typed(line);
+
+    // The global flags come first. The word at the cursor may be the value of one.
     let mut words = typed.words.get(1..).unwrap_or_default();
     let mut globals = Vec::new();
     while let [word, rest @ ..] = words
@@ -92,26 +92,26 @@ fn offers(
             (Some(flag), []) => return Some(global_flag_values(flag, typed.last)),
         }
     }
-    if let Some((name, value)) = typed.last.split_once('=').filter(|_| words.is_empty()) {
-        return Some(
-            flag(app, name)
-                .map(|flag| global_flag_values(flag, value))
-                .unwrap_or_default(),
-        );
+
+    if words.is_empty()
+        && let Some((name, value)) = typed.last.split_once('=')
+    {
+        let values = flag(app, name).map(|flag| global_flag_values(flag, value));
+        return Some(values.unwrap_or_default());
     }
+
     let command: String = words.iter().map(|word| format!("{word} ")).collect();
     let line = format!("{command}{}", typed.last);
     let complete_with = |snapshot: &CacheSnapshot| {
-        completion::complete(
-            &line,
-            &Context {
-                app,
-                snapshot,
-                hosts: &[],
-                max_candidates: MAX_PINS,
-            },
-        )
+        let context = Context {
+            app,
+            snapshot,
+            hosts: &[],
+            max_candidates: MAX_PINS,
+        };
+        completion::complete(&line, &context)
     };
+
     let mut found = complete_with(&CacheSnapshot::default());
     if found.uses_cache {
         found = complete_with(&snapshot(globals.clone()));
@@ -119,29 +119,31 @@ fn offers(
     if let Some(kind) = found.listed {
         found.candidates.extend(listed(globals, kind, typed.last));
     }
-    let Completions {
-        start,
-        candidates,
-        files,
-        ..
-    } = found;
+
+    if found.files {
+        return None;
+    }
+
     // When completing a word such as `--filter=a,b`, the user's shell replaces everything after the
     // equals sign.
-    let is_flag = typed.last.starts_with('-');
-    let value = typed
-        .last
-        .find('=')
-        .filter(|_| is_flag)
-        .map_or(0, |at| at + 1);
-    let before = line.get(command.len() + value..start).unwrap_or_default();
-    let words = candidates.into_iter().map(|(shown, word)| {
+    let value_start = match typed.last.find('=') {
+        Some(at) if typed.last.starts_with('-') => at + 1,
+        _ => 0,
+    };
+    let before = line
+        .get(command.len() + value_start..found.start)
+        .unwrap_or_default();
+
+    let words = found.candidates.into_iter().map(|(shown, word)| {
         let description = shown
             .split_once("  ")
-            .map(|(_, description)| description.to_owned())
-            .unwrap_or_default();
-        (format!("{before}{}", word.trim_end()), description)
+            .map_or("", |(_, description)| description);
+        (
+            format!("{before}{}", word.trim_end()),
+            description.to_owned(),
+        )
     });
-    (!files).then(|| words.collect())
+    Some(words.collect())
 }
 
 /// Looks up the global flag that `word` names.
@@ -184,12 +186,14 @@ fn ask<T: Default>(
     else {
         return T::default();
     };
+
     let answer = runtime.block_on(async {
         match tokio::time::timeout(TIMEOUT, connect(&globals, dialer)).await {
             Ok(Ok(client)) => query(client).await,
             _ => T::default(),
         }
     });
+
     // Return the completion data without waiting for API requests that are still in flight.
     runtime.shutdown_background();
     answer

@@ -24,6 +24,7 @@ impl Pager {
         if self.is_stopped {
             return false;
         }
+
         let columns = screen.columns().unwrap_or(80);
         let page = screen.lines().saturating_sub(1).max(1);
         let n_rows: usize = text.lines().map(|line| height(line, columns)).sum();
@@ -33,19 +34,13 @@ impl Pager {
             self.n_rows += n_rows;
             return screen.print(text);
         }
+
         for line in text.lines() {
             let n_rows = height(line, columns);
             if !self.shows_all && self.n_rows > 0 && self.n_rows + n_rows > page {
-                screen.print(&truncate(PROMPT, columns.saturating_sub(1)));
-                match read_key() {
-                    Some(KeyCode::Char(' ') | KeyCode::PageDown) => self.n_rows = 0,
-                    Some(KeyCode::Enter | KeyCode::Down) => {}
-                    Some(KeyCode::Char('a')) => self.shows_all = true,
-                    _ => self.is_stopped = true,
-                }
-                // Erase the prompt.
-                screen.print("\r\x1b[K");
+                self.pause(screen, columns);
             }
+
             if self.is_stopped {
                 screen.print("stopped\r\n");
                 break;
@@ -53,9 +48,24 @@ impl Pager {
             self.n_rows += n_rows;
             screen.print(&format!("{line}\r\n"));
         }
+
         // Restoring the mode fails only if the terminal was closed.
         let _ = disable_raw_mode();
         !self.is_stopped
+    }
+
+    /// Shows the prompt until a key is pressed, and follows that key.
+    fn pause(&mut self, screen: &Screen, columns: usize) {
+        screen.print(&truncate(PROMPT, columns.saturating_sub(1)));
+        match read_key() {
+            Some(KeyCode::Char(' ') | KeyCode::PageDown) => self.n_rows = 0,
+            Some(KeyCode::Enter | KeyCode::Down) => {}
+            Some(KeyCode::Char('a')) => self.shows_all = true,
+            _ => self.is_stopped = true,
+        }
+
+        // Erase the prompt.
+        screen.print("\r\x1b[K");
     }
 }
 

@@ -102,6 +102,7 @@ pub(crate) fn is_incomplete(line: &str) -> bool {
     if n_slashes % 2 == 1 {
         return true;
     }
+
     matches!(
         statements(line, &|_| Some(String::new())),
         Err(Error::Quote(_))
@@ -132,6 +133,7 @@ pub(crate) fn unquote(word: &str) -> String {
     let mut out = String::new();
     let mut quote = None;
     let mut is_escaped = false;
+
     for c in word.chars() {
         match (quote, c) {
             _ if is_escaped => {
@@ -164,6 +166,7 @@ pub(crate) fn statements(
     if line.len() > MAX_LINE_BYTES {
         return Err(Error::TooLong(line.len()));
     }
+
     let mut lexer = Lexer {
         rest: line,
         variable,
@@ -171,74 +174,78 @@ pub(crate) fn statements(
         recent: Vec::new(),
         has_condition: false,
     };
+
     let mut parsed = Vec::new();
-    let mut current = Statement::default();
-    let mut is_piped = false;
     let mut begins_at = 0;
     loop {
-        let token = lexer.next()?;
-        let is_end = matches!(token, None | Some(Token::End));
-        if let (Some(redirect), false) = (&current.redirect, is_end) {
-            let what = match &token {
-                Some(Token::Word(word)) => excerpt(&word.to_string(), 40),
-                _ => "more".to_owned(),
-            };
-            debug_assert!(!redirect.path.is_empty());
-            return Err(Error::AfterFile(what));
+        let (mut statement, is_last) = statement(&mut lexer)?;
+        let ends_at = line.len() - lexer.rest.len();
+        if !statement.words.is_empty() || statement.program.is_some() {
+            statement.span = begins_at..ends_at;
+            parsed.push(statement);
         }
+
+        if is_last {
+            return Ok(parsed);
+        }
+        begins_at = ends_at;
+    }
+}
+
+/// Reads one statement, which may be empty and has no span yet. Also returns whether the input has
+/// ended.
+fn statement(lexer: &mut Lexer<'_>) -> Result<(Statement, bool), Error> {
+    let mut current = Statement::default();
+    let mut follows_pipe = false;
+    loop {
+        let token = lexer.next()?;
+        let lacks_command = current.words.is_empty() || follows_pipe;
         match token {
+            None | Some(Token::End) if follows_pipe => return Err(Error::NothingAfter("|")),
+            None => return Ok((current, true)),
+            Some(Token::End) => return Ok((current, false)),
+
+            Some(Token::Word(word)) if current.redirect.is_some() => {
+                return Err(Error::AfterFile(excerpt(&word.to_string(), 40)));
+            }
+            Some(_) if current.redirect.is_some() => {
+                return Err(Error::AfterFile("more".to_owned()));
+            }
+
             Some(Token::Word(word)) => {
-                match current.stages.last_mut() {
-                    Some(stage) => stage.push(word),
-                    None => current.words.push(word),
-                }
-                is_piped = false;
+                current
+                    .stages
+                    .last_mut()
+                    .unwrap_or(&mut current.words)
+                    .push(word);
+                follows_pipe = false;
             }
+
+            Some(Token::Pipe) if lacks_command => return Err(Error::NothingBefore("|")),
             Some(Token::Pipe) => {
-                if current.words.is_empty() || is_piped {
-                    return Err(Error::NothingBefore("|"));
-                }
                 current.stages.push(Vec::new());
-                is_piped = true;
+                follows_pipe = true;
             }
+
+            Some(Token::Program(text)) if text.is_empty() => return Err(Error::NothingAfter("!")),
             Some(Token::Program(text)) => {
-                if text.is_empty() {
-                    return Err(Error::NothingAfter("!"));
-                }
-                if is_piped {
+                // The program takes the place of the stage that the `|` has begun.
+                if follows_pipe {
                     current.stages.pop();
                 }
-                is_piped = false;
+                follows_pipe = false;
                 current.program = Some(text);
             }
+
+            Some(Token::Redirect(_)) if lacks_command => return Err(Error::NothingBefore(">")),
             Some(Token::Redirect(append)) => {
-                if current.words.is_empty() || is_piped {
-                    return Err(Error::NothingBefore(">"));
-                }
-                let Some(Token::Word(path)) = lexer.next()? else {
-                    return Err(Error::NothingAfter(">"));
+                let path = match lexer.next()? {
+                    Some(Token::Word(path)) if !path.chars.is_empty() => {
+                        with_home(&path).to_string()
+                    }
+                    _ => return Err(Error::NothingAfter(">")),
                 };
-                if path.chars.is_empty() {
-                    return Err(Error::NothingAfter(">"));
-                }
-                current.redirect = Some(Redirect {
-                    path: with_home(&path).to_string(),
-                    append,
-                });
-            }
-            None | Some(Token::End) => {
-                if is_piped {
-                    return Err(Error::NothingAfter("|"));
-                }
-                let ends_at = line.len() - lexer.rest.len();
-                if !current.words.is_empty() || current.program.is_some() {
-                    current.span = begins_at..ends_at;
-                    parsed.push(std::mem::take(&mut current));
-                }
-                begins_at = ends_at;
-                if token.is_none() {
-                    return Ok(parsed);
-                }
+                current.redirect = Some(Redirect { path, append });
             }
         }
     }
@@ -266,6 +273,7 @@ impl Lexer<'_> {
         let Some(first) = self.rest.chars().next() else {
             return Ok(None);
         };
+
         if first == '#' {
             let end = self.rest.find('\n').unwrap_or(self.rest.len());
             self.rest = &self.rest[end..];
@@ -277,6 +285,7 @@ impl Lexer<'_> {
             self.rest = &self.rest[end..];
             return Ok(Some(Token::Program(text)));
         }
+
         let token = match first {
             ';' | '\n' => Token::End,
             '|' => Token::Pipe,
@@ -289,18 +298,11 @@ impl Lexer<'_> {
             _ => {
                 let word = self.word()?;
                 self.starts_command = false;
-                if self.recent.len() == 2 {
-                    self.recent.remove(0);
-                }
-                self.recent.push(word.clone());
-                self.has_condition |= self
-                    .recent
-                    .iter()
-                    .map(Word::to_string)
-                    .eq(["pins", "where"]);
+                self.remember(&word);
                 return Ok(Some(Token::Word(word)));
             }
         };
+
         self.rest = &self.rest[1..];
         self.starts_command = true;
         self.recent.clear();
@@ -308,11 +310,24 @@ impl Lexer<'_> {
         Ok(Some(token))
     }
 
+    /// Records a word of the current command, for the decision whether a later `>` is a comparison.
+    fn remember(&mut self, word: &Word) {
+        if self.recent.len() == 2 {
+            self.recent.remove(0);
+        }
+        self.recent.push(word.clone());
+
+        let recent = self.recent.iter().map(Word::to_string);
+        self.has_condition |= recent.eq(["pins", "where"]);
+    }
+
+    /// Reads one word, removes its quotes and backslashes, and expands its variables.
     fn word(&mut self) -> Result<Word, Error> {
         let mut word = Word::default();
         let mut quote: Option<char> = None;
         let mut opened_at = 0;
         let mut chars = self.rest.char_indices().peekable();
+
         while let Some((at, c)) = chars.next() {
             match (quote, c) {
                 (None, ' ' | '\t' | '\r' | '\n' | ';' | '|') => {
@@ -346,19 +361,17 @@ impl Lexer<'_> {
                         word.chars.push(('$', quote.is_some()));
                         continue;
                     }
+
                     let value =
                         (self.variable)(name).ok_or_else(|| Error::Unset(name.to_owned()))?;
                     word.chars.extend(value.chars().map(|c| (c, true)));
-                    while chars
-                        .peek()
-                        .is_some_and(|(next, _)| *next < at + 1 + n_bytes)
-                    {
-                        chars.next();
-                    }
+                    let name_end = at + 1 + n_bytes;
+                    while chars.next_if(|(next, _)| *next < name_end).is_some() {}
                 }
                 (quote, c) => word.chars.push((c, quote.is_some())),
             }
         }
+
         if let Some(open) = quote {
             return Err(Error::Quote(open));
         }
@@ -377,6 +390,7 @@ fn variable_name(rest: &str) -> (&str, usize) {
     if rest.starts_with(|c: char| c.is_ascii_digit()) {
         return (&rest[..1], 1);
     }
+
     let end = rest
         .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
         .unwrap_or(rest.len());

@@ -116,6 +116,62 @@ enum Stage {
     },
 }
 
+/// What the stages of a command line ask for.
+struct Plan {
+    /// The stages that filter, count or order the items.
+    stages: Vec<Stage>,
+    format: Format,
+    columns: Vec<String>,
+    has_each: bool,
+}
+
+impl Plan {
+    /// Parses the stages. `format` applies unless a stage chooses another.
+    fn parse(stages: &[Vec<Word>], format: Format) -> Result<Self, String> {
+        let mut plan = Self {
+            stages: Vec::new(),
+            format,
+            columns: Vec::new(),
+            has_each: false,
+        };
+        for words in stages {
+            let words: Vec<String> = words.iter().map(Word::to_string).collect();
+            if words.len() == 1
+                && let Some(format) = Format::parse(&words[0])
+            {
+                plan.format = format;
+            } else if words[0] == "each" {
+                plan.has_each = true;
+            } else if words[0] == "columns" && words.len() > 1 {
+                let names = words[1..].iter().flat_map(|list| list.split(','));
+                plan.columns = names
+                    .filter(|name| !name.is_empty())
+                    .map(str::to_owned)
+                    .collect();
+            } else {
+                plan.stages.push(stage(&words)?);
+            }
+        }
+
+        if !plan.columns.is_empty() && matches!(plan.format, Format::Json | Format::Ctl) {
+            return Err(format!(
+                "columns cannot change the format {}; add | table or | csv",
+                plan.format.name()
+            ));
+        }
+
+        // A `sort` that is followed by `head` needs to keep only that many items.
+        for at in 1..plan.stages.len() {
+            if let Stage::Head(n @ 0..=MAX_BUFFERED) = plan.stages[at]
+                && let Stage::Sort { head_limit, .. } = &mut plan.stages[at - 1]
+            {
+                *head_limit = Some(n);
+            }
+        }
+        Ok(plan)
+    }
+}
+
 /// The output pipeline of one command: it filters, formats and writes the command's output items.
 pub(crate) struct Pipe {
     stages: Vec<Stage>,
@@ -170,46 +226,13 @@ impl Pipe {
             program,
             redirect,
             delivery,
-            mut format,
+            format,
             mut view,
             screen,
             clock,
         } = args;
-        let mut read = Vec::new();
-        let mut collected = None;
-        let mut columns = Vec::<String>::new();
-        for words in stages {
-            let words: Vec<String> = words.iter().map(Word::to_string).collect();
-            if let Some(other) = Format::parse(&words[0]).filter(|_| words.len() == 1) {
-                format = other;
-            } else if words[0] == "each" {
-                collected = Some(Vec::new());
-            } else if words[0] == "columns" && words.len() > 1 {
-                columns = words[1..]
-                    .join(",")
-                    .split_terminator(',')
-                    .map(str::to_owned)
-                    .collect();
-                columns.retain(|name| !name.is_empty());
-            } else {
-                read.push(stage(&words).map_err(CommandError::Usage)?);
-            }
-        }
-        if !columns.is_empty() && matches!(format, Format::Json | Format::Ctl) {
-            let message = format!(
-                "columns cannot change the format {}; add | table or | csv",
-                format.name()
-            );
-            return Err(CommandError::Usage(message));
-        }
-        for at in 1..read.len() {
-            let Stage::Head(n @ 0..=MAX_BUFFERED) = read[at] else {
-                continue;
-            };
-            if let Stage::Sort { head_limit, .. } = &mut read[at - 1] {
-                *head_limit = Some(n);
-            }
-        }
+        let plan = Plan::parse(stages, format).map_err(CommandError::Usage)?;
+
         if program.is_some() || redirect.is_some() {
             view = View {
                 width: None,
@@ -219,13 +242,14 @@ impl Pipe {
         }
         let destination =
             Destination::new(program, redirect, delivery).map_err(CommandError::Message)?;
+
         Ok(Self {
-            stages: read,
-            format,
+            stages: plan.stages,
+            format: plan.format,
             view,
             table: Table::default(),
             heading: Vec::new(),
-            columns,
+            columns: plan.columns,
             screen: screen.clone(),
             text: String::new(),
             printed_at: Instant::now(),
@@ -233,7 +257,7 @@ impl Pipe {
             needs_escaping: screen.is_terminal && redirect.is_none(),
             destination,
             last_cid: None,
-            collected,
+            collected: plan.has_each.then(Vec::new),
             failure: None,
             n_printed: 0,
             is_write: false,
@@ -291,6 +315,7 @@ impl Pipe {
         } else {
             self.print_line(text)
         };
+
         self.last_cid = Some(cid.to_string());
         is_open
     }
@@ -327,18 +352,20 @@ impl Pipe {
     /// Ends the output of a command that failed. Partial results are printed, but no file is
     /// changed and no program is started.
     pub(crate) fn abort(mut self) {
-        if self.destination.takes_partial_output() {
-            // The count of an incomplete list would look like a result.
-            if self
-                .stages
-                .iter()
-                .any(|stage| matches!(stage, Stage::Count(_)))
-            {
-                self.stages.clear();
-            }
-            // The command's own error is reported instead of this one.
-            let _ = self.finish();
+        if !self.destination.takes_partial_output() {
+            return;
         }
+
+        // The count of an incomplete list would look like a result.
+        let has_count = self
+            .stages
+            .iter()
+            .any(|stage| matches!(stage, Stage::Count(_)));
+        if has_count {
+            self.stages.clear();
+        }
+        // The command's own error is reported instead of this one.
+        let _ = self.finish();
     }
 
     /// Flushes all stages and closes the destination. Returns the last printed CID and the CIDs
@@ -354,7 +381,7 @@ impl Pipe {
                     let json = n.to_string();
                     // The result of `| count` is printed as a bare number, except in CSV, where it
                     // is a table row.
-                    let rows = Some(rows).filter(|_| self.format == Format::Csv);
+                    let rows = (self.format == Format::Csv).then_some(rows);
                     vec![Answer { rows, text, json }]
                 }
                 Stage::Sort {
@@ -370,12 +397,14 @@ impl Pipe {
                 break;
             }
         }
+
         if self.failure.is_none() {
             self.idle();
         }
         if let Some(failure) = self.failure {
             return Err(failure);
         }
+
         self.destination.commit(&self.screen)?;
         Ok((self.last_cid, self.collected.unwrap_or_default()))
     }
@@ -386,6 +415,7 @@ impl Pipe {
         let Some(stage) = self.stages.get_mut(from) else {
             return self.emit(answer);
         };
+
         match stage {
             Stage::Head(0) => false,
             Stage::Head(left) => {
@@ -419,28 +449,20 @@ impl Pipe {
                 head_limit,
             } => {
                 let Some(key) = key(&answer, field) else {
-                    let field = excerpt(field, 40);
-                    let known = answer
-                        .rows
-                        .map(|rows| rows.columns.join(", "))
-                        .unwrap_or_default();
-                    self.failure = Some(match known.as_str() {
-                        "" => "sort: these lines have no fields".to_owned(),
-                        known => {
-                            format!("sort: there is no field \"{field}\"; choose from {known}")
-                        }
-                    });
-                    return false;
+                    let failure = no_such_field(field, answer.rows);
+                    return self.fail(failure);
                 };
+
                 buffered.push((key, answer));
-                let limit = head_limit.unwrap_or(MAX_BUFFERED);
                 if buffered.len() > MAX_BUFFERED && head_limit.is_none() {
-                    self.failure = Some(format!(
+                    return self.fail(format!(
                         "sort: more than {MAX_BUFFERED} results; add | head N after sort to keep \
                          only the first N"
                     ));
-                    return false;
                 }
+
+                // Items beyond the limit are dropped in batches, so that sorting is rare.
+                let limit = head_limit.unwrap_or(MAX_BUFFERED);
                 if buffered.len() > limit.saturating_mul(2).max(1000) {
                     sort(buffered, *is_descending);
                     buffered.truncate(limit);
@@ -448,6 +470,12 @@ impl Pipe {
                 true
             }
         }
+    }
+
+    /// Stops the pipeline with an error. Returns `false`, because no more items are accepted.
+    fn fail(&mut self, failure: String) -> bool {
+        self.failure = Some(failure);
+        false
     }
 
     /// Handles an item that has passed all stages: prints it, or collects its CID for `each`.
@@ -458,16 +486,17 @@ impl Pipe {
                 _ => None,
             })
         });
+
         if let Some(collected) = &mut self.collected {
             if collected.len() >= MAX_BUFFERED {
-                self.failure = Some(format!(
+                return self.fail(format!(
                     "each: more than {MAX_BUFFERED} CIDs; add | head N before each to use fewer"
                 ));
-                return false;
             }
             collected.extend(cid);
             return true;
         }
+
         if cid.is_some() {
             self.last_cid = cid;
         }
@@ -475,12 +504,10 @@ impl Pipe {
             self.view.now = (self.clock)();
         }
         self.n_printed += 1;
+
         let rows = match select(answer.rows, &self.columns) {
             Ok(rows) => rows,
-            Err(failure) => {
-                self.failure = Some(failure);
-                return false;
-            }
+            Err(failure) => return self.fail(failure),
         };
         match (self.format, rows) {
             (Format::Table, Some(rows)) => self.table.take(rows, &self.view, &mut self.text),
@@ -490,32 +517,36 @@ impl Pipe {
             (Format::Table | Format::Ctl, _) => {
                 self.table.flush(&self.view, &mut self.text);
                 for line in answer.text.lines() {
-                    self.text.push_str(&if self.needs_escaping {
-                        clean(line)
-                    } else {
-                        line.into()
-                    });
-                    self.text.push('\n');
+                    self.push_line(line, "\n");
                 }
             }
         }
+
         if self.text.len() >= CHUNK_BYTES || self.printed_at.elapsed() >= FLUSH_INTERVAL {
             return self.print();
         }
         true
     }
 
+    /// Appends a line with the given line end, escaped if it may reach a terminal.
+    fn push_line(&mut self, line: &str, end: &str) {
+        if self.needs_escaping {
+            self.text.push_str(&clean(line));
+        } else {
+            self.text.push_str(line);
+        }
+        self.text.push_str(end);
+    }
+
     fn json(&mut self, document: &str) {
         if self.needs_escaping && clean(document) != document {
             // Replace unsafe characters with JSON escapes, so that the document keeps its meaning.
             for c in document.chars() {
-                if clean(c.encode_utf8(&mut [0; 4])).len() > c.len_utf8() {
-                    let mut units = [0; 2];
-                    self.text.extend(
-                        c.encode_utf16(&mut units)
-                            .iter()
-                            .map(|unit| format!("\\u{unit:04x}")),
-                    );
+                let is_unsafe = clean(c.encode_utf8(&mut [0; 4])).len() > c.len_utf8();
+                if is_unsafe {
+                    for unit in c.encode_utf16(&mut [0; 2]) {
+                        self.text.push_str(&format!("\\u{unit:04x}"));
+                    }
                 } else {
                     self.text.push(c);
                 }
@@ -529,30 +560,20 @@ impl Pipe {
     fn csv(&mut self, rows: Option<Selection>, text: &str) {
         let Some(rows) = rows else {
             for line in text.lines() {
-                let line = field(line);
-                self.text.push_str(&if self.needs_escaping {
-                    clean(&line)
-                } else {
-                    line.into()
-                });
-                self.text.push_str("\r\n");
+                self.push_line(&field(line), "\r\n");
             }
             return;
         };
+
         if rows.columns != self.heading {
             self.heading.clone_from(&rows.columns);
             self.text.push_str(&rows.columns.join(","));
             self.text.push_str("\r\n");
         }
+
         for row in &rows.rows {
             let cells: Vec<String> = row.iter().map(|cell| field(&cell.plain())).collect();
-            let line = cells.join(",");
-            self.text.push_str(&if self.needs_escaping {
-                clean(&line)
-            } else {
-                line.into()
-            });
-            self.text.push_str("\r\n");
+            self.push_line(&cells.join(","), "\r\n");
         }
     }
 
@@ -567,12 +588,9 @@ impl Pipe {
         if text.is_empty() {
             return true;
         }
-        self.destination
-            .write(&self.screen, &text)
-            .unwrap_or_else(|failure| {
-                self.failure = Some(failure);
-                false
-            })
+
+        let written = self.destination.write(&self.screen, &text);
+        written.unwrap_or_else(|failure| self.fail(failure))
     }
 }
 
@@ -591,12 +609,9 @@ impl Sink for Pipe {
         if is_shown || self.has_stages() || self.collected.is_some() {
             return None;
         }
+
         let written = self.destination.write_bytes(&self.screen, bytes);
-        Some(
-            written
-                .map_err(|failure| self.failure = Some(failure))
-                .unwrap_or(false),
-        )
+        Some(written.unwrap_or_else(|failure| self.fail(failure)))
     }
 
     fn take(&mut self, answer: Answer) -> bool {
@@ -607,20 +622,23 @@ impl Sink for Pipe {
         if is_one || !matches!(self.format, Format::Table | Format::Csv) {
             return self.pass(0, answer) || self.discards_output();
         }
+
         // Split an output item with several table rows into one item per row, so that pipeline
         // stages filter and sort each row separately.
         let Some(Rows { columns, rows, .. }) = answer.rows else {
             return true;
         };
-        rows.into_iter().all(|row| {
+        let is_open = rows.into_iter().all(|row| {
+            let rows = Some(Rows::one(columns, row));
             self.pass(
                 0,
                 Answer {
-                    rows: Some(Rows::one(columns, row)),
+                    rows,
                     ..Answer::default()
                 },
             )
-        }) || self.discards_output()
+        });
+        is_open || self.discards_output()
     }
 
     fn wants_progress(&self) -> bool {
@@ -658,23 +676,35 @@ fn item_matches(answer: &Answer, expression: &Regex, view: &View) -> bool {
     }
 }
 
-fn key(answer: &Answer, field: &str) -> Option<Cell> {
-    let rows = answer.rows.as_ref()?;
-    let at = position(rows.columns, field)?;
-    Some(
-        rows.rows
-            .first()
-            .and_then(|row| row.get(at))
-            .cloned()
-            .unwrap_or(Cell::Empty),
+/// Returns the error for sorting an item with these `rows` by a `field` that they lack.
+fn no_such_field(field: &str, rows: Option<Rows>) -> String {
+    let known = rows.map(|rows| rows.columns.join(", ")).unwrap_or_default();
+    if known.is_empty() {
+        return "sort: these lines have no fields".to_owned();
+    }
+
+    format!(
+        "sort: there is no field \"{}\"; choose from {known}",
+        excerpt(field, 40)
     )
 }
 
+fn key(answer: &Answer, field: &str) -> Option<Cell> {
+    let rows = answer.rows.as_ref()?;
+    let at = position(rows.columns, field)?;
+    let cell = rows.rows.first().and_then(|row| row.get(at));
+    Some(cell.cloned().unwrap_or(Cell::Empty))
+}
+
 fn sort(buffered: &mut [(Cell, Answer)], is_descending: bool) {
-    buffered.sort_by(|(a, _), (b, _)| match is_descending {
+    buffered.sort_by(|(a, _), (b, _)| {
         // Empty cells sort last in descending order too.
-        true if *a != Cell::Empty && *b != Cell::Empty => b.order(a),
-        _ => a.order(b),
+        let has_values = *a != Cell::Empty && *b != Cell::Empty;
+        if is_descending && has_values {
+            b.order(a)
+        } else {
+            a.order(b)
+        }
     });
 }
 
@@ -685,6 +715,7 @@ fn stage(words: &[String]) -> Result<Stage, String> {
         let number = text.trim_start_matches('-').parse::<usize>();
         number.map_err(|_| format!("{name}: \"{}\" is not a number", excerpt(text, 40)))
     };
+
     match words[..] {
         ["head"] => Ok(Stage::Head(10)),
         ["head", n] | ["head", "-n", n] => number("head", n).map(Stage::Head),

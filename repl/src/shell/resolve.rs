@@ -1,8 +1,6 @@
 //! Resolves pin names, peer names and abbreviated IDs (as printed in tables) to full CIDs and peer
 //! IDs.
 
-use std::ffi::OsString;
-
 use cluster_compat::types::Cid;
 
 use crate::cli::ctl::lookup::names::{Lookup, NameError, find_pin};
@@ -22,18 +20,25 @@ pub(crate) async fn resolve_arguments(
     pipe: &mut Pipe,
 ) -> Result<Run, CommandError> {
     let run = &PeerResolver::new(&host.client).resolve(run, true).await?;
+
     let mut args = Vec::with_capacity(run.args.len());
     for (n, arg) in run.args.iter().enumerate() {
         let text = arg.to_string_lossy();
-        args.push(match Lookup::of(run, n, &text) {
-            Some(lookup) => resolve_pin(host, &text, lookup, pipe)
-                .await?
-                .to_string()
-                .into(),
-            None => arg.clone(),
-        });
+        match Lookup::of(run, n, &text) {
+            Some(lookup) => {
+                let cid = resolve_pin(host, &text, lookup, pipe).await?;
+                args.push(cid.to_string().into());
+            }
+            None => args.push(arg.clone()),
+        }
     }
-    Ok(clone(run, args))
+
+    Ok(Run {
+        path: run.path.clone(),
+        globals: Default::default(),
+        flags: run.flags.clone(),
+        args,
+    })
 }
 
 /// Returns whether a command is likely to print or compare the name of an offline peer. Looking up
@@ -49,15 +54,6 @@ pub(crate) fn needs_member_names(run: &Run, words: &[Word]) -> bool {
     }
 }
 
-fn clone(run: &Run, args: Vec<OsString>) -> Run {
-    Run {
-        path: run.path.clone(),
-        globals: Default::default(),
-        flags: run.flags.clone(),
-        args,
-    }
-}
-
 /// Resolves an abbreviated CID or a name to exactly one pin.
 async fn resolve_pin(
     host: &mut Host,
@@ -68,6 +64,7 @@ async fn resolve_pin(
     let found = Box::pin(find_pin(&host.client, text, lookup, &mut Output::to(pipe))).await;
     host.is_reachable =
         !matches!(&found, Err(NameError::Other(Failure::Call(error))) if error.code == 0);
+
     let shown = excerpt(text, 60);
     match found {
         Ok(Some(cid)) => Ok(cid),

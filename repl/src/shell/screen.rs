@@ -139,12 +139,13 @@ impl Screen {
     /// Disables terminal echo until [`Screen::restore_echo`] is called, so that keys typed ahead do
     /// not appear in the output of the running command.
     pub(crate) fn disable_echo(&self) {
-        let Some(before) = tcgetattr(io::stdin())
-            .ok()
-            .filter(|_| self.is_full_terminal())
-        else {
+        if !self.is_full_terminal() {
+            return;
+        }
+        let Ok(before) = tcgetattr(io::stdin()) else {
             return;
         };
+
         let mut silent = before.clone();
         silent.local_modes.remove(LocalModes::ECHO);
         // If the terminal rejects the change, echo stays on and there is nothing to restore.
@@ -249,20 +250,27 @@ impl Screen {
     pub(crate) fn start(&self, line: &str, takes_input: bool) -> io::Result<Program> {
         // Restore echo, because the program may read from the terminal.
         self.restore_echo();
+
         let is_stdout = matches!(self.to, Destination::Stdout);
+        let stdin = if takes_input {
+            Stdio::piped()
+        } else if is_stdout {
+            Stdio::inherit()
+        } else {
+            Stdio::null()
+        };
+        let stdout = if is_stdout {
+            Stdio::inherit()
+        } else {
+            Stdio::piped()
+        };
+
         let mut child = Command::new("sh")
             .args(["-c", line])
-            .stdin(match takes_input {
-                true => Stdio::piped(),
-                false if is_stdout => Stdio::inherit(),
-                false => Stdio::null(),
-            })
-            .stdout(if is_stdout {
-                Stdio::inherit()
-            } else {
-                Stdio::piped()
-            })
+            .stdin(stdin)
+            .stdout(stdout)
             .spawn()?;
+
         let screen = self.clone();
         let copy_thread = child.stdout.take().map(|mut stdout| {
             std::thread::spawn(move || {
@@ -272,6 +280,7 @@ impl Screen {
                 }
             })
         });
+
         Ok(Program { child, copy_thread })
     }
 }
@@ -295,6 +304,7 @@ impl Spinner {
         let style = ProgressStyle::with_template("{spinner} {msg}{elapsed}, Ctrl-C stops");
         let bar = ProgressBar::new_spinner()
             .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+
         let shown = bar.clone();
         let thread = std::thread::spawn(move || {
             if stopped.recv_timeout(SPINNER_DELAY) != Err(mpsc::RecvTimeoutError::Timeout) {
@@ -307,6 +317,7 @@ impl Spinner {
             }
             shown.finish_and_clear();
         });
+
         Self {
             bar,
             stop: Some(stop),
@@ -346,6 +357,7 @@ impl Program {
         if let Some(copy_thread) = self.copy_thread.take() {
             let _ = copy_thread.join();
         }
+
         let signal = std::os::unix::process::ExitStatusExt::signal(&status);
         Ok(status.code().unwrap_or_else(|| 128 + signal.unwrap_or(0)))
     }

@@ -27,6 +27,7 @@ pub(crate) fn text(from: impl std::io::Read, name: &str) -> Result<String, Strin
             "{name} is too large; a script can have at most {limit} bytes"
         ));
     }
+
     let text = String::from_utf8(cluster_compat::text::to_utf8(bytes)).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
         format!("{name} is not a text file: the byte at {at} is not UTF-8")

@@ -218,6 +218,7 @@ Each event has an ID. Use --after to resume where an earlier run ended.
         ],
         needs_command: false,
     };
+
     app.commands.extend(complete::commands());
     app
 }
@@ -473,6 +474,7 @@ fn pin() -> Vec<Command> {
         WAIT,
         "Prevents fetching pin status after pinning (faster, quieter)",
     ));
+
     let mut update = vec![
         Flag::string("name, n", "Sets a name for this updated pin", ""),
         Flag::string(
@@ -485,6 +487,7 @@ fn pin() -> Vec<Command> {
         WAIT,
         "Prevents fetching pin status after updating (faster, quieter)",
     ));
+
     vec![
         command(
             "add",

@@ -75,6 +75,7 @@ pub async fn run_command(
         flags: &run.flags,
         args: &args,
     };
+
     match run.path[..] {
         ["id"] => peers::id(&request, output).await,
         ["peers" | "member", "ls"] => peers::ls(&request, output).await,
@@ -165,27 +166,57 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
         None => (globals.string("basic-auth"), ""),
     };
     let token = tokens::given(globals).map_err(|error| Failure::new("reading the token", error))?;
+
     let has_credentials = !username.is_empty() || !token.is_empty();
     let implies_https = has_credentials && !globals.bool("force-http");
     let https = globals.bool("https") || implies_https;
+
     if !matches!(globals.string("encoding"), "text" | "json") {
         return Err(Failure::new("", "unsupported encoding"));
     }
-    let tls_for = |https: bool| {
-        let tls = match (https, globals.bool("no-check-certificate")) {
-            (false, _) => None,
-            (true, false) => Some(tls::Client::checking()),
-            (true, true) => Some(tls::Client::unchecking()),
+
+    let hosts = hosts(globals, https)?;
+    let mut has_multiaddr = false;
+    for host in &hosts {
+        let Host::Multiaddr(address) = host else {
+            continue;
         };
-        tls.transpose()
-            .map_err(|error| Failure::new("creating API client", error))
+        has_multiaddr = true;
+        if let Some(cause) = libp2p_endpoint_error(address, secret.len()) {
+            return Err(Failure::new("creating API client", cause));
+        }
+    }
+    let tls = tls_client(globals, https && has_multiaddr)?;
+
+    let timeout = u64::try_from(globals.int("timeout")).unwrap_or(0);
+    let options = Options {
+        hosts: Vec::new(),
+        username: username.into(),
+        password: password.into(),
+        tls,
+        dialer: Some(dialer(<[u8; 32]>::try_from(&secret[..]).ok())),
+        timeout: (timeout > 0).then(|| Duration::from_secs(timeout)),
     };
-    let mut hosts = Vec::new();
+    let client = RestClient::with_hosts(options, hosts)
+        .await
+        .map_err(|error| Failure::new("creating configs", error))?;
+
+    match token.as_str() {
+        "" => Ok(client),
+        token => client
+            .with_token(token)
+            .map_err(|error| Failure::new("reading the token", error)),
+    }
+}
+
+/// Parses `--host`. `https` says whether the flags ask for TLS.
+fn hosts(globals: &Values, https: bool) -> Result<Vec<Host>, Failure> {
     let list = match globals.string("host") {
         // An empty environment variable counts as unset.
         "" if !globals.is_argument("host") => app::DEFAULT_HOST,
         list => list,
     };
+
     // A comma in a password splits the URL, and an error about one of the pieces would quote the
     // password.
     let may_split_password = list
@@ -200,6 +231,8 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
             failure
         }
     };
+
+    let mut hosts = Vec::new();
     for text in list.split(',') {
         // Text that is neither a URL nor host:port gets the error of the Go implementation.
         if text.trim_start().starts_with('/') || !text.contains(':') {
@@ -210,39 +243,28 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
             let url = ApiUrl::parse(text)
                 .map_err(|error| invalid(Failure::new("parsing host", error)))?;
             let by_flags = https || (url.has_credentials() && !globals.bool("force-http"));
-            let tls = tls_for(url.is_https().unwrap_or(by_flags))?;
+            let tls = tls_client(globals, url.is_https().unwrap_or(by_flags))?;
             hosts.push(Host::Url(Box::new(url), tls));
         }
     }
-    let mut has_multiaddr = false;
-    for host in &hosts {
-        let Host::Multiaddr(address) = host else {
-            continue;
-        };
-        has_multiaddr = true;
-        if let Some(cause) = libp2p_endpoint_error(address, secret.len()) {
-            return Err(Failure::new("creating API client", cause));
-        }
+
+    Ok(hosts)
+}
+
+/// Creates the TLS client for a host, or returns `None` if the host is not reached with HTTPS.
+fn tls_client(globals: &Values, https: bool) -> Result<Option<tls::Client>, Failure> {
+    if !https {
+        return Ok(None);
     }
-    let tls = tls_for(https && has_multiaddr)?;
-    let timeout = u64::try_from(globals.int("timeout")).unwrap_or(0);
-    let options = Options {
-        hosts: Vec::new(),
-        username: username.into(),
-        password: password.into(),
-        tls,
-        dialer: Some(dialer(<[u8; 32]>::try_from(&secret[..]).ok())),
-        timeout: (timeout > 0).then(|| Duration::from_secs(timeout)),
+
+    let client = if globals.bool("no-check-certificate") {
+        tls::Client::unchecking()
+    } else {
+        tls::Client::checking()
     };
-    let client = RestClient::with_hosts(options, hosts)
-        .await
-        .map_err(|error| Failure::new("creating configs", error))?;
-    match token.as_str() {
-        "" => Ok(client),
-        token => client
-            .with_token(token)
-            .map_err(|error| Failure::new("reading the token", error)),
-    }
+    client
+        .map(Some)
+        .map_err(|error| Failure::new("creating API client", error))
 }
 
 /// Returns the reason why a libp2p endpoint is unusable, or `None` if it is usable or is not a
@@ -252,6 +274,7 @@ fn libp2p_endpoint_error(host: &Multiaddr, secret_len: usize) -> Option<String> 
     if multiaddr_peer(host).is_none() && !text.starts_with("/dnsaddr/") {
         return None;
     }
+
     if multiaddr_peer(host).is_none() {
         Some(format!(
             "{host}: a /dnsaddr has to end in /p2p/ and a peer id"
@@ -278,35 +301,31 @@ fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
 
 /// Returns whether the Go implementation lacks the command or subcommand `name`.
 pub(crate) fn is_extension(name: &str) -> bool {
-    let session = [
-        "sync",
-        "member",
-        "completion",
-        "man",
-        "why",
-        "shell",
-        "events",
-        "token",
-        "summary",
-    ];
-    let repair = [
-        "raft",
-        "audit",
-        "edit",
+    const OTHERS: [&str; 22] = [
         "activity",
-        "orphans",
-        "backup",
-        "restore-mfs",
+        "archive",
         "assume-synced",
+        "audit",
+        "backup",
+        "capacity",
+        "completion",
+        "edit",
+        "events",
+        "import",
+        "man",
+        "member",
+        "names",
+        "orphans",
+        "publish",
+        "raft",
+        "restore-mfs",
+        "shell",
+        "summary",
+        "sync",
+        "token",
+        "why",
     ];
-    session.contains(&name)
-        || name == "archive"
-        || name == "capacity"
-        || name == "import"
-        || ["publish", "names"].contains(&name)
-        || repair.contains(&name)
-        || moves::NAMES.contains(&name)
-        || removed::NAMES.contains(&name)
+    moves::NAMES.contains(&name) || removed::NAMES.contains(&name) || OTHERS.contains(&name)
 }
 
 /// Lists the full name of every command that the Go implementation has, one per line.
@@ -320,12 +339,14 @@ fn commands() -> String {
             if !parent.contains(' ') && content::NAMES.contains(&command.name) {
                 continue;
             }
+
             let path = format!("{parent} {}", command.name);
             out.push_str(&path);
             out.push('\n');
             walk(&path, &command.commands, out);
         }
     }
+
     let app = app::app();
     let mut out = String::new();
     walk(&app.name, &app.commands, &mut out);

@@ -70,16 +70,14 @@ impl Request<'_> {
         page: Page<T>,
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
-        self.stream(stream::iter(page.items).map(Ok).boxed(), output)
-            .await?;
-        query::show(
-            Page::<T> {
-                items: Vec::new(),
-                next: page.next,
-            },
-            output,
-        )
-        .await
+        let items = stream::iter(page.items).map(Ok).boxed();
+        self.stream(items, output).await?;
+
+        let only_cursor = Page::<T> {
+            items: Vec::new(),
+            next: page.next,
+        };
+        query::show(only_cursor, output).await
     }
 
     /// Returns whether the `--local` flag is set.

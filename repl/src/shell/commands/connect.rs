@@ -33,9 +33,8 @@ pub(crate) async fn run(
             ));
         }
     };
-    if let Some(name) = name
-        .as_deref()
-        .filter(|name| matches!(*name, "" | "all") || *name != to_host_name(name))
+    if let Some(name) = &name
+        && (matches!(name.as_str(), "" | "all") || *name != to_host_name(name))
     {
         let name = excerpt(name, 40);
         return Err(CommandError::Usage(format!(
@@ -43,16 +42,19 @@ pub(crate) async fn run(
              \"all\""
         )));
     }
+
     let address = address(text).map_err(CommandError::Usage)?;
     if hosts.len() >= MAX_HOSTS {
         return Err(CommandError::Message(format!(
             "{MAX_HOSTS} peers are connected, which is the limit; reuse a name with as NAME"
         )));
     }
+
     let client = connector(address.clone())
         .await
         .map_err(CommandError::Message)?;
     let id = client.id().await?;
+
     rename_first_host(hosts).await;
     let is_free = |name: &str| hosts.iter().all(|host| host.name != name);
     let name = name.unwrap_or_else(|| match to_host_name(&id.peername).as_str() {
@@ -60,6 +62,7 @@ pub(crate) async fn run(
         name if is_free(name) => name.to_owned(),
         name => format!("{name}-{}", hosts.len() + 1),
     });
+
     let host = Host::new(name.clone(), address.multiaddress, client);
     // If a connection with the same name exists, the new connection replaces it.
     let index = match hosts.iter().position(|other| other.name == name) {
@@ -72,6 +75,7 @@ pub(crate) async fn run(
             hosts.len() - 1
         }
     };
+
     pipe.print_line(&format!(
         "{name} is peer {}",
         id.id.map(|id| id.to_string()).unwrap_or_default()
@@ -129,6 +133,7 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
             ..Address::default()
         });
     }
+
     let with_scheme = if text.contains("://") {
         text.to_owned()
     } else {
@@ -137,6 +142,7 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
     let url: reqwest::Url = with_scheme
         .parse()
         .map_err(|error| format!("{} is not a valid address: {error}", shown()))?;
+
     let https = match url.scheme() {
         "http" => false,
         "https" => true,
@@ -147,13 +153,18 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
             ));
         }
     };
+
     // The parser does not report a port that is the scheme's default, even if it was written.
     let is_port_80 = text.trim_end_matches('/').ends_with(":80");
-    let port = url.port().unwrap_or(match (https, is_port_80) {
-        (true, _) => 443,
-        (false, true) => 80,
-        (false, false) => DEFAULT_PORT,
-    });
+    let default_port = if https {
+        443
+    } else if is_port_80 {
+        80
+    } else {
+        DEFAULT_PORT
+    };
+    let port = url.port().unwrap_or(default_port);
+
     let host = url
         .host_str()
         .ok_or_else(|| format!("{} names no host", shown()))?;
@@ -163,14 +174,7 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
         Ok(std::net::IpAddr::V6(_)) => "ip6",
         Err(_) => "dns",
     };
-    let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-    let credentials = (!url.username().is_empty()).then(|| {
-        format!(
-            "{}:{}",
-            decoded(url.username()),
-            decoded(url.password().unwrap_or_default())
-        )
-    });
+
     let multiaddress = match url.path().trim_end_matches('/') {
         "" => format!("/{kind}/{bare}/tcp/{port}"),
         // A path prefix belongs to a reverse proxy, which listens on the scheme's default port.
@@ -179,8 +183,19 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
     Ok(Address {
         multiaddress,
         https: Some(https),
-        credentials,
+        credentials: credentials(&url),
     })
+}
+
+/// Returns the `user:password` of a URL, if it has a user name.
+fn credentials(url: &reqwest::Url) -> Option<String> {
+    if url.username().is_empty() {
+        return None;
+    }
+
+    let decoded = |text| percent_decode_str(text).decode_utf8_lossy();
+    let password = url.password().unwrap_or_default();
+    Some(format!("{}:{}", decoded(url.username()), decoded(password)))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! during `--wait`.
 
 use std::convert::Infallible;
+use std::ffi::OsString;
 use std::time::Duration;
 
 use cluster_compat::client::RestClient;
@@ -39,7 +40,57 @@ pub(crate) async fn run(
     if catalog::writes(&run.path) {
         host.cache.invalidate();
     }
-    let batch_size = match run.path[..] {
+
+    screen.start_spinner();
+    for args in batches(run, is_dry_run) {
+        let batch = Run {
+            path: run.path.clone(),
+            globals: Default::default(),
+            flags: run.flags.clone(),
+            args: args.to_vec(),
+        };
+
+        let mut output = Output::to(pipe);
+        // The future covers every command, and is too large for the stack of nested scripts.
+        let work = Box::pin(run_command(client.clone(), &batch, &mut output));
+        let shows_progress = batch.flags.bool("wait") && !is_dry_run;
+        let result = match batch.args.first() {
+            Some(cid) if shows_progress => {
+                let cid = cid.to_string_lossy();
+                tokio::select! {
+                    biased;
+                    result = work => result,
+                    never = show_wait_progress(&client, screen, &cid) => match never {},
+                }
+            }
+            _ => work.await,
+        };
+
+        if let Some(dry_run) = &dry_run {
+            let requests = dry_run.take();
+            if !requests.is_empty() {
+                pipe.print_line(&requests.join("\n"));
+                continue;
+            }
+        }
+
+        host.is_reachable = !matches!(&result, Err(Failure::Call(error)) if error.code == 0);
+        result?;
+    }
+
+    if pipe.n_printed == 0 && !catalog::writes(&run.path) {
+        pipe.note("nothing");
+    }
+    Ok(())
+}
+
+/// Splits the arguments of a command into those of each run. There is at least one batch.
+fn batches(run: &Run, is_dry_run: bool) -> Vec<&[OsString]> {
+    if run.args.is_empty() {
+        return vec![&run.args[..]];
+    }
+
+    let size = match run.path[..] {
         ["pin", "add" | "rm" | "ls" | "edit" | "move"] | ["recover" | "sync"] => 1,
         // In a dry run, a command ends at its first request.
         ["orphans", "rm"] | ["moves", "cancel"] | ["pin", "restore" | "forget"] if is_dry_run => 1,
@@ -50,50 +101,7 @@ pub(crate) async fn run(
         ["status"] => MAX_CIDS,
         _ => usize::MAX,
     };
-    let batches = run.args.chunks(batch_size);
-    let batches: Vec<_> = if run.args.is_empty() {
-        vec![&run.args[..]]
-    } else {
-        batches.collect()
-    };
-    screen.start_spinner();
-    for args in batches {
-        let batch = Run {
-            path: run.path.clone(),
-            globals: Default::default(),
-            flags: run.flags.clone(),
-            args: args.to_vec(),
-        };
-        let mut output = Output::to(pipe);
-        // The future covers every command, and is too large for the stack of nested scripts.
-        let work = Box::pin(run_command(client.clone(), &batch, &mut output));
-        let result = match batch
-            .args
-            .first()
-            .filter(|_| batch.flags.bool("wait") && !is_dry_run)
-            .map(|arg| arg.to_string_lossy())
-        {
-            Some(arg) => tokio::select! {
-                biased;
-                result = work => result,
-                never = show_wait_progress(&client, screen, &arg) => match never {},
-            },
-            None => work.await,
-        };
-        if let Some(dry_run) = &dry_run {
-            let requests = dry_run.take();
-            if !requests.is_empty() {
-                pipe.print_line(&requests.join("\n"));
-                continue;
-            }
-        }
-        host.is_reachable = !matches!(&result, Err(Failure::Call(error)) if error.code == 0);
-        result?;
-    }
-    if pipe.n_printed == 0 && !catalog::writes(&run.path) {
-        pipe.note("nothing");
-    }
-    Ok(())
+    run.args.chunks(size).collect()
 }
 
 /// Keeps the spinner updated with the number of peers that have pinned the CID.
@@ -106,6 +114,7 @@ async fn show_wait_progress(client: &RestClient, screen: &Screen, cid: &str) -> 
         let Ok(status) = client.status(cid, false).await else {
             continue;
         };
+
         let wanted = status
             .peer_map
             .values()

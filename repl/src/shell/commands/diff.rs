@@ -17,6 +17,7 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     let names = pipe.view().names.clone();
     let client = host.client.clone();
     let contacted = host.track(client.id().await)?.id;
+
     let mut peers = PeerResolver::new(&client);
     let (first, second) = match args {
         [one, other] => (Some(peers.find(one).await?), peers.find(other).await?),
@@ -26,13 +27,17 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     if first == Some(second) {
         return Err(CommandError::Usage("diff needs two different peers".into()));
     }
+
     // The contacted peer can compare itself with another peer, which avoids downloading the status
     // of every pin.
-    let mut items = match (first == contacted, contacted == Some(second)) {
-        (true, _) => client.differing(second),
-        (_, true) => client.differing(first.unwrap_or(second)),
-        _ => client.status_all("", false),
+    let mut items = if first == contacted {
+        client.differing(second)
+    } else if contacted == Some(second) {
+        client.differing(first.unwrap_or(second))
+    } else {
+        client.status_all("", false)
     };
+
     let first = first.map(|id| id.to_string()).unwrap_or_default();
     let second = second.to_string();
     let mut n_differing = 0;
@@ -42,6 +47,7 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
             continue;
         };
         n_differing += 1;
+
         let text = rows.rows.iter().map(|row| {
             let cells: Vec<String> = row.iter().map(Cell::plain).collect();
             format!("{}\n", one_line(&cells.join(" | ")))
@@ -56,6 +62,7 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
             return Err(CommandError::OutputClosed);
         }
     }
+
     pipe.note(&match n_differing {
         0 => "the peers agree on all pins".to_owned(),
         n => format!("the peers disagree on {}", pluralize(n, "pin")),
@@ -69,6 +76,7 @@ fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) ->
     if info.agree(first, second) {
         return None;
     }
+
     let of = |peer: &str| info.peer_map.get(peer);
     let row = |peer: &str| {
         let name = parse_peer_id(peer)
@@ -82,6 +90,7 @@ fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) ->
                 Cell::text("the peer has not received this pin yet"),
             ),
         };
+
         vec![
             info.cid.map_or(Cell::Empty, Cell::Cid),
             Cell::text(&info.name),
@@ -90,6 +99,7 @@ fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) ->
             error,
         ]
     };
+
     let columns = &["cid", "name", "peer", "state", "error"];
     Some(Rows {
         columns,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use cluster_compat::client::status_filter;
+use cluster_compat::client::{RestClient, status_filter};
 use cluster_compat::text::one_line;
 use cluster_compat::types::{Cid, HealthState, TrackerStatus};
 use futures::{StreamExt as _, stream};
@@ -63,15 +63,9 @@ pub(crate) async fn run(
             Ok(())
         }
         ["retry", which @ ..] if which.len() < 2 => {
-            retry(
-                host,
-                groups,
-                confirmer,
-                which.first().copied(),
-                run.flags.bool(DRY_RUN),
-                pipe,
-            )
-            .await
+            let which = which.first().copied();
+            let is_dry_run = run.flags.bool(DRY_RUN);
+            retry(host, groups, confirmer, which, is_dry_run, pipe).await
         }
         _ => Err(CommandError::Usage("usage: errors [retry [N]]".into())),
     }
@@ -82,6 +76,7 @@ async fn fetch_groups(host: &mut Host) -> Result<Vec<ErrorGroup>, CommandError> 
     let client = host.client.clone();
     let mut groups: BTreeMap<(String, u64, String), ErrorGroup> = BTreeMap::new();
     let mut n_stored = 0;
+
     let mut items = client.status_all(&status_filter(FAILED), false);
     while let Some(item) = items.next().await {
         let info = host.track(item)?;
@@ -99,6 +94,7 @@ async fn fetch_groups(host: &mut Host) -> Result<Vec<ErrorGroup>, CommandError> 
             if groups.len() >= MAX_GROUPS && !groups.contains_key(&key) {
                 key.2 = "other causes".to_owned();
             }
+
             let group = groups
                 .entry(key)
                 .or_insert_with_key(|(peer, status, cause)| ErrorGroup {
@@ -108,12 +104,15 @@ async fn fetch_groups(host: &mut Host) -> Result<Vec<ErrorGroup>, CommandError> 
                     ..ErrorGroup::default()
                 });
             group.n_pins += 1;
-            if let Some(cid) = info.cid.filter(|_| n_stored < MAX_STORED_CIDS) {
+            if let Some(cid) = info.cid
+                && n_stored < MAX_STORED_CIDS
+            {
                 group.cids.push(cid);
                 n_stored += 1;
             }
         }
     }
+
     let mut groups: Vec<ErrorGroup> = groups.into_values().collect();
     groups.sort_by_key(|group| std::cmp::Reverse(group.n_pins));
     Ok(groups)
@@ -127,6 +126,7 @@ fn cause(error: &str) -> String {
     });
     static TRIES: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r"(, attempt \d+)?(, next at \d\d:\d\d)?$").ok());
+
     let error = TRIES
         .as_ref()
         .map_or(error.into(), |tries| tries.replace(error, ""));
@@ -148,6 +148,7 @@ fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
                 Cell::error(&group.cause),
             ],
         );
+
         let peer = one_line(&group.peer);
         let cause = one_line(&group.cause);
         let text = format!("{} | {peer} | {} | {cause}\n", group.n_pins, group.status);
@@ -158,6 +159,7 @@ fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
             "status": group.status.to_string(),
             "error": group.cause,
         });
+
         if !pipe.take(Answer {
             rows: Some(rows),
             text,
@@ -166,6 +168,7 @@ fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
             return Err(CommandError::OutputClosed);
         }
     }
+
     if !groups.is_empty() {
         pipe.note("To retry a group: errors retry N. To inspect a pin: why CID.");
     }
@@ -179,6 +182,7 @@ async fn report_health(host: &Host, has_no_groups: bool, pipe: &mut Pipe) {
         Ok(summary) => summary,
         Err(cause) => return report_without_summary(host, &cause, pipe).await,
     };
+
     let is_healthy = summary.state == HealthState::Healthy;
     let mut lines = Vec::new();
     if !is_healthy {
@@ -186,6 +190,7 @@ async fn report_health(host: &Host, has_no_groups: bool, pipe: &mut Pipe) {
     }
     lines.extend(summary.problems.iter().flat_map(health::details));
     lines.extend(summary.notes.iter().map(|note| clean(note).into_owned()));
+
     let is_output = !is_healthy && pipe.accepts_reports() && !pipe.has_stages();
     for line in &lines {
         if is_output {
@@ -194,6 +199,7 @@ async fn report_health(host: &Host, has_no_groups: bool, pipe: &mut Pipe) {
             pipe.warn(line);
         }
     }
+
     if is_healthy && has_no_groups {
         pipe.note("nothing has failed");
     }
@@ -204,6 +210,7 @@ async fn report_health(host: &Host, has_no_groups: bool, pipe: &mut Pipe) {
 async fn report_without_summary(host: &Host, cause: &str, pipe: &mut Pipe) {
     pipe.warn(&format!("Health is unknown: {}.", clean(cause)));
     pipe.warn("Replicas, disk space and quorum could not be checked. To check replicas: audit");
+
     let client = &host.client;
     let mut members = client.peers();
     while let Some(Ok(id)) = members.next().await {
@@ -214,16 +221,19 @@ async fn report_without_summary(host: &Host, cause: &str, pipe: &mut Pipe) {
             ));
         }
     }
+
     let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());
     let pings = pings.ok().flatten().unwrap_or_default();
     let mut reported = BTreeSet::new();
     for alert in alerts.ok().flatten().unwrap_or_default() {
-        let Some(peer) = alert.metric.peer.filter(|_| alert.metric.name == "ping") else {
+        let (Some(peer), "ping") = (alert.metric.peer, alert.metric.name.as_str()) else {
             continue;
         };
-        if pings.iter().any(|ping| ping.peer == Some(peer)) || !reported.insert(peer) {
+        let is_back = pings.iter().any(|ping| ping.peer == Some(peer));
+        if is_back || !reported.insert(peer) {
             continue;
         }
+
         let name = pipe.view().peer(&peer);
         let since = relative(pipe.view().now, alert.triggered_at);
         let condition = quote(&format!("peer={name}"));
@@ -245,21 +255,12 @@ async fn retry(
     if groups.is_empty() || which.is_none() {
         *groups = fetch_groups(host).await?;
     }
-    let n_groups = groups.len();
+
     let selected: Vec<&ErrorGroup> = match which {
         None => groups.iter().collect(),
-        Some(text) => {
-            let group = text
-                .parse::<usize>()
-                .ok()
-                .and_then(|n| groups.get(n.checked_sub(1)?));
-            let text = excerpt(text, 40);
-            let missing = || {
-                CommandError::Usage(format!("there is no group {text}; errors shows {n_groups}"))
-            };
-            vec![group.ok_or_else(missing)?]
-        }
+        Some(number) => vec![numbered(groups, number)?],
     };
+
     let cids: BTreeSet<Cid> = selected
         .iter()
         .flat_map(|group| group.cids.iter().copied())
@@ -268,28 +269,56 @@ async fn retry(
         pipe.note("There are no failed pins to retry.");
         return Ok(());
     }
-    if which.is_none() && !is_dry_run {
+
+    if is_dry_run {
+        return print_requests(&host.client, cids, pipe).await;
+    }
+
+    if which.is_none() {
         confirmer.confirm(&format!("Retry {}", guard::pluralize(cids.len(), "pin")))?;
     }
-    let client = host.client.clone();
-    if is_dry_run {
-        let (client, dry_run) = client.rehearsing();
-        for cid in cids {
-            // In a dry run, the client records the recover request instead of sending it, so its
-            // result is ignored.
-            let _ = client.recover(cid, false).await;
-            if !pipe.print_line(&dry_run.take().join("\n")) {
-                return Err(CommandError::OutputClosed);
-            }
+    recover_all(&host.client, cids, pipe).await
+}
+
+/// Returns the group with a number as `errors` shows it, which counts from 1.
+fn numbered<'a>(groups: &'a [ErrorGroup], number: &str) -> Result<&'a ErrorGroup, CommandError> {
+    let index = number.parse::<usize>().ok().and_then(|n| n.checked_sub(1));
+    index.and_then(|at| groups.get(at)).ok_or_else(|| {
+        let number = excerpt(number, 40);
+        CommandError::Usage(format!(
+            "there is no group {number}; errors shows {}",
+            groups.len()
+        ))
+    })
+}
+
+/// Prints the requests that would retry the pins, and sends none.
+async fn print_requests(
+    client: &RestClient,
+    cids: BTreeSet<Cid>,
+    pipe: &mut Pipe,
+) -> CommandResult {
+    let (client, dry_run) = client.rehearsing();
+    for cid in cids {
+        // In a dry run, the client records the recover request instead of sending it, so its
+        // result is ignored.
+        let _ = client.recover(cid, false).await;
+        if !pipe.print_line(&dry_run.take().join("\n")) {
+            return Err(CommandError::OutputClosed);
         }
-        return Ok(());
     }
+    Ok(())
+}
+
+/// Retries all the pins, and then fails with the last error, if there was one.
+async fn recover_all(client: &RestClient, cids: BTreeSet<Cid>, pipe: &mut Pipe) -> CommandResult {
     let mut tried = stream::iter(cids)
         .map(|cid| {
             let client = client.clone();
             async move { client.recover(cid, false).await }
         })
         .buffer_unordered(MAX_CONCURRENT_RETRIES);
+
     let mut n_tried = 0;
     let mut failure = None;
     while let Some(result) = tried.next().await {
@@ -298,6 +327,7 @@ async fn retry(
             Err(error) => failure = Some(error),
         }
     }
+
     pipe.print_line(&format!(
         "Retrying {}. To follow the progress: watch errors",
         guard::pluralize(n_tried, "pin")

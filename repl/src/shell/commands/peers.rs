@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_compat::types::{Id, PeerId};
+use cluster_compat::types::{Drain, HealthPeer, Id, PeerId};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
@@ -28,6 +28,7 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
         client.drains(),
         client.maintenance()
     );
+
     let mut members = listed
         .into_iter()
         .map(|id| host.track(id))
@@ -35,6 +36,7 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
     let known = summary.map(|summary| summary.peers).unwrap_or_default();
     let drains = drains.unwrap_or_default();
     let maintenance = maintenance.unwrap_or_default();
+
     let missing = missing.unwrap_or_default().into_iter().map(|peer| {
         (
             peer.id,
@@ -46,6 +48,7 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
         .iter()
         .filter(|peer| !peer.online)
         .map(|peer| (peer.id, peer.name.clone(), "offline".to_owned()));
+
     let mut seen: BTreeSet<PeerId> = members.iter().filter_map(|member| member.id).collect();
     for (id, peername, error) in missing.chain(offline) {
         if seen.insert(id) {
@@ -57,65 +60,20 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
             });
         }
     }
+
     let is_plain_csv = pipe.format() == Format::Csv && !pipe.has_columns();
     for member in &members {
         let details = known.iter().find(|peer| Some(peer.id) == member.id);
-        let is_online = member.error.is_empty();
-        let mut state = if is_online { "online" } else { "offline" }.to_owned();
-        if let Some(drain) = drains.iter().find(|drain| Some(drain.id) == member.id) {
-            // CSV is read by scripts, which know only "drained".
-            let is_unfinished = drain.left != Some(0) && pipe.format() == Format::Table;
-            state.push_str(if is_unfinished {
-                ",draining"
-            } else {
-                ",drained"
-            });
-            if let Some(left @ 1..) = drain.left {
-                state.push_str(&format!("({left} left)"));
-            }
-        }
-        if maintenance
+        let drain = drains.iter().find(|drain| Some(drain.id) == member.id);
+        let is_in_maintenance = maintenance
             .iter()
-            .any(|peer| peer.on && Some(peer.id) == member.id)
-        {
-            state.push_str(",maintenance");
-        }
-        let name = details
-            .filter(|_| member.peername.is_empty())
-            .map_or(&member.peername, |peer| &peer.name);
-        let mut row = vec![Cell::text(name), member.id.map_or(Cell::Empty, Cell::Id)];
-        row.extend(if is_online {
-            let n_others = member
-                .cluster_peers
-                .as_ref()
-                .map_or(0, Vec::len)
-                .saturating_sub(1);
-            [
-                Cell::number(n_others),
-                Cell::text(if member.ipfs.error.is_empty() {
-                    "up"
-                } else {
-                    "down"
-                }),
-            ]
-        } else {
-            [Cell::Empty, Cell::Empty]
-        });
-        if !is_plain_csv {
-            let version = details
-                .and_then(|peer| peer.build.as_ref())
-                .unwrap_or(&member.version);
-            row.extend([Cell::text(state), Cell::text(version)]);
-        }
-        row.push(Cell::error(if is_online {
-            &member.ipfs.error
-        } else {
-            &member.error
-        }));
+            .any(|peer| peer.on && Some(peer.id) == member.id);
+
         let rows = if is_plain_csv {
-            Rows::one(&CSV_COLUMNS, row)
+            Rows::one(&CSV_COLUMNS, row(member, details, None))
         } else {
-            Rows::one(&COLUMNS, row)
+            let state = state(member, drain, is_in_maintenance, pipe.format());
+            Rows::one(&COLUMNS, row(member, details, Some(state)))
         };
         if !pipe.take(Answer {
             rows: Some(rows),
@@ -124,6 +82,7 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
             return Err(CommandError::OutputClosed);
         }
     }
+
     for drain in drains.iter().filter(|drain| drain.stuck > 0) {
         let name = pipe.view().peer(&drain.id);
         pipe.warn(&format!(
@@ -133,4 +92,70 @@ pub(crate) async fn run(host: &mut Host, pipe: &mut Pipe) -> CommandResult {
         ));
     }
     Ok(())
+}
+
+/// Formats the state of a member, such as `online,draining(3 left)`.
+fn state(member: &Id, drain: Option<&Drain>, is_in_maintenance: bool, format: Format) -> String {
+    let is_online = member.error.is_empty();
+    let mut state = if is_online { "online" } else { "offline" }.to_owned();
+
+    if let Some(drain) = drain {
+        // CSV is read by scripts, which know only "drained".
+        let is_unfinished = drain.left != Some(0) && format == Format::Table;
+        state.push_str(if is_unfinished {
+            ",draining"
+        } else {
+            ",drained"
+        });
+        if let Some(left @ 1..) = drain.left {
+            state.push_str(&format!("({left} left)"));
+        }
+    }
+
+    if is_in_maintenance {
+        state.push_str(",maintenance");
+    }
+    state
+}
+
+/// Returns the cells of a member: those of [`COLUMNS`] if a `state` is given, and otherwise those
+/// of [`CSV_COLUMNS`].
+fn row(member: &Id, details: Option<&HealthPeer>, state: Option<String>) -> Vec<Cell> {
+    let name = match details {
+        Some(details) if member.peername.is_empty() => &details.name,
+        _ => &member.peername,
+    };
+    let mut row = vec![Cell::text(name), member.id.map_or(Cell::Empty, Cell::Id)];
+
+    let is_online = member.error.is_empty();
+    if is_online {
+        let n_members = member.cluster_peers.as_ref().map_or(0, Vec::len);
+        let daemon = if member.ipfs.error.is_empty() {
+            "up"
+        } else {
+            "down"
+        };
+        row.extend([
+            Cell::number(n_members.saturating_sub(1)),
+            Cell::text(daemon),
+        ]);
+    } else {
+        row.extend([Cell::Empty, Cell::Empty]);
+    }
+
+    if let Some(state) = state {
+        let build = details.and_then(|peer| peer.build.as_ref());
+        row.extend([
+            Cell::text(state),
+            Cell::text(build.unwrap_or(&member.version)),
+        ]);
+    }
+
+    let error = if is_online {
+        &member.ipfs.error
+    } else {
+        &member.error
+    };
+    row.push(Cell::error(error));
+    row
 }

@@ -39,34 +39,24 @@ struct Query<'a> {
 
 /// Parses `[where CONDITION] [sort FIELD [desc]] [limit N]`. `words` excludes the command name.
 fn query(words: &[Word]) -> Result<Query<'_>, String> {
-    let is = |word: &Word, name: &str| {
-        word.chars.iter().all(|(_, quoted)| !quoted) && word.to_string() == name
-    };
-    let starts = |words: &[Word]| {
-        // After a comparison operator, "sort" and "limit" are values instead of keywords.
-        let ends = (0..words.len()).find(|at| {
-            (is(&words[*at], "sort") || is(&words[*at], "limit"))
-                && (*at == 0 || !words[at - 1].to_string().ends_with(['=', '~', '<', '>']))
-        });
-        ends.unwrap_or(words.len())
-    };
-    let (condition, mut rest) = match words.first() {
-        Some(first) if is(first, "where") => {
-            let end = 1 + starts(&words[1..]);
-            (&words[1..end], &words[end..])
+    let (condition, mut rest) = match words.split_first() {
+        Some((first, others)) if is_keyword(first, "where") => {
+            let (condition, clauses) = others.split_at(condition_len(others));
+            if condition.is_empty() {
+                return Err("nothing follows where: try where status=error".into());
+            }
+            (condition, clauses)
         }
         _ => (&words[..0], words),
     };
-    if words.first().is_some_and(|first| is(first, "where")) && condition.is_empty() {
-        return Err("nothing follows where: try where status=error".into());
-    }
+
     let mut stages = Vec::new();
     while let Some(first) = rest.first() {
         let n = match first.to_string().as_str() {
             "sort" => {
                 1 + rest[1..]
                     .iter()
-                    .take_while(|word| !is(word, "limit"))
+                    .take_while(|word| !is_keyword(word, "limit"))
                     .count()
             }
             "limit" if rest.len() > 1 => 2,
@@ -78,6 +68,7 @@ fn query(words: &[Word]) -> Result<Query<'_>, String> {
                 ));
             }
         };
+
         let mut stage = rest[..n].to_vec();
         if first.to_string() == "limit" {
             stage[0] = Word {
@@ -88,7 +79,29 @@ fn query(words: &[Word]) -> Result<Query<'_>, String> {
         stages.push(stage);
         rest = &rest[n..];
     }
+
     Ok(Query { condition, stages })
+}
+
+/// Returns whether a word is `keyword`, without quotes.
+fn is_keyword(word: &Word, keyword: &str) -> bool {
+    word.chars.iter().all(|(_, quoted)| !quoted) && word.to_string() == keyword
+}
+
+/// Returns the number of words before the first `sort` or `limit` clause.
+fn condition_len(words: &[Word]) -> usize {
+    for (at, word) in words.iter().enumerate() {
+        if !is_keyword(word, "sort") && !is_keyword(word, "limit") {
+            continue;
+        }
+
+        // After a comparison operator, "sort" and "limit" are values instead of keywords.
+        let is_value = at > 0 && words[at - 1].to_string().ends_with(['=', '~', '<', '>']);
+        if !is_value {
+            return at;
+        }
+    }
+    words.len()
 }
 
 /// Converts the `sort` and `limit` clauses of `pins` to pipeline stages.
@@ -107,18 +120,15 @@ pub(crate) async fn pins(
     let client = host.client.clone();
     let names = pipe.view().names.clone();
     if query.condition.is_empty() {
-        return print_scan(
-            host,
-            labels::pins(&client, &PinQuery::default()),
-            pipe,
-            &|_| true,
-        )
-        .await;
+        let all = labels::pins(&client, &PinQuery::default());
+        return print_scan(host, all, pipe, &|_| true).await;
     }
+
     let filter = Filter::parse(query.condition).map_err(CommandError::Usage)?;
     if let Some(error) = filter.peer_error(&names) {
         return Err(CommandError::Usage(error));
     }
+
     if filter.needs_size() {
         // This fails if the peer knows no sizes. Without it, a negated condition would match every
         // pin.
@@ -131,6 +141,7 @@ pub(crate) async fn pins(
     if filter.needs_status() {
         return print_by_status(host, &client, &filter, &names, now, pipe).await;
     }
+
     let matches = |FilePin { pin, file }: &FilePin| {
         filter.matches(&Subject {
             cid: pin.cid,
@@ -141,22 +152,13 @@ pub(crate) async fn pins(
             now,
         })
     };
+
     let queries = filter.queries(now, &names);
     if queries.is_empty() {
-        return print_scan(
-            host,
-            labels::pins(&client, &PinQuery::default()),
-            pipe,
-            &matches,
-        )
-        .await;
+        let all = labels::pins(&client, &PinQuery::default());
+        return print_scan(host, all, pipe, &matches).await;
     }
-    let pins = stream::iter(
-        queries
-            .into_iter()
-            .map(move |query| labels::pins(&client, &query)),
-    )
-    .flatten();
+    let pins = stream::iter(queries).flat_map(move |query| labels::pins(&client, &query));
     print_query_result(host, pins.boxed(), pipe, &matches).await
 }
 
@@ -179,30 +181,38 @@ async fn print_by_status(
         // whereas one peer may hold all pins.
         None => client.status_all(&wanted, false),
     };
+
+    // Adds its pin to a status if that is needed. `None` drops a status that cannot match.
     let with_pins = items.map(|item| async {
         let info = item?;
         let Some(cid) = info.cid else { return Ok(None) };
-        if !needs_pin
-            && !filter.matches(&Subject {
+
+        if !needs_pin {
+            let subject = Subject {
                 cid,
                 pin: None,
                 file: None,
                 info: Some(&info),
                 names,
                 now,
-            })
-        {
-            return Ok(None);
+            };
+            if !filter.matches(&subject) {
+                return Ok(None);
+            }
+            if !shows_pins && !info.name.is_empty() {
+                return Ok(Some((info, None)));
+            }
         }
-        if !needs_pin && !shows_pins && !info.name.is_empty() {
-            return Ok(Some((info, None)));
-        }
+
         // The pin may have been removed since its status was read, or be in the course of its
         // removal.
         let found = labels::pins_of(client, &[cid]).await?.pop();
-        let is_missed = found.is_none() && (shows_pins || filter.needs_pin());
-        Ok::<_, cluster_compat::client::Error>((!is_missed).then_some((info, found)))
+        if found.is_none() && (shows_pins || filter.needs_pin()) {
+            return Ok(None);
+        }
+        Ok::<_, cluster_compat::client::Error>(Some((info, found)))
     });
+
     let mut items = Box::pin(with_pins.buffered(MAX_CONCURRENT_READS));
     let mut n_found: u64 = 0;
     while let Some(item) = next(&mut items, pipe).await? {
@@ -210,29 +220,30 @@ async fn print_by_status(
             continue;
         };
         let Some(cid) = info.cid else { continue };
-        let (pin, file) = found
-            .as_ref()
-            .map(|found| (&found.pin, &found.file))
-            .unzip();
-        if filter.matches(&Subject {
+
+        let subject = Subject {
             cid,
-            pin,
-            file,
+            pin: found.as_ref().map(|found| &found.pin),
+            file: found.as_ref().map(|found| &found.file),
             info: Some(&info),
             names,
             now,
-        }) {
-            n_found += 1;
-            match found {
-                Some(found) if shows_pins => show_pin(found, pipe)?,
-                Some(found) if shows_labels(pipe) => {
-                    info.name = found.label().to_owned();
-                    show(&info, pipe)?;
-                }
-                _ => show(&info, pipe)?,
+        };
+        if !filter.matches(&subject) {
+            continue;
+        }
+
+        n_found += 1;
+        match found {
+            Some(found) if shows_pins => show_pin(found, pipe)?,
+            Some(found) if shows_labels(pipe) => {
+                info.name = found.label().to_owned();
+                show(&info, pipe)?;
             }
+            _ => show(&info, pipe)?,
         }
     }
+
     footer(pipe, n_found, None);
     if filter.tests_peer_status()
         && let Some(message) = unavailable_pins_message(client, n_found > 0).await
@@ -286,6 +297,7 @@ pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> C
     if wants.json {
         given.json = cluster_compat::go::json::to_string(answer);
     }
+
     if pipe.take(given) {
         Ok(())
     } else {
@@ -352,6 +364,7 @@ pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Com
     if text.is_empty() {
         return Err(CommandError::Usage("usage: find TEXT".into()));
     }
+
     let client = host.client.clone();
     if let Ok(cid) = parse_cid(&text) {
         let Some(found) = labels::pins_of(&client, &[cid]).await?.pop() else {
@@ -360,6 +373,7 @@ pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Com
         };
         return show_pin(found, pipe);
     }
+
     let query = PinQuery {
         text,
         ..PinQuery::default()
@@ -375,14 +389,15 @@ async fn wait_for_metric_expiry(screen: &Screen, client: &RestClient, cid: Cid) 
         let why = ClusterApi::why(client, cid)
             .await
             .map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
-        let counts = |peer: &&WhyPeer| {
+        let is_offline_with_metrics = |peer: &&WhyPeer| {
             let is_its_metric =
                 |metric: &Metric| metric.peer == Some(peer.peer) && metric.name != "ping";
             peer.allocated && !peer.member && why.metrics.iter().any(is_its_metric)
         };
-        let Some(offline) = why.peers.iter().find(counts) else {
+        let Some(offline) = why.peers.iter().find(is_offline_with_metrics) else {
             return Ok(());
         };
+
         let name = if offline.peername.is_empty() {
             offline.peer.to_string()
         } else {
@@ -406,6 +421,7 @@ pub(crate) async fn repin(
         return Err(CommandError::Usage("usage: repin CID".into()));
     }
     guard::check_arguments(run)?;
+
     let client = host.client.clone();
     let (writer, dry_run) = if run.flags.bool(DRY_RUN) {
         let (writer, dry_run) = client.rehearsing();
@@ -413,11 +429,13 @@ pub(crate) async fn repin(
     } else {
         (client.clone(), None)
     };
+
     // Read all pins first, so that an unknown CID changes nothing.
     let mut pins = Vec::new();
     for cid in args.iter().filter_map(|text| parse_cid(text).ok()) {
         pins.push(host.track(client.allocation(cid).await)?);
     }
+
     // Reallocation by an edit was introduced together with the health summary.
     let can_edit = health::fetch(&client).await.is_ok();
     if !can_edit && dry_run.is_none() {
@@ -425,10 +443,12 @@ pub(crate) async fn repin(
             "This peer can only reallocate a pin by pinning it again, which resets the pin's date.",
         );
     }
+
     for Pin { cid, options, .. } in pins {
         if dry_run.is_none() {
             wait_for_metric_expiry(screen, &client, cid).await?;
         }
+
         let edit = PinEdit {
             replication_factor_min: Some(options.replication_factor_min),
             replication_factor_max: Some(options.replication_factor_max),
@@ -439,6 +459,7 @@ pub(crate) async fn repin(
         } else {
             writer.pin(cid, &options).await
         };
+
         match &dry_run {
             Some(dry_run) => _ = pipe.print_line(&dry_run.take().join("\n")),
             None => show(&written?, pipe)?,

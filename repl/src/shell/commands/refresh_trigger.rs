@@ -28,6 +28,7 @@ impl RefreshTrigger {
     pub(crate) async fn wait(&mut self, max_wait: Duration) {
         let start = Instant::now();
         let pause = tokio::time::sleep_until(start + max_wait);
+
         tokio::select! {
             () = pause => {}
             () = self.next() => {
@@ -52,7 +53,7 @@ impl RefreshTrigger {
                 return;
             }
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 
     fn unsubscribe_unless(&mut self, is_open: bool) {

@@ -25,16 +25,17 @@ pub(crate) fn set_variable(
     value: &str,
 ) -> CommandResult {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    if name.is_empty()
-        || !name.chars().all(is_name)
-        || name.starts_with(|c: char| c.is_ascii_digit())
-    {
+    let is_valid = !name.is_empty()
+        && name.chars().all(is_name)
+        && !name.starts_with(|c: char| c.is_ascii_digit());
+    if !is_valid {
         let name = excerpt(name, 40);
         return Err(CommandError::Usage(format!(
             "\"{name}\" is not a valid variable name; use letters, digits and _, and do not \
              start with a digit"
         )));
     }
+
     variables.insert(name.to_owned(), value.to_owned());
     Ok(())
 }

@@ -4,18 +4,21 @@
 //! latest result. The cost does not grow with the pinset, because the statuses come from the
 //! trackers' tables of pending and failed operations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use cluster_compat::client::{RestClient, status_filter};
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{HealthState, PeerId, Summary, TrackerStatus};
+use cluster_compat::types::{
+    Alert, HealthPeer, HealthProblem, HealthState, HealthSummary, Metric, PeerId, Summary,
+    TrackerStatus,
+};
 use futures::StreamExt as _;
 use ratatui::Frame;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
-use ratatui::layout::{Constraint, Layout};
+use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
@@ -68,18 +71,14 @@ struct PeerRow {
 
 impl PeerRow {
     fn state(&self) -> (&'static str, Tone) {
-        match self {
-            Self {
-                is_online: false, ..
-            } => ("offline", Tone::Bad),
-            Self {
-                is_daemon_down: true,
-                ..
-            } => ("IPFS offline", Tone::Bad),
-            Self {
-                is_drained: true, ..
-            } => ("draining", Tone::Waiting),
-            _ => ("online", Tone::Good),
+        if !self.is_online {
+            ("offline", Tone::Bad)
+        } else if self.is_daemon_down {
+            ("IPFS offline", Tone::Bad)
+        } else if self.is_drained {
+            ("draining", Tone::Waiting)
+        } else {
+            ("online", Tone::Good)
         }
     }
 }
@@ -98,6 +97,7 @@ struct Sample {
     failure: Option<String>,
 }
 
+/// Polls the cluster once. Only a failure to get the pings fails the poll.
 async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::Error> {
     let now = Time::now();
     let pings = client.metrics("ping").await?.unwrap_or_default();
@@ -110,63 +110,159 @@ async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::E
         health::fetch(client)
     );
     let alerts = alerts.ok().flatten().unwrap_or_default();
-    // The names of offline peers come from the alerts about their expired ping metrics.
-    let offline = alerts
-        .iter()
-        .map(|alert| &alert.metric)
-        .filter(|metric| metric.name == "ping");
-    let names = ping_names(&pings.iter().chain(offline).cloned().collect::<Vec<_>>());
-    let name = |peer: &PeerId| names.get(peer).cloned().unwrap_or_else(|| peer.to_string());
-    let mut peers: BTreeMap<String, PeerRow> = BTreeMap::new();
-    for ping in &pings {
-        let Some(peer) = ping.peer else { continue };
-        let seen_at = Time::from_unix_nanos(ping.received_at);
-        let line = PeerRow {
-            name: name(&peer),
-            is_online: true,
-            seen_at,
-            ..PeerRow::default()
-        };
-        peers.insert(peer.to_string(), line);
-    }
-    let weights = |metrics: Result<Option<Vec<cluster_compat::types::Metric>>, _>| {
-        let metrics = metrics.ok().flatten().unwrap_or_default().into_iter();
-        metrics.filter_map(|metric| Some((metric.peer?.to_string(), metric.weight.unsigned_abs())))
-    };
-    for (peer, weight) in weights(free) {
-        peers
-            .entry(peer)
-            .and_modify(|line| line.free = Some(weight));
-    }
-    for (peer, weight) in weights(queues) {
-        peers.entry(peer).and_modify(|line| line.queue = weight);
-    }
-    let mut problems = match &report {
+
+    let mut peers = PeerRows::from_pings(&pings, &alerts);
+    peers.set_weights(free.ok().flatten(), |row, weight| row.free = Some(weight));
+    peers.set_weights(queues.ok().flatten(), |row, weight| row.queue = weight);
+
+    let problems = match &report {
         Ok(report) => {
-            let notes = report.notes.iter().map(|note| vec![note.clone()]);
-            report
-                .problems
-                .iter()
-                .map(health::details)
-                .chain(notes)
-                .collect()
+            for member in &report.peers {
+                peers.add_member(member, &report.problems);
+            }
+            problem_lines(report)
         }
-        Err(cause) => vec![vec![format!("Health is unknown: {cause}.")]],
+        Err(cause) => {
+            // Without a health summary, the alerts are the only source for offline peers.
+            let mut problems = vec![vec![format!("Health is unknown: {cause}.")]];
+            for alert in alerts.iter().take(MAX_ALERTS) {
+                problems.push(vec![peers.add_alert(alert, now)]);
+            }
+            problems
+        }
     };
-    for member in report.iter().flat_map(|report| &report.peers) {
-        let row = peers.entry(member.id.to_string()).or_default();
-        row.name = if member.name.is_empty() {
-            name(&member.id)
+
+    let states = count_unfinished(client, &mut peers).await;
+    let rates = traffic.ok().flatten().map(|all| {
+        all.values().fold((0.0, 0.0), |(down, up), one| {
+            (down + one.rate_in, up + one.rate_out)
+        })
+    });
+
+    Ok(Sample {
+        at: now,
+        peers: peers
+            .rows
+            .into_iter()
+            .map(|(id, row)| PeerRow { id, ..row })
+            .collect(),
+        summary: summary.ok(),
+        states,
+        rates,
+        health: report.map_or(HealthState::Unknown, |report| report.state),
+        problems,
+        failure: None,
+    })
+}
+
+/// Returns the lines of each problem and each note of a health summary.
+fn problem_lines(report: &HealthSummary) -> Vec<Vec<String>> {
+    let notes = report.notes.iter().map(|note| vec![note.clone()]);
+    report
+        .problems
+        .iter()
+        .map(health::details)
+        .chain(notes)
+        .collect()
+}
+
+/// Counts the unfinished operations by status, and adds the failed ones to the rows of their peers.
+async fn count_unfinished(client: &RestClient, peers: &mut PeerRows) -> BTreeMap<String, u64> {
+    let unfinished = client
+        .status_all(&status_filter(UNFINISHED), false)
+        .take(MAX_COUNTED);
+    let mut unfinished = std::pin::pin!(unfinished);
+
+    let mut states: BTreeMap<String, u64> = BTreeMap::new();
+    while let Some(Ok(info)) = unfinished.next().await {
+        for (id, short) in info.peer_map.iter() {
+            if short.status.0 & UNFINISHED.0 == 0 {
+                continue;
+            }
+
+            *states.entry(short.status.to_string()).or_default() += 1;
+            let has_failed = short.status.0 & TrackerStatus::ERROR.0 != 0;
+            if has_failed && let Some(row) = peers.rows.get_mut(id) {
+                row.errors += 1;
+            }
+        }
+    }
+    states
+}
+
+/// The rows of the peer table while a poll assembles them.
+struct PeerRows {
+    /// The rows by peer ID.
+    rows: BTreeMap<String, PeerRow>,
+    names: HashMap<PeerId, String>,
+}
+
+impl PeerRows {
+    /// Starts with a row for each peer that has a current ping.
+    fn from_pings(pings: &[Metric], alerts: &[Alert]) -> Self {
+        // The names of offline peers come from the alerts about their expired ping metrics.
+        let expired = alerts
+            .iter()
+            .map(|alert| &alert.metric)
+            .filter(|metric| metric.name == "ping");
+        let names = ping_names(&pings.iter().chain(expired).cloned().collect::<Vec<_>>());
+
+        let mut peers = Self {
+            rows: BTreeMap::new(),
+            names,
+        };
+        for ping in pings {
+            let Some(peer) = ping.peer else { continue };
+            let row = PeerRow {
+                name: peers.name(&peer),
+                is_online: true,
+                seen_at: Time::from_unix_nanos(ping.received_at),
+                ..PeerRow::default()
+            };
+            peers.rows.insert(peer.to_string(), row);
+        }
+
+        peers
+    }
+
+    fn name(&self, peer: &PeerId) -> String {
+        self.names
+            .get(peer)
+            .cloned()
+            .unwrap_or_else(|| peer.to_string())
+    }
+
+    /// Passes the weight of each metric to `set`, with the row of its peer.
+    fn set_weights(&mut self, metrics: Option<Vec<Metric>>, set: fn(&mut PeerRow, u64)) {
+        for metric in metrics.unwrap_or_default() {
+            if let Some(peer) = metric.peer
+                && let Some(row) = self.rows.get_mut(&peer.to_string())
+            {
+                set(row, metric.weight.unsigned_abs());
+            }
+        }
+    }
+
+    /// Adds what the health summary says about a member, including those of `problems` that concern
+    /// it.
+    fn add_member(&mut self, member: &HealthPeer, problems: &[HealthProblem]) {
+        let name = if member.name.is_empty() {
+            self.name(&member.id)
         } else {
             member.name.clone()
         };
+        let row = self.rows.entry(member.id.to_string()).or_default();
+        row.name = name;
         row.is_online = member.online;
         row.is_drained = member.drained;
         row.is_daemon_down = member.daemon_up == Some(false);
-        row.details
-            .extend(member.build.iter().map(|build| format!("Version: {build}")));
-        row.details
-            .extend(member.pins.map(|pins| format!("Allocated pins: {pins}")));
+
+        if let Some(build) = &member.build {
+            row.details.push(format!("Version: {build}"));
+        }
+        if let Some(pins) = member.pins {
+            row.details.push(format!("Allocated pins: {pins}"));
+        }
         if let Some((used, total)) = member.used_bytes.zip(member.total_bytes) {
             row.details.push(format!(
                 "Storage: {} of {} used",
@@ -174,72 +270,30 @@ async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::E
                 size::ibytes(total)
             ));
         }
-        let all = report.iter().flat_map(|report| &report.problems);
-        row.details.extend(
-            all.filter(|problem| problem.peer == Some(member.id))
-                .flat_map(health::details),
-        );
+
+        let own = problems
+            .iter()
+            .filter(|problem| problem.peer == Some(member.id));
+        row.details.extend(own.flat_map(health::details));
     }
-    // Without a health summary, the alerts are the only source for offline peers.
-    for alert in alerts
-        .iter()
-        .take(if report.is_ok() { 0 } else { MAX_ALERTS })
-    {
-        let peer = alert
-            .metric
-            .peer
-            .map(|peer| name(&peer))
-            .unwrap_or_default();
+
+    /// Describes an alert. If a ping has expired and its peer has no row, adds one as offline.
+    fn add_alert(&mut self, alert: &Alert, now: Time) -> String {
+        let metric = &alert.metric;
+        let name = metric.peer.map(|peer| self.name(&peer)).unwrap_or_default();
         let since = relative(now, alert.triggered_at);
-        problems.push(vec![format!(
-            "The {} metric of {peer} expired {since}.",
-            alert.metric.name
-        )]);
-        if let (Some(id), "ping") = (alert.metric.peer, alert.metric.name.as_str()) {
-            let seen_at = Time::from_unix_nanos(alert.metric.received_at);
+        let problem = format!("The {} metric of {name} expired {since}.", metric.name);
+
+        if let (Some(peer), "ping") = (metric.peer, metric.name.as_str()) {
             let offline = PeerRow {
-                name: peer,
-                seen_at,
+                name,
+                seen_at: Time::from_unix_nanos(metric.received_at),
                 ..PeerRow::default()
             };
-            peers.entry(id.to_string()).or_insert(offline);
+            self.rows.entry(peer.to_string()).or_insert(offline);
         }
+        problem
     }
-    let mut states: BTreeMap<String, u64> = BTreeMap::new();
-    let unfinished = client
-        .status_all(&status_filter(UNFINISHED), false)
-        .take(MAX_COUNTED);
-    let mut unfinished = std::pin::pin!(unfinished);
-    while let Some(Ok(info)) = unfinished.next().await {
-        for (id, short) in info
-            .peer_map
-            .iter()
-            .filter(|(_, short)| short.status.0 & UNFINISHED.0 != 0)
-        {
-            *states.entry(short.status.to_string()).or_default() += 1;
-            if short.status.0 & TrackerStatus::ERROR.0 != 0 {
-                peers.entry(id.clone()).and_modify(|line| line.errors += 1);
-            }
-        }
-    }
-    let traffic = traffic.ok().flatten().map(|all| {
-        all.values().fold((0.0, 0.0), |(down, up), one| {
-            (down + one.rate_in, up + one.rate_out)
-        })
-    });
-    Ok(Sample {
-        at: now,
-        peers: peers
-            .into_iter()
-            .map(|(id, row)| PeerRow { id, ..row })
-            .collect(),
-        summary: summary.ok(),
-        states,
-        rates: traffic,
-        health: report.map_or(HealthState::Unknown, |report| report.state),
-        problems,
-        failure: None,
-    })
 }
 
 /// The columns by which the peer table can be sorted.
@@ -272,6 +326,7 @@ impl Controls {
         let peers = self.sorted(&sample.peers);
         let last = (peers.len() + sample.problems.len()).saturating_sub(1);
         self.selected = self.selected.min(last);
+
         match code {
             KeyCode::Char('c' | 'd') if has_control => return false,
             KeyCode::Enter | KeyCode::Esc if self.is_typing => self.is_typing = false,
@@ -314,6 +369,7 @@ impl Controls {
                     .contains(&self.filter.to_lowercase())
             })
             .collect();
+
         shown.sort_by(|a, b| match SORT_COLUMNS[self.order] {
             "queue" => b.queue.cmp(&a.queue),
             "errors" => b.errors.cmp(&a.errors),
@@ -341,6 +397,7 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
             "top needs a terminal; in a script, use health summary, peers or errors".into(),
         ));
     }
+
     let (tx, rx) = watch::channel(Sample::default());
     let mut poller = JoinSet::new();
     poller.spawn(async move {
@@ -351,15 +408,17 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
                 // with the error.
                 Err(error) => tx.send_modify(|sample| {
                     sample.health = HealthState::Unknown;
-                    sample.failure = Some(crate::shell::error::describe_call_error(&error))
+                    sample.failure = Some(crate::shell::error::describe_call_error(&error));
                 }),
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
+
     let mut terminal =
         ratatui::try_init().map_err(|error| CommandError::Message(format!("top: {error}")))?;
     let _guard = TerminalGuard;
+
     let mut controls = Controls::default();
     let mut shown = Sample::default();
     loop {
@@ -368,17 +427,15 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
         }
         let drawn = terminal.draw(|frame| draw(frame, &shown, &controls, screen.colour));
         drawn.map_err(|error| CommandError::Message(format!("top: {error}")))?;
+
         // Waiting for a key blocks this thread, but the task that polls the cluster continues on
         // the runtime's worker threads.
         let key =
             event::poll(KEY_TIMEOUT).and_then(|has_event| has_event.then(event::read).transpose());
         match key.map_err(|error| CommandError::Message(format!("top: {error}")))? {
             Some(Event::Key(key)) if key.kind != KeyEventKind::Release => {
-                if !controls.on_key(
-                    key.code,
-                    key.modifiers.contains(KeyModifiers::CONTROL),
-                    &shown,
-                ) {
+                let has_control = key.modifiers.contains(KeyModifiers::CONTROL);
+                if !controls.on_key(key.code, has_control, &shown) {
                     return Ok(());
                 }
             }
@@ -387,15 +444,24 @@ pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
     }
 }
 
+/// Returns the style of a tone, or the plain style if colours are off.
+fn paint(tone: Tone, colour: bool) -> Style {
+    let style = Style::default();
+    if !colour {
+        return style;
+    }
+
+    match tone {
+        Tone::Plain => style,
+        Tone::Good => style.fg(Color::Green),
+        Tone::Waiting => style.fg(Color::Yellow),
+        Tone::Bad => style.fg(Color::Red),
+        Tone::Faint => style.fg(Color::DarkGray),
+    }
+}
+
+/// Draws the screen: two lines about the cluster, the lists or an opened page, and the keys.
 fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: bool) {
-    let paint = |tone: Tone| match tone {
-        _ if !colour => Style::default(),
-        Tone::Plain => Style::default(),
-        Tone::Good => Style::default().fg(Color::Green),
-        Tone::Waiting => Style::default().fg(Color::Yellow),
-        Tone::Bad => Style::default().fg(Color::Red),
-        Tone::Faint => Style::default().fg(Color::DarkGray),
-    };
     let areas = Layout::vertical([
         Constraint::Length(2),
         Constraint::Fill(1),
@@ -403,59 +469,87 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
     ]);
     let [top, body, bottom] = areas.areas(frame.area());
 
-    let mut pins = vec![Span::raw(match &sample.summary {
-        Some(summary) => format!("{} pins", summary.pins),
-        None => "… pins".to_owned(),
-    })];
-    for (state, n) in &sample.states {
-        let tone = TrackerStatus::all()
-            .find(|known| known.name() == Some(state))
-            .map_or(Tone::Plain, Tone::of);
-        pins.push(Span::raw(" · "));
-        pins.push(Span::styled(format!("{n} {state}"), paint(tone)));
-    }
-    let n_online = sample.peers.iter().filter(|peer| peer.is_online).count();
-    let tone = match sample.health {
-        HealthState::Healthy => Tone::Good,
-        HealthState::DataUnavailable => Tone::Bad,
-        HealthState::Degraded | HealthState::Unknown => Tone::Waiting,
-    };
-    let health = Span::styled(format!("Health: {}", sample.health), paint(tone));
-    let mut head = format!(" · {n_online} of {} peers", sample.peers.len());
-    if let Some((down, up)) = sample.rates {
-        let rate = |rate: f64| size::ibytes(rate.max(0.0) as u64);
-        head.push_str(&format!(
-            " · this peer {}/s in, {}/s out",
-            rate(down),
-            rate(up)
-        ));
-    }
-    let state = match (&sample.failure, controls.is_paused, sample.at.is_zero()) {
-        (Some(failure), ..) => Span::styled(format!(" · {}", clean(failure)), paint(Tone::Bad)),
-        (None, true, _) => Span::styled(" · paused", paint(Tone::Waiting)),
-        (None, false, true) => Span::raw(" · …"),
-        (None, false, false) => Span::raw(""),
-    };
-    frame.render_widget(
-        Paragraph::new(vec![
-            Line::from(vec![health, Span::raw(head), state]),
-            Line::from(pins),
-        ]),
-        top,
-    );
+    let head = vec![
+        health_line(sample, controls.is_paused, colour),
+        pins_line(sample, colour),
+    ];
+    frame.render_widget(Paragraph::new(head), top);
 
-    if let Some(page) = &controls.opened {
+    let keys = if let Some(page) = &controls.opened {
         let lines: Vec<_> = page_lines(page, sample)
             .iter()
             .map(|line| Line::raw(clean(line).into_owned()))
             .collect();
         frame.render_widget(Paragraph::new(lines).wrap(Wrap { trim: false }), body);
-        frame.render_widget(Line::styled("Esc back  q quit", paint(Tone::Faint)), bottom);
-        return;
+        "Esc back  q quit".to_owned()
+    } else {
+        draw_lists(frame, body, sample, controls, colour);
+        list_keys(controls)
+    };
+    frame.render_widget(Line::styled(keys, paint(Tone::Faint, colour)), bottom);
+}
+
+/// Returns the line with the health, the number of peers, the traffic and the state of the polling.
+fn health_line(sample: &Sample, is_paused: bool, colour: bool) -> Line<'static> {
+    let tone = match sample.health {
+        HealthState::Healthy => Tone::Good,
+        HealthState::DataUnavailable => Tone::Bad,
+        HealthState::Degraded | HealthState::Unknown => Tone::Waiting,
+    };
+    let health = Span::styled(format!("Health: {}", sample.health), paint(tone, colour));
+
+    let n_online = sample.peers.iter().filter(|peer| peer.is_online).count();
+    let mut numbers = format!(" · {n_online} of {} peers", sample.peers.len());
+    if let Some((down, up)) = sample.rates {
+        let rate = |rate: f64| size::ibytes(rate.max(0.0) as u64);
+        numbers.push_str(&format!(
+            " · this peer {}/s in, {}/s out",
+            rate(down),
+            rate(up)
+        ));
     }
 
+    let state = if let Some(failure) = &sample.failure {
+        Span::styled(format!(" · {}", clean(failure)), paint(Tone::Bad, colour))
+    } else if is_paused {
+        Span::styled(" · paused", paint(Tone::Waiting, colour))
+    } else if sample.at.is_zero() {
+        Span::raw(" · …")
+    } else {
+        Span::raw("")
+    };
+
+    Line::from(vec![health, Span::raw(numbers), state])
+}
+
+/// Returns the line with the number of pins, and the number of unfinished operations by status.
+fn pins_line(sample: &Sample, colour: bool) -> Line<'static> {
+    let mut spans = vec![Span::raw(match &sample.summary {
+        Some(summary) => format!("{} pins", summary.pins),
+        None => "… pins".to_owned(),
+    })];
+
+    for (state, n) in &sample.states {
+        let tone = TrackerStatus::all()
+            .find(|known| known.name() == Some(state))
+            .map_or(Tone::Plain, Tone::of);
+        spans.push(Span::raw(" · "));
+        spans.push(Span::styled(format!("{n} {state}"), paint(tone, colour)));
+    }
+    Line::from(spans)
+}
+
+/// Draws the table of peers and, below it, the list of problems.
+fn draw_lists(
+    frame: &mut Frame<'_>,
+    body: Rect,
+    sample: &Sample,
+    controls: &Controls,
+    colour: bool,
+) {
     let shown = controls.sorted(&sample.peers);
     let n_peers = shown.len();
+
     // The peers get the rows that they need, as long as that leaves up to half of the screen for
     // the problems.
     let height = usize::from(body.height);
@@ -463,52 +557,15 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
     let n_rows = u16::try_from((n_peers + 2).min(height - reserved)).unwrap_or(0);
     let [middle, below] =
         Layout::vertical([Constraint::Length(n_rows), Constraint::Fill(1)]).areas(body);
+
     let selected = controls
         .selected
         .min((n_peers + sample.problems.len()).saturating_sub(1));
     let bold = Style::default().add_modifier(Modifier::BOLD);
     let reversed = Style::default().add_modifier(Modifier::REVERSED);
-    let widest = shown
-        .iter()
-        .map(|peer| width(&clean(&peer.name)))
-        .max()
-        .unwrap_or(0);
-    let widest = u16::try_from(widest + 1).unwrap_or(u16::MAX);
-    let state_width = shown
-        .iter()
-        .map(|peer| peer.state().0.len())
-        .fold(9, usize::max);
-    let rows = shown.into_iter().map(|peer| {
-        let (state, tone) = peer.state();
-        let errors = if peer.errors > 0 {
-            Tone::Bad
-        } else {
-            Tone::Plain
-        };
-        Row::new(vec![
-            Span::raw(clean(&peer.name).into_owned()),
-            Span::styled(state, paint(tone)),
-            Span::raw(peer.queue.to_string()),
-            Span::styled(peer.errors.to_string(), paint(errors)),
-            Span::raw(peer.free.map_or("…".to_owned(), size::ibytes)),
-            Span::raw(if peer.seen_at.is_zero() {
-                "…".to_owned()
-            } else {
-                relative(sample.at, peer.seen_at)
-            }),
-        ])
-    });
-    let columns = [
-        Constraint::Max(widest.clamp(4, 52)),
-        Constraint::Length(u16::try_from(state_width).unwrap_or(u16::MAX)),
-        Constraint::Length(7),
-        Constraint::Length(7),
-        Constraint::Length(10),
-        Constraint::Length(10),
-    ];
-    let heading = ["PEER", "STATE", "QUEUE", "ERRORS", "FREE", "SEEN"];
-    let table = Table::new(rows, columns)
-        .header(Row::new(heading).style(bold))
+
+    let table = peer_table(&shown, sample.at, colour)
+        .header(Row::new(["PEER", "STATE", "QUEUE", "ERRORS", "FREE", "SEEN"]).style(bold))
         .row_highlight_style(reversed);
     let mut state = TableState::default().with_selected((selected < n_peers).then_some(selected));
     frame.render_stateful_widget(table, middle, &mut state);
@@ -524,21 +581,69 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
         .row_highlight_style(reversed);
     let mut state = TableState::default().with_selected(selected.checked_sub(n_peers));
     frame.render_stateful_widget(table, below, &mut state);
+}
 
-    let keys = if controls.is_typing {
-        format!("/{}", clean(&controls.filter))
-    } else {
-        let filter = if controls.filter.is_empty() {
-            String::new()
+/// Returns the rows and the column widths of the peer table.
+fn peer_table(shown: &[&PeerRow], now: Time, colour: bool) -> Table<'static> {
+    let widest = shown
+        .iter()
+        .map(|peer| width(&clean(&peer.name)))
+        .max()
+        .unwrap_or(0);
+    let widest = u16::try_from(widest + 1).unwrap_or(u16::MAX);
+    let state_width = shown
+        .iter()
+        .map(|peer| peer.state().0.len())
+        .fold(9, usize::max);
+
+    let rows = shown.iter().map(|peer| {
+        let (state, tone) = peer.state();
+        let errors = if peer.errors > 0 {
+            Tone::Bad
         } else {
-            format!(" ({})", clean(&controls.filter))
+            Tone::Plain
         };
-        format!(
-            "q quit  ↑↓ select  Enter open  s sort: {}  / filter{filter}  Space pause",
-            SORT_COLUMNS[controls.order]
-        )
+
+        Row::new(vec![
+            Span::raw(clean(&peer.name).into_owned()),
+            Span::styled(state, paint(tone, colour)),
+            Span::raw(peer.queue.to_string()),
+            Span::styled(peer.errors.to_string(), paint(errors, colour)),
+            Span::raw(peer.free.map_or("…".to_owned(), size::ibytes)),
+            Span::raw(if peer.seen_at.is_zero() {
+                "…".to_owned()
+            } else {
+                relative(now, peer.seen_at)
+            }),
+        ])
+    });
+
+    let columns = [
+        Constraint::Max(widest.clamp(4, 52)),
+        Constraint::Length(u16::try_from(state_width).unwrap_or(u16::MAX)),
+        Constraint::Length(7),
+        Constraint::Length(7),
+        Constraint::Length(10),
+        Constraint::Length(10),
+    ];
+    Table::new(rows, columns)
+}
+
+/// Returns the bottom line of the lists: the keys, or the filter while it is being typed.
+fn list_keys(controls: &Controls) -> String {
+    if controls.is_typing {
+        return format!("/{}", clean(&controls.filter));
+    }
+
+    let filter = if controls.filter.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", clean(&controls.filter))
     };
-    frame.render_widget(Line::styled(keys, paint(Tone::Faint)), bottom);
+    format!(
+        "q quit  ↑↓ select  Enter open  s sort: {}  / filter{filter}  Space pause",
+        SORT_COLUMNS[controls.order]
+    )
 }
 
 /// Returns the lines of a page with details.
@@ -547,9 +652,11 @@ fn page_lines(page: &Page, sample: &Sample) -> Vec<String> {
         Page::Problem(lines) => return lines.clone(),
         Page::Peer(id) => id,
     };
+
     let Some(peer) = sample.peers.iter().find(|peer| peer.id == *id) else {
         return vec![format!("{id} is no longer a member.")];
     };
+
     let mut lines = vec![
         format!("Peer: {}", peer.name),
         format!("ID: {id}"),

@@ -42,8 +42,8 @@ impl AlternateScreen {
             DisableLineWrap,
             cursor::Hide
         )
-        .ok()
-        .map(|()| Self(screen.clone(), String::new()))
+        .ok()?;
+        Some(Self(screen.clone(), String::new()))
     }
 }
 
@@ -61,15 +61,13 @@ impl Drop for AlternateScreen {
 }
 
 fn parse_duration(name: &str, text: &str) -> Result<Duration, CommandError> {
-    let span = cluster_compat::values::parse_duration(text)
-        .map(|span| span.to_std())
-        .map_err(|_| {
-            CommandError::Usage(format!(
-                "watch: \"{}\" is not a duration; --{name} takes values such as 500ms, 2s or 1m",
-                excerpt(text, 40)
-            ))
-        })?;
-    Ok(span)
+    match cluster_compat::values::parse_duration(text) {
+        Ok(span) => Ok(span.to_std()),
+        Err(_) => Err(CommandError::Usage(format!(
+            "watch: \"{}\" is not a duration; --{name} takes values such as 500ms, 2s or 1m",
+            excerpt(text, 40)
+        ))),
+    }
 }
 
 /// The parts of the session that a [`Watch`] needs.
@@ -112,6 +110,7 @@ impl Watch {
             view,
             clock,
         } = args;
+
         let interval = parse_duration("every", run.flags.string("every"))?.max(MIN_INTERVAL);
         let timeout = match run.flags.string("timeout") {
             "" => None,
@@ -125,6 +124,7 @@ impl Watch {
                 "usage: watch COMMAND, as in watch peers".into(),
             ));
         }
+
         let pipe = if statement.program.is_some() || statement.redirect.is_some() {
             Some(Pipe::new(PipeArgs {
                 stages: &[],
@@ -139,8 +139,10 @@ impl Watch {
         } else {
             None
         };
+
         let redraws = screen.is_full_terminal() && pipe.is_none();
         let words = watched_words(&statement.words, run);
+
         Ok(Self {
             statement: Statement {
                 words,
@@ -174,6 +176,7 @@ impl Watch {
         if let Err(error @ (CommandError::Usage(_) | CommandError::Exit)) = result {
             return ControlFlow::Break(Err(error));
         }
+
         let is_satisfied = self
             .until
             .as_ref()
@@ -187,12 +190,12 @@ impl Watch {
         if !self.display(output) {
             return ControlFlow::Break(Err(CommandError::OutputClosed));
         }
+
         if is_satisfied {
             return ControlFlow::Break(Ok(()));
         }
-        if let Some(timeout) = self
-            .timeout
-            .filter(|timeout| self.started_at.elapsed() + self.interval > *timeout)
+        if let Some(timeout) = self.timeout
+            && self.started_at.elapsed() + self.interval > timeout
         {
             let Some(until) = &self.until else {
                 return ControlFlow::Break(Ok(()));
@@ -203,6 +206,7 @@ impl Watch {
             );
             return ControlFlow::Break(Err(CommandError::Message(message)));
         }
+
         self.trigger.wait(self.interval).await;
         ControlFlow::Continue(())
     }
@@ -241,6 +245,7 @@ impl Watch {
                 None => self.screen.print(&output),
             };
         }
+
         self.previous = Some(output);
         is_open
     }
@@ -260,20 +265,20 @@ fn watched_words(words: &[Word], run: &Run) -> Vec<Word> {
 /// Returns whether the output satisfies `--until`. If `until` names a status, all peers must have
 /// that status. Otherwise the output must contain the text.
 fn satisfies_until(text: &str, until: &str) -> bool {
+    let is_status = |word: &str| TrackerStatus::all().any(|status| status.name() == Some(word));
+    if !is_status(until) {
+        return text.contains(until);
+    }
+
+    // `remote` peers are ignored, because the pin is not allocated to them.
     let states: HashSet<&str> = text
         .split_whitespace()
-        .filter(|word| TrackerStatus::all().any(|status| status.name() == Some(word)))
+        .filter(|word| is_status(word))
         .collect();
-    match TrackerStatus::all().any(|status| status.name() == Some(until)) {
-        // `remote` peers are ignored, because the pin is not allocated to them.
-        true => {
-            states.contains(until)
-                && states
-                    .iter()
-                    .all(|state| *state == until || *state == "remote")
-        }
-        false => text.contains(until),
-    }
+    states.contains(until)
+        && states
+            .iter()
+            .all(|state| *state == until || *state == "remote")
 }
 
 /// Removes relative times from a line, so that the passing of time does not count as a change.
@@ -295,24 +300,18 @@ fn draw(screen: &Screen, title: &str, text: &str, before: Option<&str>) {
         .lines()
         .map(strip_relative_times)
         .collect();
+
     let mut out = Vec::new();
-    let head = truncate(
-        &format!(
-            "{}   Ctrl-C exits",
-            excerpt(title, columns.saturating_sub(20))
-        ),
-        columns,
-    );
+    let title = excerpt(title, columns.saturating_sub(20));
+    let head = truncate(&format!("{title}   Ctrl-C exits"), columns);
     let _ = queue!(out, cursor::MoveTo(0, 0));
     let _ = write!(out, "{head}");
     let _ = queue!(out, Clear(ClearType::UntilNewLine));
+
     let max_lines = screen.lines().saturating_sub(2);
     let n_lines = text.lines().count();
     for (n, line) in text.lines().take(max_lines).enumerate() {
-        let _ = queue!(
-            out,
-            cursor::MoveTo(0, u16::try_from(n + 1).unwrap_or(u16::MAX))
-        );
+        let _ = queue!(out, start_of_row(n + 1));
         let mark = if previous_lines.contains(&strip_relative_times(line)) {
             " "
         } else {
@@ -321,18 +320,18 @@ fn draw(screen: &Screen, title: &str, text: &str, before: Option<&str>) {
         let _ = write!(out, "{mark}{line}");
         let _ = queue!(out, Clear(ClearType::UntilNewLine));
     }
-    let _ = queue!(
-        out,
-        cursor::MoveTo(
-            0,
-            u16::try_from(n_lines.min(max_lines) + 1).unwrap_or(u16::MAX)
-        )
-    );
+
+    let _ = queue!(out, start_of_row(n_lines.min(max_lines) + 1));
     let _ = queue!(out, Clear(ClearType::FromCursorDown));
     if n_lines > max_lines {
         let _ = write!(out, "{} more lines", n_lines - max_lines);
     }
+
     screen.print(&String::from_utf8_lossy(&out));
+}
+
+fn start_of_row(row: usize) -> cursor::MoveTo {
+    cursor::MoveTo(0, u16::try_from(row).unwrap_or(u16::MAX))
 }
 
 #[cfg(test)]

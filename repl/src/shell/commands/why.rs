@@ -17,6 +17,7 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
     if args.is_empty() {
         return Err(CommandError::Usage("usage: why CID".into()));
     }
+
     for text in args {
         explain(host, text, pipe).await?;
     }
@@ -31,42 +32,43 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
             excerpt(text, 60)
         ))
     })?;
+
     let client = host.client.clone();
     let why = ClusterApi::why(&client, cid).await;
     host.is_reachable = !matches!(&why, Err(error) if error.message.contains("dial "));
     let why = why.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
+
     let why = if pipe.format() == Format::Json {
         why
     } else {
         labels::name(&client, why).await
     };
     let progress = progress(&client, &why).await;
-    if pipe.accepts_reports() {
-        let page = if pipe.has_stages() {
-            lines(
-                &why,
-                &progress,
-                &View {
-                    colour: false,
-                    ..pipe.view().clone()
-                },
-                usize::MAX,
-            )
-        } else {
-            page(&why, &progress, pipe.view())
-        };
-        return if pipe.page(&page, why.cid) {
-            Ok(())
-        } else {
-            Err(CommandError::OutputClosed)
-        };
+
+    if !pipe.accepts_reports() {
+        let view = Some(pipe.view().clone());
+        return show(
+            &Report {
+                why,
+                progress,
+                view,
+            },
+            pipe,
+        );
     }
-    show(
-        &Report {
-            why,
-            progress,
-            view: Some(pipe.view().clone()),
-        },
-        pipe,
-    )
+
+    let page = if pipe.has_stages() {
+        let plain = View {
+            colour: false,
+            ..pipe.view().clone()
+        };
+        lines(&why, &progress, &plain, usize::MAX)
+    } else {
+        page(&why, &progress, pipe.view())
+    };
+    if pipe.page(&page, why.cid) {
+        Ok(())
+    } else {
+        Err(CommandError::OutputClosed)
+    }
 }

@@ -19,7 +19,7 @@ impl Filter {
             match (field, op, value) {
                 // Only the text search covers both the name of a pin and its file names.
                 (Field::Name, Op::Is, Value::Text(name)) if query.text.is_empty() => {
-                    query.text.clone_from(name)
+                    query.text.clone_from(name);
                 }
                 (Field::Name, Op::Matches, Value::Pattern(part)) if query.text.is_empty() => {
                     query.text = literal(part.as_str()).unwrap_or_default().to_owned();
@@ -31,7 +31,7 @@ impl Filter {
                     query.after = Time::from_unix_nanos(*at).truncate_to_secs();
                 }
                 (Field::Created, Op::Less | Op::AtMost, Value::Nanos(at)) => {
-                    query.before = next_second(*at)
+                    query.before = next_second(*at);
                 }
                 (Field::Age, Op::Greater | Op::AtLeast, Value::Nanos(age)) => {
                     query.before = next_second(now.unix_nanos().saturating_sub(*age));
@@ -43,6 +43,7 @@ impl Filter {
                 _ => {}
             }
         }
+
         (query != PinQuery::default()).then_some(query)
     }
 
@@ -52,16 +53,19 @@ impl Filter {
         if let Some(query) = self.query(now) {
             return vec![query];
         }
-        let Some(peer) = self.tests().iter().find_map(|node| match node {
+
+        let peer = self.tests().iter().find_map(|node| match node {
             Node::Comparison(Comparison {
                 field: Field::Peer,
                 op: Op::Is,
                 value: Value::Text(text),
             }) => cluster_compat::values::find_peer(text, names).ok(),
             _ => None,
-        }) else {
+        });
+        let Some(peer) = peer else {
             return Vec::new();
         };
+
         let own = PinQuery {
             peer: Some(peer),
             ..PinQuery::default()

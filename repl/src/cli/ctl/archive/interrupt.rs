@@ -34,6 +34,7 @@ pub(crate) async fn until_interrupted<T>(
             () = interrupt() => {}
         }
     };
+
     tokio::select! {
         biased;
         () = stopped => None,
@@ -50,6 +51,7 @@ pub(in crate::cli::ctl) async fn stoppable<T>(
     let running = line.running.read().await;
     let result = command(line.stop.clone()).await;
     drop(running);
+
     if line.stop.is_cancelled() {
         std::future::pending().await
     } else {

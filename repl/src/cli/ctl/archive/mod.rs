@@ -25,6 +25,7 @@ pub(super) fn command_group() -> Command {
             Duration::ZERO,
         )
     };
+
     let commands = vec![
         command(
             "create",
@@ -153,6 +154,7 @@ locked), 130 (interrupted).
             ],
         ),
     ];
+
     group(
         "archive",
         "Keep pins and their content in a directory or an S3 bucket",

@@ -46,16 +46,16 @@ impl Reporter {
     pub(super) fn warner(&self) -> impl Fn(&str) + use<> {
         let bar = self.bar.clone();
         move |message| {
-            bar.suspend(|| exit::print_error(&format!("Warning: {}\n", one_line(message))))
+            bar.suspend(|| exit::print_error(&format!("Warning: {}\n", one_line(message))));
         }
     }
 
     fn report(&self, json: &Value, text: &str) {
         self.bar.suspend(|| {
             if self.is_json {
-                exit::print(&format!("{json}\n"))
+                exit::print(&format!("{json}\n"));
             } else {
-                exit::print_error(&format!("{}\n", one_line(text)))
+                exit::print_error(&format!("{}\n", one_line(text)));
             }
         });
     }
@@ -74,6 +74,7 @@ impl archive::Progress for Reporter {
         self.bar.set_message("");
         self.bar.set_length(n_items);
         self.bar.set_position(0);
+
         if !self.bar.is_hidden() {
             self.bar.enable_steady_tick(REDRAW_EVERY);
         }

@@ -41,10 +41,12 @@ pub async fn run_archive(
     if !matches!(run.globals.string("encoding"), "text" | "json") {
         return Err(Failure::new(READING_ARGUMENTS, "unsupported encoding"));
     }
+
     let client = match run.path[..] {
         [_, "create" | "restore"] => Some(connect(&run.globals, dialer).await?),
         _ => None,
     };
+
     let stop = CancellationToken::new();
     tokio::select! {
         result = Box::pin(execute(client.as_ref(), run, stop.clone(), output)) => result,
@@ -64,15 +66,19 @@ pub(crate) async fn execute(
     let args: Option<Vec<&str>> = run.args.iter().map(|arg| arg.to_str()).collect();
     let args =
         args.ok_or_else(|| Failure::new(READING_ARGUMENTS, "the arguments must be valid UTF-8"))?;
-    let Some((location, pins)) = args
-        .split_first()
-        .filter(|(location, pins)| !location.is_empty() && (pins.is_empty() || name == "restore"))
-    else {
-        return Err(Failure::new(
-            READING_ARGUMENTS,
-            format!("archive {name} takes one directory or s3://BUCKET/PREFIX"),
-        ));
+
+    let (location, pins) = match args.split_first() {
+        Some((location, pins))
+            if !location.is_empty() && (pins.is_empty() || name == "restore") =>
+        {
+            (location, pins)
+        }
+        _ => {
+            let cause = format!("archive {name} takes one directory or s3://BUCKET/PREFIX");
+            return Err(Failure::new(READING_ARGUMENTS, cause));
+        }
     };
+
     let reporter = Reporter::new(output.is_json() && !output.is_shell());
     let env = |name: &str| std::env::var(name).ok();
     let mut command = Command {
@@ -83,6 +89,7 @@ pub(crate) async fn execute(
         stop,
         output,
     };
+
     match (name, client) {
         ("create", Some(client)) => command.create(client).await,
         ("restore", Some(client)) => command.restore(client, pins).await,
@@ -105,6 +112,7 @@ async fn handle_signals(stop: CancellationToken) -> Failure {
         (Ok(interrupts), Ok(terminations)) => (interrupts, terminations),
         (Err(cause), _) | (_, Err(cause)) => return Failure::new("handling signals", cause),
     };
+
     for _ in 0..2 {
         tokio::select! {
             _ = interrupts.recv() => stop.cancel(),
@@ -208,10 +216,12 @@ impl<'a> Command<'a, '_> {
             requires_existing,
             prune_if_full: Some(duration(flags, "prune-if-full")?).filter(|span| !span.is_zero()),
         };
+
         let archive = self.open(!requires_existing)?;
         let run = archive::create(&self.context(&archive)?, client, options)
             .await
             .map_err(failure)?;
+
         self.print(&RunRow::of(&run), &format!("Saved run {}", describe(&run)))?;
         finish(
             !run.unconfirmed,
@@ -231,25 +241,35 @@ impl<'a> Command<'a, '_> {
                 "the archive has damaged files; \"archive verify\" names the pins that they affect",
             );
         }
-        if !run.is_empty() {
-            let mut printed = Ok(());
-            let listing = archive::each_pin(&archive, run, |pin, name, error| {
-                let state = if error.is_empty() { "complete" } else { error };
-                let row = serde_json::json!({ "pin": pin, "name": name, "error": error });
-                printed = self.print(
-                    &row,
-                    &format!("{} | {name} | {} | {state}", pin.cid, pin.pin_type),
-                );
-                printed.is_ok()
-            });
-            listing.await.map_err(failure)?;
-            return printed;
+
+        if run.is_empty() {
+            self.list_runs(&archive).await
+        } else {
+            self.list_pins(&archive, run).await
         }
-        let runs = archive::ls(&archive).await.map_err(failure)?;
+    }
+
+    async fn list_pins(&mut self, archive: &Archive, run: &str) -> Result<(), Failure> {
+        let mut printed = Ok(());
+        let listing = archive::each_pin(archive, run, |pin, name, error| {
+            let state = if error.is_empty() { "complete" } else { error };
+            let row = serde_json::json!({ "pin": pin, "name": name, "error": error });
+            let text = format!("{} | {name} | {} | {state}", pin.cid, pin.pin_type);
+            printed = self.print(&row, &text);
+            printed.is_ok()
+        });
+
+        listing.await.map_err(failure)?;
+        printed
+    }
+
+    async fn list_runs(&mut self, archive: &Archive) -> Result<(), Failure> {
+        let runs = archive::ls(archive).await.map_err(failure)?;
         let lines: HashSet<&str> = runs
             .iter()
             .map(|run| archive::line_of(run.as_ref().map_or_else(|id| id, |run| &run.id)))
             .collect();
+
         for run in &runs {
             match run {
                 Ok(run) => {
@@ -266,6 +286,7 @@ impl<'a> Command<'a, '_> {
                     .on_damaged_file(&format!("the manifest of run {id}"), "cannot be read"),
             }
         }
+
         finish(
             runs.iter().all(Result::is_ok),
             "the archive is damaged; run \"archive verify\"",
@@ -277,6 +298,7 @@ impl<'a> Command<'a, '_> {
         let found = archive::verify(&self.context(&archive)?)
             .await
             .map_err(failure)?;
+
         let is_intact = found.damaged_files + found.damaged_pins == 0;
         let damage = if is_intact {
             "no damage".to_owned()
@@ -287,15 +309,15 @@ impl<'a> Command<'a, '_> {
                 count(found.damaged_pins, "pin")
             )
         };
+
         let runs = count(found.runs, "run");
         let files = count(found.car_files, "CAR file");
+        let size = format_size(found.bytes);
         self.print(
             &found,
-            &format!(
-                "Checked {runs} and {files} ({}): {damage}",
-                format_size(found.bytes)
-            ),
+            &format!("Checked {runs} and {files} ({size}): {damage}"),
         )?;
+
         finish(
             is_intact,
             "the archive is damaged; \"archive create\" replaces what the cluster still has",
@@ -309,16 +331,19 @@ impl<'a> Command<'a, '_> {
             parallel: parallel(&self.run.flags)?,
             allows_public: self.run.flags.bool("allow-public"),
         };
+
         let archive = self.open(false)?;
         let done = archive::restore(&self.context(&archive)?, client, &options)
             .await
             .map_err(failure)?;
+
         if done.under_replicated_pins > 0 {
             let pins = count(done.under_replicated_pins, "pin");
             self.reporter.warn(&format!(
                 "the cluster has too few peers for the minimum of replicas of {pins}; add peers"
             ));
         }
+
         let mut text = format!(
             "Restored {} from run {}",
             count(done.restored_pins, "pin"),
@@ -330,19 +355,21 @@ impl<'a> Command<'a, '_> {
             (done.never_stored_pins, "never stored"),
             (done.failed_pins, "failed"),
         ] {
-            text.extend((n > 0).then(|| format!(", {n} {state}")));
+            if n > 0 {
+                text.push_str(&format!(", {n} {state}"));
+            }
         }
+
         self.print(&done, &text)?;
-        let is_json = self.output.is_json();
-        for (kind, names) in done.lacking.iter().filter(|_| !is_json) {
-            self.print(
-                &(),
-                &format!(
-                    "This cluster lacks {kind} that the archived one had: {}",
-                    names.join(", ")
-                ),
-            )?;
+
+        if !self.output.is_json() {
+            for (kind, names) in &done.lacking {
+                let names = names.join(", ");
+                let text = format!("This cluster lacks {kind} that the archived one had: {names}");
+                self.print(&(), &text)?;
+            }
         }
+
         finish(
             done.failed_pins == 0,
             "some pins were not restored completely",
@@ -368,12 +395,14 @@ impl<'a> Command<'a, '_> {
         let keep_within = Some(duration(flags, "keep-within")?).filter(|span| !span.is_zero());
         let dropped_line =
             Some(flags.string("drop-line").to_owned()).filter(|line| !line.is_empty());
+
         if keep_last == 0 && keep_within.is_none() && dropped_line.is_none() {
             return Err(Failure::new(
                 READING_ARGUMENTS,
                 "say which runs to keep, for example --keep-last 7 or --keep-within 30d",
             ));
         }
+
         let options = PruneOptions {
             keep_last,
             keep_within,
@@ -381,27 +410,29 @@ impl<'a> Command<'a, '_> {
             dropped_line,
             is_dry_run: flags.bool("dry-run"),
         };
+
         let archive = self.open(false)?;
         let pruned = archive::prune(&self.context(&archive)?, &options)
             .await
             .map_err(failure)?;
+
         let (remove, free, keep) = if options.is_dry_run {
             ("Would remove", "free", "keep")
         } else {
             ("Removed", "freed", "kept")
         };
-        let is_json = self.output.is_json();
-        for id in pruned.removed_runs.iter().filter(|_| !is_json) {
-            self.print(&(), &format!("{remove} run {id}"))?;
+        if !self.output.is_json() {
+            for id in &pruned.removed_runs {
+                self.print(&(), &format!("{remove} run {id}"))?;
+            }
         }
+
         let removed = count(pruned.removed_runs.len() as u64, "run");
         let freed = format_size(pruned.freed_bytes);
+        let kept = count(pruned.kept_runs.len() as u64, "run");
         self.print(
             &pruned,
-            &format!(
-                "{remove} {removed}, {free} {freed} and {keep} {}",
-                count(pruned.kept_runs.len() as u64, "run")
-            ),
+            &format!("{remove} {removed}, {free} {freed} and {keep} {kept}"),
         )
     }
 }
@@ -433,6 +464,7 @@ fn describe(run: &archive::Run) -> String {
         .filter(|(n, _)| *n > 0)
         .map(|(n, state)| format!("{n} {state}"))
         .collect();
+
     let notes = if notes.is_empty() {
         String::new()
     } else {
@@ -443,6 +475,7 @@ fn describe(run: &archive::Run) -> String {
     } else {
         ""
     };
+
     format!(
         "{} | {}{notes} | {} added{unconfirmed}",
         run.id,

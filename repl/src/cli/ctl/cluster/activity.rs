@@ -51,6 +51,7 @@ impl Text for Activity {
             put_line!(out, "{name} | ERROR: {}", self.error);
             return;
         }
+
         let Waiting {
             new,
             retries,
@@ -63,10 +64,12 @@ impl Text for Activity {
              Failed: {failed}",
             self.fetching.len()
         );
+
         if let Some(at) = self.next_retry {
             put!(out, " | Next attempt: {}", at.truncate_to_secs());
         }
         out.end_line();
+
         for pin in &self.fetching {
             put_line!(
                 out,
@@ -104,6 +107,7 @@ impl Text for Activity {
                 Cell::error(&self.error),
             ],
         );
+
         for pin in &self.fetching {
             rows.rows.push(vec![
                 Cell::Peer(self.peer),

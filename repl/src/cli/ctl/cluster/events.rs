@@ -15,6 +15,7 @@ pub(crate) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
     let flag = |name| request.flags.string(name);
     let filter = EventFilter::parse(flag("type"), flag("cid"), flag("peer"))
         .map_err(|cause| Failure::new("reading the filter", cause))?;
+
     let after = match flag("after") {
         "" => None,
         text => {
@@ -27,6 +28,7 @@ pub(crate) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
             Some(text.parse().map_err(refused)?)
         }
     };
+
     let mut last = None;
     let events = request.client.events(after, &filter).inspect(|event| {
         if let Ok(event) = event {
@@ -38,6 +40,7 @@ pub(crate) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
         future::ready(!matches!(event, Ok(event) if event.kind == EventKind::Alive))
     };
     let ended = output.stream(events.filter(is_shown)).await;
+
     match (ended, last) {
         (Ok(()) | Err(Failure::Call(_)), Some(last)) => Err(Failure::new(
             "following the events",
@@ -81,6 +84,7 @@ impl Text for Event {
                 format!("token {}", self.token)
             },
         ];
+
         put!(out, "{} | {} | {}", self.id, self.at, self.kind);
         for part in parts.iter().filter(|part| !part.is_empty()) {
             put!(out, " | {part}");

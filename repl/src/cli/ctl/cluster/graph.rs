@@ -39,8 +39,8 @@ const ERRORED: NodeStyle = NodeStyle {
     is_self: false,
 };
 
-/// Renders the graph as DOT. With `all_ipfs_peers`, IPFS nodes outside the cluster are included.
-pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
+/// Returns the connections of each IPFS node that the graph shows.
+fn ipfs_swarm(graph: &ConnectGraph, all_ipfs_peers: bool) -> BTreeMap<String, Vec<String>> {
     let mut swarm: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (id, peers) in &graph.ipfs_links {
         let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
@@ -49,11 +49,18 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
                 swarm.entry(peer.clone()).or_default();
             }
         }
+
         let shown = peers
             .into_iter()
             .filter(|peer| all_ipfs_peers || graph.ipfs_links.contains_key(peer));
         swarm.insert(id.clone(), shown.collect());
     }
+    swarm
+}
+
+/// Renders the graph as DOT. With `all_ipfs_peers`, IPFS nodes outside the cluster are included.
+pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
+    let swarm = ipfs_swarm(graph, all_ipfs_peers);
     let mut out = String::from(
         "digraph cluster {\n/* The nodes of the connectivity graph */\n/* The cluster-service \
          peers */\n",
@@ -64,10 +71,12 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
     out.push_str("subgraph  {\nrank=\"min\"\n");
     for (n, id) in graph.cluster_links.keys().enumerate() {
         let is_trusted = graph.cluster_trust_links.get(id).copied().unwrap_or(false);
-        let (letter, style) = match () {
-            () if *id == self_id => ('C', &SELF),
-            () if is_trusted => ('T', &TRUSTED),
-            () => ('C', &OTHER),
+        let (letter, style) = if *id == self_id {
+            ('C', &SELF)
+        } else if is_trusted {
+            ('T', &TRUSTED)
+        } else {
+            ('C', &OTHER)
         };
         let name = graph.id_to_peername.get(id).map_or("", String::as_str);
         let node = format!("{letter}{n}");
@@ -82,6 +91,7 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
         write_node(&mut out, &node, "IPFS", &shorten(id), id, &IPFS);
         ipfs_nodes.insert(id, node);
     }
+
     for id in graph
         .cluster_links
         .keys()
@@ -96,43 +106,31 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
     out.push_str("/* The connections among cluster-service peers */\n");
     for (id, peers) in &graph.cluster_links {
         for peer in peers {
-            write_edge(
-                &mut out,
-                cluster_nodes.get(id.as_str()),
-                cluster_nodes.get(peer.to_string().as_str()),
-                "",
-            );
+            let from = cluster_nodes.get(id.as_str());
+            let to = cluster_nodes.get(peer.to_string().as_str());
+            write_edge(&mut out, from, to, "");
         }
     }
+
     out.push_str("\n/* The connections between cluster peers and their ipfs daemons */\n");
     for id in graph.cluster_links.keys() {
         let from = cluster_nodes.get(id.as_str());
-        match graph.cluster_to_ipfs.get(id) {
-            Some(ipfs) => write_edge(
-                &mut out,
-                from,
-                ipfs_nodes.get(ipfs.to_string().as_str()),
-                "",
-            ),
-            None => write_edge(
-                &mut out,
-                from,
-                ipfs_nodes.get(id.as_str()),
-                " [ style=\"dotted\" ]",
-            ),
-        }
+        let (to, attributes) = match graph.cluster_to_ipfs.get(id) {
+            Some(ipfs) => (ipfs_nodes.get(ipfs.to_string().as_str()), ""),
+            None => (ipfs_nodes.get(id.as_str()), " [ style=\"dotted\" ]"),
+        };
+        write_edge(&mut out, from, to, attributes);
     }
+
     out.push_str("\n/* The swarm peer connections among ipfs daemons in the cluster */\n");
     for (id, peers) in &swarm {
         for peer in peers {
-            write_edge(
-                &mut out,
-                ipfs_nodes.get(id.as_str()),
-                ipfs_nodes.get(peer.as_str()),
-                "",
-            );
+            let from = ipfs_nodes.get(id.as_str());
+            let to = ipfs_nodes.get(peer.as_str());
+            write_edge(&mut out, from, to, "");
         }
     }
+
     out.push('}');
     out
 }
@@ -155,6 +153,7 @@ fn write_node(out: &mut String, node: &str, name: &str, short: &str, id: &str, s
     // In a quoted attribute, a backslash could escape the closing quote.
     let id = escape(id).replace('\\', "&#92;");
     let border = if *is_self { " peripheries=\"2\"" } else { "" };
+
     let _ = writeln!(
         out,
         "{node} [label=< <B> {name} </B> <BR/> <B> {short} </B> > group=\"{id}\" \

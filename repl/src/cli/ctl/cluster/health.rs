@@ -58,14 +58,15 @@ pub(crate) async fn assume_synced(
         );
         return Err(Failure::new("", cause));
     }
-    request.client.assume_synced().await.map_err(|error| match error.code {
-        404 => Failure::new(
+
+    match request.client.assume_synced().await {
+        Ok(()) => output.print_summary("The peer treats its pinset as complete"),
+        Err(error) if error.code == 404 => Err(Failure::new(
             "",
             "this peer runs the Go implementation or an older release, which lacks assume-synced",
-        ),
-        _ => error.into(),
-    })?;
-    output.print_summary("The peer treats its pinset as complete")
+        )),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Runs the `ipfs gc` command.

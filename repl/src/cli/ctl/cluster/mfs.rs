@@ -30,5 +30,6 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
             "ipfs restore-mfs takes the name of one peer, or the CID of one replicated MFS root",
         ));
     }
+
     output.show(&request.client.restore_mfs(&request.arg(0)).await?)
 }

@@ -30,6 +30,7 @@ pub(crate) async fn version(request: &Request<'_>, output: &mut Output<'_>) -> R
 /// Runs the `peers ls` command.
 pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.stream(request.client.peers()).await?;
+
     // Ignore errors when fetching the lists of missing and drained peers, because a Go peer does
     // not have those endpoints.
     for missing in request.client.missing_peers().await.unwrap_or_default() {
@@ -45,36 +46,25 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     for maintenance in request.client.maintenance().await.unwrap_or_default() {
         output.note(&maintenance::line(&maintenance));
     }
+
     Ok(())
 }
 
 /// Runs the `peers rm` command.
 pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let text = request.arg(0);
-    let peer = match parse_peer_id(&text) {
-        Err(error) if text.is_empty() => return Err(Failure::new("parsing peer ID", error)),
-        _ => PeerResolver::new(&request.client)
-            .find(&text)
-            .await
-            .map_err(|error| match error {
-                Unresolved::Name(unknown @ PeerError::Unknown { .. }) => {
-                    output.note(&unknown.to_string());
-                    Failure::new(
-                        "parsing peer ID",
-                        parse_peer_id(&text).err().unwrap_or_default(),
-                    )
-                }
-                other => other.into(),
-            })?,
-    };
+    let peer = find_peer(request, &text, output).await?;
+
     let mut found = LastReplicas::default();
-    let failure = match tokio::time::timeout(LAST_REPLICA_TIMEOUT, found.count(request, peer)).await
-    {
-        Ok(counted) => counted.err().map(|error| error.message),
-        Err(_) => Some(format!(
+    let check = tokio::time::timeout(LAST_REPLICA_TIMEOUT, found.count(request, peer)).await;
+    let failure = match check {
+        Ok(Ok(())) => None,
+        Ok(Err(error)) => Some(error.message),
+        Err(_elapsed) => Some(format!(
             "the check did not finish within {LAST_REPLICA_TIMEOUT:?}"
         )),
     };
+
     let name = one_line(&text);
     if let Some(example) = found.example {
         let at_least = if failure.is_some() { "at least " } else { "" };
@@ -86,6 +76,7 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
             found.n_pins
         ));
     }
+
     request.client.peer_rm(peer).await?;
     if let Some(cause) = failure {
         output.note(&format!(
@@ -95,6 +86,33 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         ));
     }
     Ok(())
+}
+
+/// Resolves the argument of `peers rm`. An unknown name gets a note, and then the error that the Go
+/// implementation has for an invalid peer ID.
+async fn find_peer(
+    request: &Request<'_>,
+    text: &str,
+    output: &mut Output<'_>,
+) -> Result<PeerId, Failure> {
+    let invalid_id = || {
+        Failure::new(
+            "parsing peer ID",
+            parse_peer_id(text).err().unwrap_or_default(),
+        )
+    };
+    if text.is_empty() {
+        return Err(invalid_id());
+    }
+
+    match PeerResolver::new(&request.client).find(text).await {
+        Ok(peer) => Ok(peer),
+        Err(Unresolved::Name(unknown @ PeerError::Unknown { .. })) => {
+            output.note(&unknown.to_string());
+            Err(invalid_id())
+        }
+        Err(other) => Err(other.into()),
+    }
 }
 
 /// The pins of an offline peer that no other peer holds.
@@ -113,13 +131,15 @@ impl LastReplicas {
             Err(error) if [404, 405].contains(&error.code) => return Ok(()),
             offline => offline?,
         };
-        if offline.iter().any(|missing| missing.id == peer) {
-            let mut pins = request.client.safe_to_stop(&peer.to_string());
-            while let Some(pin) = pins.try_next().await? {
-                if pin.remaining == 0 {
-                    self.n_pins += 1;
-                    self.example.get_or_insert(pin.cid);
-                }
+        if !offline.iter().any(|missing| missing.id == peer) {
+            return Ok(());
+        }
+
+        let mut pins = request.client.safe_to_stop(&peer.to_string());
+        while let Some(pin) = pins.try_next().await? {
+            if pin.remaining == 0 {
+                self.n_pins += 1;
+                self.example.get_or_insert(pin.cid);
             }
         }
         Ok(())

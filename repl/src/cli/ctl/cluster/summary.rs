@@ -32,8 +32,10 @@ pub(crate) async fn summary(request: &Request<'_>, output: &mut Output<'_>) -> R
         sleep(RETRY_PAUSE).await;
         report = request.client.health_report().await?;
     }
+
     output.show(&report)?;
     let health = report.health;
+
     let code = match health.state {
         HealthState::Healthy => return Ok(()),
         HealthState::DataUnavailable => 4,
@@ -67,15 +69,20 @@ pub(crate) async fn unavailable_pins_message(
         .await
         .ok()?
         .ok()?;
+
     let has_outage = health
         .peers
         .iter()
         .any(|peer| !peer.online || peer.daemon_up == Some(false));
+    if has_matches && !has_outage {
+        return None;
+    }
+
     let problem = health
         .problems
         .into_iter()
         .find(|problem| problem.kind == ProblemKind::PinsUnavailable)?;
-    (has_outage || !has_matches).then_some(problem.message)
+    Some(problem.message)
 }
 
 impl Text for HealthSummary {
@@ -87,6 +94,7 @@ impl Text for HealthSummary {
             self.state,
             self.peers.len()
         );
+
         if let Some(pins) = self.pins {
             put!(out, " | Pins: {pins}");
         }
@@ -99,6 +107,7 @@ impl Text for HealthSummary {
             );
         }
         out.end_line();
+
         for problem in &self.problems {
             put_line!(out, "  > {}: {}", problem.severity, problem.message);
             for cid in &problem.examples {

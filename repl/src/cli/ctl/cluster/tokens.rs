@@ -60,6 +60,7 @@ A token with --publish can only publish, list and roll back the given names.
             ),
         ],
     );
+
     let ls = command(
         "ls",
         " ",
@@ -75,6 +76,7 @@ A token with --publish can only publish, list and roll back the given names.
          they return.\nIts running requests end too.\n",
         vec![],
     );
+
     group(
         "token",
         "Manage scoped API tokens",
@@ -92,6 +94,7 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
             "a token has either --scope or --publish; give one of them",
         ));
     }
+
     let is_own = flag("scope") == cluster_compat::types::OWN_SCOPE;
     let scope = if names.is_empty() && !is_own {
         flag("scope")
@@ -104,23 +107,23 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
             "usage: token create --name NAME --scope own|read|add|write|admin [--expire-in 30d]",
         ));
     }
+
     let wanted = TokenRequest::parse(flag("name"), scope, flag("expire-in"));
     let wanted = wanted.map_err(|cause| Failure::new("", cause))?;
-    let created = match names {
-        [] if is_own => {
-            request
-                .client
-                .create_own_token(&wanted.name, wanted.expire_in)
-                .await?
-        }
-        [] => request.client.create_token(&wanted).await?,
-        names => {
-            request
-                .client
-                .create_token_for_names(&wanted.name, names, wanted.expire_in)
-                .await?
-        }
+
+    let client = &request.client;
+    let created = if !names.is_empty() {
+        client
+            .create_token_for_names(&wanted.name, names, wanted.expire_in)
+            .await?
+    } else if is_own {
+        client
+            .create_own_token(&wanted.name, wanted.expire_in)
+            .await?
+    } else {
+        client.create_token(&wanted).await?
     };
+
     output.show(&created)?;
     warn(output, &created.warning);
     Ok(())
@@ -143,6 +146,7 @@ pub(crate) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Re
             "token revoke takes the name, the id or the secret of one token",
         ));
     }
+
     // If the user gave a secret, send only the token ID in it, because a reverse proxy may log the
     // URL path.
     let revocation = request
@@ -170,6 +174,8 @@ pub fn from_env() -> Result<String, String> {
     choose((&token, false), (&path, false))
 }
 
+/// Chooses between a token and the path of a token file. Each comes with whether it is from a flag,
+/// which takes precedence over the environment.
 fn choose(
     (token, has_token_flag): (&str, bool),
     (path, has_file_flag): (&str, bool),
@@ -177,6 +183,7 @@ fn choose(
     if has_token_flag == has_file_flag && !token.is_empty() && !path.is_empty() {
         return Err("both a token and a token file are given; use one of them".to_owned());
     }
+
     if has_file_flag || (!has_token_flag && !path.is_empty()) {
         read_file(path)
     } else {
@@ -189,15 +196,15 @@ fn choose(
 pub(crate) fn read_file(path: &str) -> Result<String, String> {
     let mut bytes = Vec::new();
     let limit = MAX_FILE_BYTES as u64 + 1;
-    if let Err(cause) =
-        std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
-    {
+    let read = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
+    if let Err(cause) = read {
         return Err(if path.starts_with(TOKEN_PREFIX) {
             "a token was given in place of a file name; use --token or CLUSTER_TOKEN".to_owned()
         } else {
             format!("cannot read the token file {path:?}: {cause}")
         });
     }
+
     let is_complete = bytes.len() <= MAX_FILE_BYTES;
     let bytes = text::to_utf8(bytes);
     let token = bytes.trim_ascii();
@@ -206,6 +213,7 @@ pub(crate) fn read_file(path: &str) -> Result<String, String> {
             "the token file {path:?} must hold one token and nothing else"
         ));
     }
+
     Ok(String::from_utf8_lossy(token).into_owned())
 }
 

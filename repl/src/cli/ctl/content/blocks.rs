@@ -27,6 +27,7 @@ pub(super) async fn resolve(
         client: client.clone(),
         path: path.clone(),
     }));
+
     let segments = path
         .segments
         .iter()
@@ -38,6 +39,7 @@ pub(super) async fn resolve(
         inlined: None,
         segments,
     };
+
     Ok((path::resolve(&source, &path).await?.cid, source))
 }
 
@@ -61,20 +63,17 @@ impl Peer {
 #[async_trait]
 impl BlockSource for Peer {
     async fn block(&self, cid: Cid) -> Result<Bytes, read::Error> {
-        let read = async {
-            let mut retries = Retries::default();
-            loop {
-                match self.request(cid).await {
-                    Ok(block) => return verified(&cid, block),
-                    Err(error) => retries.wait(error).await?,
-                }
+        if let Some(block) = ipld::inline_block(&cid) {
+            return Ok(block);
+        }
+
+        let failed = |error: client::Error| read::Error::Message(error.message);
+        let mut retries = Retries::default();
+        loop {
+            match self.request(cid).await {
+                Ok(block) => return verified(&cid, block).map_err(failed),
+                Err(error) => retries.wait(error).await.map_err(failed)?,
             }
-        };
-        match ipld::inline_block(&cid) {
-            Some(block) => Ok(block),
-            None => read
-                .await
-                .map_err(|error| read::Error::Message(error.message)),
         }
     }
 }
@@ -119,6 +118,7 @@ impl BlockStream {
                     read = self.peer.request(cid).await;
                 }
             }
+
             match read {
                 Ok(block) => return verified(&cid, block),
                 Err(error) => retries.wait(error).await?,
@@ -126,6 +126,8 @@ impl BlockStream {
         }
     }
 
+    /// Reads the next block from the response, and opens one if there is none. The block is not
+    /// verified.
     async fn read(&mut self, cid: Cid, position: &[u32]) -> client::Result<Bytes> {
         let Peer { client, path } = &self.peer;
         if self.response.is_none() && !self.is_peer_old {
@@ -141,6 +143,7 @@ impl BlockStream {
             };
             self.response = Some(open(response).await?);
         }
+
         match &mut self.response {
             Some(response) if !self.is_peer_old => return Ok(next_block(response).await?.data),
             Some(response) if self.ahead.is_none() => match next_block(response).await {
@@ -151,6 +154,7 @@ impl BlockStream {
             },
             _ => {}
         }
+
         match self.ahead.take_if(|block| block.cid == cid) {
             Some(block) => Ok(block.data),
             None => self.peer.request(cid).await,
@@ -166,6 +170,7 @@ async fn open(response: Items<Bytes>) -> client::Result<Sections<'static>> {
             .map(|piece| (piece, response)))
     });
     let pieces = pieces.map_err(|error: client::Error| api::Error::internal(error.message));
+
     let mut sections = Sections::new(pieces.boxed(), MAX_SECTION_BYTES);
     sections.roots().await.map_err(broken)?;
     Ok(sections)

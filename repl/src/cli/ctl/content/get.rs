@@ -58,11 +58,13 @@ pub(in crate::cli::ctl) async fn get(
         }
         (None, target) => Path::new(target),
     };
+
     let (path, name) = source(request, 2, output).await?;
     let entry = request.client.content_stat(&path).await?;
     let target = target(given, &name)?;
     let may_replace = request.flags.bool("force") && entry.kind != FileKind::Directory;
     check_free(&target, may_replace)?;
+
     let unreadable = |cause| Failure::new(ERROR_CONTEXT, cause);
     let (cid, source) = blocks::resolve(&request.client, &path)
         .await
@@ -78,6 +80,7 @@ pub(in crate::cli::ctl) async fn get(
         ProgressBar::hidden()
     };
     output.show_progress(&bar);
+
     let blocks = BlockStream::new(&request.client, path);
     let saver = Saver::new(staging.content(), staging.is_resumed);
     let mut download = Download {
@@ -90,40 +93,13 @@ pub(in crate::cli::ctl) async fn get(
         n_entries: 0,
         n_files: 0,
     };
+
     let result = download.run(output).await;
     bar.finish_and_clear();
-    let has_progress = staging.is_resumed || bar.position() > 0;
-    let advice = format!(
-        "; run the command again to resume, or remove {}",
-        staging.directory.display()
-    );
-    match result {
-        Ok(()) => {}
-        Err(Stop::Failed(Failure::Call(error)))
-            if has_progress && !matches!(error.code, 400 | 410) =>
-        {
-            return Err(local_failure(&download.doing(), &error, &advice));
-        }
-        Err(Stop::Unwritable(cause)) if has_progress && is_full(&cause) => {
-            let path = download.shown_path();
-            let cause = error_text(&cause);
-            return Err(Failure::new(
-                ERROR_CONTEXT,
-                format!("writing {}: {cause}{advice}", path.display()),
-            ));
-        }
-        Err(stop) => {
-            // The first error is the one to report.
-            let _ = staging.remove();
-            return Err(match stop {
-                Stop::Failed(Failure::Call(error)) => {
-                    local_failure(&download.doing(), &error, "; nothing was saved")
-                }
-                Stop::Failed(other) => other,
-                Stop::Unwritable(cause) => unwritable(&download.shown_path())(cause),
-            });
-        }
+    if let Err(stop) = result {
+        return Err(download.abort(stop, staging));
     }
+
     staging.sync().await.map_err(unwritable(&target))?;
     // The target may have appeared meanwhile.
     check_free(&target, may_replace)?;
@@ -131,6 +107,7 @@ pub(in crate::cli::ctl) async fn get(
     fs::rename(staging.content(), &target)
         .and_then(|()| staging.remove())
         .map_err(unwritable(&target))?;
+
     output.show(&Saved {
         path: target.display().to_string(),
         files: download.n_files,
@@ -141,17 +118,15 @@ pub(in crate::cli::ctl) async fn get(
 /// Chooses the path of the download as `cp` does. `name` is untrusted.
 fn target(given: &Path, name: &[u8]) -> Result<PathBuf, Failure> {
     if !given.as_os_str().is_empty() && !given.is_dir() {
-        return match given
-            .file_name()
-            .filter(|_| !given.as_os_str().as_bytes().ends_with(b"/"))
-        {
-            Some(_) => Ok(given.to_owned()),
-            None => Err(Failure::new(
-                ERROR_CONTEXT,
-                format!("there is no directory {}", given.display()),
-            )),
-        };
+        let names_file =
+            given.file_name().is_some() && !given.as_os_str().as_bytes().ends_with(b"/");
+        if !names_file {
+            let cause = format!("there is no directory {}", given.display());
+            return Err(Failure::new(ERROR_CONTEXT, cause));
+        }
+        return Ok(given.to_owned());
     }
+
     if !tree::is_plain(name) {
         let cause = format!(
             "{:?} cannot be the name of a file; give a target",
@@ -187,6 +162,7 @@ fn keep_private(content: &Path, target: &Path) -> io::Result<()> {
     let Ok(old) = fs::symlink_metadata(target) else {
         return Ok(());
     };
+
     let mode = new.permissions().mode();
     let denied = !old.permissions().mode() & 0o077;
     if !new.is_file() || !old.is_file() || mode & denied == 0 {
@@ -244,6 +220,40 @@ impl Download<'_> {
         self.close(0)
     }
 
+    /// Returns the failure for a download that has stopped. Keeps the staging directory if a later
+    /// run can resume from it, and otherwise removes it.
+    fn abort(&self, stop: Stop, staging: Staging) -> Failure {
+        let has_progress = staging.is_resumed || self.bar.position() > 0;
+        let advice = format!(
+            "; run the command again to resume, or remove {}",
+            staging.directory.display()
+        );
+
+        match stop {
+            Stop::Failed(Failure::Call(error))
+                if has_progress && !matches!(error.code, 400 | 410) =>
+            {
+                return local_failure(&self.doing(), &error, &advice);
+            }
+            Stop::Unwritable(cause) if has_progress && is_full(&cause) => {
+                let path = self.shown_path();
+                let cause = format!("writing {}: {}{advice}", path.display(), error_text(&cause));
+                return Failure::new(ERROR_CONTEXT, cause);
+            }
+            _ => {}
+        }
+
+        // The first error is the one to report.
+        let _ = staging.remove();
+        match stop {
+            Stop::Failed(Failure::Call(error)) => {
+                local_failure(&self.doing(), &error, "; nothing was saved")
+            }
+            Stop::Failed(other) => other,
+            Stop::Unwritable(cause) => unwritable(&self.shown_path())(cause),
+        }
+    }
+
     /// Finishes earlier entries, whose errors must not name the current one.
     fn close(&mut self, depth: usize) -> Result<(), Stop> {
         self.saver.close(depth).map_err(|cause| {
@@ -255,19 +265,29 @@ impl Download<'_> {
         })
     }
 
+    /// Finishes the entries that precede the entry `name`, and makes it the current one.
+    fn begin_entry(&mut self, depth: usize, name: &[u8]) -> Result<(), Stop> {
+        self.n_entries += 1;
+        if depth > 0 && !tree::is_plain(name) {
+            return Err(self.refusal(&"it has a name that is not safe to create"));
+        }
+        if self.n_entries > MAX_ENTRIES {
+            return Err(self.refusal(
+                &"it exceeds the limit of two million entries, so get the subdirectories",
+            ));
+        }
+
+        self.close(depth)?;
+        self.saver.select(name);
+        Ok(())
+    }
+
+    /// Saves one block. It comes from an earlier run, from its inlined CID, or from the peer.
     async fn save(&mut self, step: Step) -> Result<(), Stop> {
         if let Some((depth, name)) = &step.entry {
-            self.n_entries += 1;
-            if *depth > 0 && !tree::is_plain(name) {
-                return Err(self.refusal(&"it has a name that is not safe to create"));
-            } else if self.n_entries > MAX_ENTRIES {
-                return Err(self.refusal(
-                    &"it exceeds the limit of two million entries, so get the subdirectories",
-                ));
-            }
-            self.close(*depth)?;
-            self.saver.select(name);
+            self.begin_entry(*depth, name)?;
         }
+
         let mut replayed = None;
         if self.saver.is_replaying && step.inlined.is_none() {
             replayed = self
@@ -278,6 +298,7 @@ impl Download<'_> {
                 self.saver.end_replay()?;
             }
         }
+
         let is_saved = replayed.is_some();
         let block = match replayed.or_else(|| step.inlined.clone()) {
             Some(block) => block,
@@ -287,6 +308,7 @@ impl Download<'_> {
                 .await
                 .map_err(|error| Stop::Failed(error.into()))?,
         };
+
         let part = self
             .tree
             .accept(&step, block)
@@ -296,6 +318,7 @@ impl Download<'_> {
             self.saver.create(entry)?;
             self.n_files += usize::from(entry.kind == EntryKind::File);
         }
+
         self.saver.append(&part.content, is_saved)?;
         if !is_saved && step.inlined.is_none() {
             self.journal.append(&part)?;

@@ -46,18 +46,20 @@ impl Journal {
         let mut header = [[0; 4]; 3];
         self.file.read_exact(header.as_flattened_mut()).ok()?;
         let lengths = header.map(|length| u64::from(u32::from_be_bytes(length)));
-        let n_bytes =
-            Some(lengths.iter().sum::<u64>()).filter(|n_bytes| *n_bytes <= MAX_SECTION_BYTES)?;
+        let n_bytes: u64 = lengths.iter().sum();
+        if n_bytes > MAX_SECTION_BYTES {
+            return None;
+        }
+
         let mut block = vec![0; n_bytes as usize];
         let (before, rest) = block.split_at_mut(lengths[0] as usize);
         let (content, after) = rest.split_at_mut(lengths[1] as usize);
-        self.file
-            .read_exact(before)
-            .and_then(|()| self.file.read_exact(after))
-            .ok()?;
+        self.file.read_exact(before).ok()?;
+        self.file.read_exact(after).ok()?;
         if !content.is_empty() {
             read_content(content).ok()?;
         }
+
         ipld::hash::verify(cid, &block).ok()?;
         self.verified_bytes += HEADER_BYTES as u64 + lengths[0] + lengths[2];
         Some(block.into())
@@ -76,6 +78,7 @@ impl Journal {
         };
         let before = &block[..start];
         let after = &block[start + content.len()..];
+
         let header =
             [before.len(), content.len(), after.len()].map(|length| (length as u32).to_be_bytes());
         self.file

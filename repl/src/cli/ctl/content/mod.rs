@@ -88,6 +88,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     if request.args.is_empty() && !request.flags.bool("recursive") {
         return file_info::list_stored(request, output).await;
     }
+
     let (path, name) = source(request, 1, output).await?;
     let entry = request.client.content_stat(&path).await?;
     if entry.kind != FileKind::Directory {
@@ -98,11 +99,13 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             ..entry
         });
     }
+
     if !request.flags.bool("recursive") {
         return output
             .stream(request.client.content_list(&path).await?)
             .await;
     }
+
     let with_path = |Node { names, entry }| {
         let segments: Vec<String> = names
             .iter()
@@ -115,13 +118,8 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             ..entry
         }
     };
-    output
-        .stream(
-            tree::walk(request.client.clone(), path)
-                .map_ok(with_path)
-                .boxed(),
-        )
-        .await
+    let entries = tree::walk(request.client.clone(), path).map_ok(with_path);
+    output.stream(entries.boxed()).await
 }
 
 /// Runs the `cat` command.
@@ -136,6 +134,7 @@ pub(super) async fn cat(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         }
         output.content(&mut rest, None)
     };
+
     printed.await.map_err(|failure| match failure {
         // On standard output, the error would pass for content.
         Failure::Call(error) => local_failure("reading the file", &error, ""),

@@ -57,38 +57,21 @@ impl Saver {
 
     /// Finishes the current file and all but `depth` directories.
     pub(super) fn close(&mut self, depth: usize) -> io::Result<()> {
-        if let Some(OpenFile {
-            file,
-            path,
-            n_bytes,
-            declared_bytes,
-            mtime,
-        }) = self.file.take()
-        {
-            if n_bytes != declared_bytes {
-                let name = path.file_name().unwrap_or_default();
-                return Err(io::Error::other(format!(
-                    "{name:?} has {n_bytes} bytes, but declares {declared_bytes}"
-                )));
-            }
-            if self.is_replaying {
-                file.set_len(n_bytes)?;
-            }
-            mtime.map_or(Ok(()), |mtime| file.set_modified(mtime))?;
-            // Linux syncs all files at once at the end.
-            #[cfg(not(target_os = "linux"))]
-            file.sync_data()?;
+        if let Some(open) = self.file.take() {
+            open.finish(self.is_replaying)?;
         }
+
         while self.directories.len() > depth
             && let Some(directory) = self.directories.pop()
         {
             if self.is_replaying {
                 directory.remove_others()?;
             }
-            directory.mtime.map_or(Ok(()), |mtime| {
-                File::open(&directory.path)?.set_modified(mtime)
-            })?;
+            if let Some(mtime) = directory.mtime {
+                File::open(&directory.path)?.set_modified(mtime)?;
+            }
         }
+
         Ok(())
     }
 
@@ -118,6 +101,7 @@ impl Saver {
             None if self.directories.is_empty() => remove(&self.path)?,
             None => {}
         }
+
         self.directories
             .iter()
             .try_for_each(Directory::remove_others)
@@ -127,81 +111,76 @@ impl Saver {
     /// keeps full access.
     pub(super) fn create(&mut self, entry: &Entry) -> io::Result<()> {
         let is_kept = self.is_replaying && self.keep_leftover(&entry.kind)?;
+
+        match self.create_entry(entry, is_kept) {
+            Err(cause) if cause.kind() == ErrorKind::AlreadyExists => Err(occurs_twice()),
+            result => result,
+        }
+    }
+
+    /// Creates the entry or, if `is_kept`, reopens what an earlier run has left.
+    fn create_entry(&mut self, entry: &Entry, is_kept: bool) -> io::Result<()> {
         let path = self.path.clone();
         let mtime = entry.mtime.and_then(time_of);
         let mode = |default: u32, of_owner: u32| {
             entry.mode.map_or(default, |mode| mode & 0o777 | of_owner)
         };
-        let created = match &entry.kind {
+
+        match &entry.kind {
             EntryKind::File => {
-                let opened = File::options()
+                let file = File::options()
                     .read(true)
                     .write(true)
                     .create_new(!is_kept)
                     .mode(mode(0o666, 0o600))
-                    .open(&path);
-                opened.map(|file| {
-                    self.file = Some(OpenFile {
-                        file,
-                        path,
-                        n_bytes: 0,
-                        declared_bytes: entry.size,
-                        mtime,
-                    })
-                })
+                    .open(&path)?;
+                self.file = Some(OpenFile {
+                    file,
+                    path,
+                    n_bytes: 0,
+                    declared_bytes: entry.size,
+                    mtime,
+                });
             }
             EntryKind::Directory => {
-                let created = if is_kept {
-                    Ok(())
-                } else {
-                    DirBuilder::new().mode(mode(0o777, 0o700)).create(&path)
-                };
-                created.map(|()| {
-                    self.directories.push(Directory {
-                        path,
-                        mtime,
-                        names: HashSet::new(),
-                    })
-                })
+                if !is_kept {
+                    DirBuilder::new().mode(mode(0o777, 0o700)).create(&path)?;
+                }
+                self.directories.push(Directory {
+                    path,
+                    mtime,
+                    names: HashSet::new(),
+                });
             }
             EntryKind::Symlink(target) => {
-                std::os::unix::fs::symlink(OsStr::from_bytes(target), &path).and_then(|()| {
-                    entry
-                        .mtime
-                        .map_or(Ok(()), |mtime| set_link_time(&path, mtime))
-                })
+                std::os::unix::fs::symlink(OsStr::from_bytes(target), &path)?;
+                if let Some(mtime) = entry.mtime {
+                    set_link_time(&path, mtime)?;
+                }
             }
-        };
-        created.map_err(|cause| {
-            if cause.kind() == ErrorKind::AlreadyExists {
-                occurs_twice()
-            } else {
-                cause
-            }
-        })
+        }
+        Ok(())
     }
 
     /// Returns whether an earlier run has left a file or directory for the current entry. Anything
     /// else is removed.
     fn keep_leftover(&mut self, kind: &EntryKind) -> io::Result<bool> {
         let name = self.path.file_name().unwrap_or_default().to_owned();
-        if self
-            .directories
-            .last_mut()
-            .is_some_and(|directory| !directory.names.insert(name))
+        if let Some(directory) = self.directories.last_mut()
+            && !directory.names.insert(name)
         {
             return Err(occurs_twice());
         }
+
         let is_kept = fs::symlink_metadata(&self.path).is_ok_and(|found| match kind {
             EntryKind::File => found.is_file(),
             EntryKind::Directory => found.is_dir(),
             EntryKind::Symlink(_) => false,
         });
-        if is_kept {
-            Ok(true)
-        } else {
-            remove(&self.path).map(|()| false)
+        if !is_kept {
+            remove(&self.path)?;
         }
+        Ok(is_kept)
     }
 
     /// Adds bytes to the current file. `is_saved` says that it already has them.
@@ -209,6 +188,7 @@ impl Saver {
         let Some(open) = &mut self.file else {
             return Ok(());
         };
+
         let start = open.n_bytes;
         open.n_bytes += content.len() as u64;
         if open.n_bytes > open.declared_bytes {
@@ -217,6 +197,7 @@ impl Saver {
                 open.declared_bytes
             )));
         }
+
         if !is_saved {
             open.file.write_all_at(content, start)?;
             #[cfg(target_os = "linux")]
@@ -229,6 +210,31 @@ impl Saver {
                     rustix::fs::fadvise(&open.file, from, n_bytes, rustix::fs::Advice::DontNeed);
             }
         }
+        Ok(())
+    }
+}
+
+impl OpenFile {
+    /// Checks the file's size and sets its time. A replayed file loses any surplus bytes.
+    fn finish(self, is_replaying: bool) -> io::Result<()> {
+        if self.n_bytes != self.declared_bytes {
+            let name = self.path.file_name().unwrap_or_default();
+            return Err(io::Error::other(format!(
+                "{name:?} has {} bytes, but declares {}",
+                self.n_bytes, self.declared_bytes
+            )));
+        }
+
+        if is_replaying {
+            self.file.set_len(self.n_bytes)?;
+        }
+        if let Some(mtime) = self.mtime {
+            self.file.set_modified(mtime)?;
+        }
+
+        // Linux syncs all files at once at the end.
+        #[cfg(not(target_os = "linux"))]
+        self.file.sync_data()?;
         Ok(())
     }
 }

@@ -38,22 +38,25 @@ impl Staging {
             &cid[cid.len().saturating_sub(MAX_CID_CHARS)..]
         ));
         let is_resumed = match DirBuilder::new().mode(0o700).create(&directory) {
+            Ok(()) => false,
             Err(cause) if cause.kind() == ErrorKind::AlreadyExists => true,
-            created => created.map(|()| false)?,
+            Err(cause) => return Err(cause),
         };
+
         let refusal = |why: &str| Err(io::Error::other(format!("{} {why}", directory.display())));
         // In a shared directory, another user could have prepared it with links or with false
         // content.
         let metadata = fs::symlink_metadata(&directory)?;
-        if is_resumed
-            && !(metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw())
-        {
+        let is_ours = metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw();
+        if is_resumed && !is_ours {
             return refusal("is not a directory of yours; remove it");
         }
+
         let lock = append(&directory.join("lock"), 0o666)?;
         if matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock)) {
             return refusal("is in use by another download of the same content");
         }
+
         Ok(Self {
             directory,
             is_resumed,
@@ -82,6 +85,7 @@ impl Staging {
                 sync_tree(&File::open(directory)?)
             }
         };
+
         tokio::task::spawn_blocking(sync)
             .await
             .map_err(io::Error::other)
@@ -98,6 +102,7 @@ fn append(path: &Path, mode: u32) -> io::Result<File> {
     if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
         return Err(foreign(path));
     }
+
     File::options()
         .create(true)
         .read(true)

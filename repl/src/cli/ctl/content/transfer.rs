@@ -26,13 +26,13 @@ pub(super) struct Retries {
 impl Retries {
     /// Waits until the request should be repeated, or returns `error` if it should not.
     pub(super) async fn wait(&mut self, error: client::Error) -> client::Result<()> {
-        match error.code {
-            0 | 429 | 502..=504 if self.n_failed < MAX_RETRIES => {
-                sleep(BACKOFF.delay(self.n_failed)).await;
-                self.n_failed += 1;
-            }
-            _ => return Err(error),
+        let is_transient = matches!(error.code, 0 | 429 | 502..=504);
+        if !is_transient || self.n_failed >= MAX_RETRIES {
+            return Err(error);
         }
+
+        sleep(BACKOFF.delay(self.n_failed)).await;
+        self.n_failed += 1;
         Ok(())
     }
 }

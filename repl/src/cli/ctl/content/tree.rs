@@ -75,10 +75,12 @@ impl Walk {
                 }
                 return Ok(Some(Node { names, entry }));
             }
+
             self.open = None;
             let Some(names) = self.waiting.pop() else {
                 return Ok(None);
             };
+
             let path = path_of(&self.root, &names);
             let mut retries = Retries::default();
             let entries = loop {

@@ -57,43 +57,62 @@ impl<'a> Pending<'a> {
         if count.is_unsupported() {
             return Verdict::Unchecked;
         }
-        if count.has(if self.pin.is_pin_everywhere() {
+
+        let threshold = if self.pin.is_pin_everywhere() {
             Threshold::All
         } else {
             Threshold::Minimum
-        }) {
+        };
+        if count.has(threshold) {
             return Verdict::Arrived;
         }
-        let states = count
-            .lacking
-            .iter()
-            .take(3)
-            .map(|row| match row.error.as_str() {
-                "" => format!(
-                    "; {}: {}",
-                    label(&row.peername, row.peer.to_string()),
-                    row.status
-                ),
-                error => format!(
-                    "; {}: {}",
-                    label(&row.peername, row.peer.to_string()),
-                    essence(error)
-                ),
-            });
-        self.state = match count.error.as_str() {
-            "" => format!(
-                "replicas: {}{}",
-                count.confirmed,
-                states.collect::<String>()
-            ),
-            error => error.to_owned(),
-        };
-        match () {
-            () if count.n_trying() > 0 => Verdict::Working,
-            () if count.has_status(TrackerStatus::PIN_ERROR) => Verdict::Failed,
-            () => Verdict::Idle,
+
+        self.state = describe(count);
+        if count.n_trying() > 0 {
+            Verdict::Working
+        } else if count.has_status(TrackerStatus::PIN_ERROR) {
+            Verdict::Failed
+        } else {
+            Verdict::Idle
         }
     }
+
+    /// Decides whether to keep waiting for a pin that has not arrived. A failure that may be from
+    /// an earlier run is retried once.
+    async fn keeps_waiting(&mut self, client: &RestClient, verdict: Verdict) -> bool {
+        match verdict {
+            Verdict::Working => {
+                self.idle_since = None;
+                true
+            }
+            Verdict::Failed => {
+                let may_recover = std::mem::take(&mut self.may_recover);
+                may_recover && client.recover(self.entry.cid, false).await.is_ok()
+            }
+            Verdict::Idle => {
+                self.idle_since.get_or_insert_with(Instant::now).elapsed() < IDLE_TIMEOUT
+            }
+            Verdict::Arrived | Verdict::Unchecked => false,
+        }
+    }
+}
+
+/// Returns the number of replicas, and the states of the first peers that lack one.
+fn describe(count: &ReplicaCount) -> String {
+    if !count.error.is_empty() {
+        return count.error.clone();
+    }
+
+    let mut text = format!("replicas: {}", count.confirmed);
+    for row in count.lacking.iter().take(3) {
+        let peer = label(&row.peername, row.peer.to_string());
+        let state = match row.error.as_str() {
+            "" => row.status.to_string(),
+            error => essence(error),
+        };
+        text.push_str(&format!("; {peer}: {state}"));
+    }
+    text
 }
 
 /// Returns whether an existing pin is known to need no content.
@@ -121,16 +140,21 @@ pub(super) async fn wait(
     let started_at = Instant::now();
     let mut n_arrived = 0;
     let mut failure = None;
+
     while !pending.is_empty() {
         let round_at = Instant::now();
         let mut rest = std::mem::take(&mut pending).into_iter();
         while failure.is_none() && rest.len() > 0 {
             let batch: Vec<Pending<'_>> = rest.by_ref().take(BATCH).collect();
             let pins: Vec<&Pin> = batch.iter().map(|pending| &pending.pin).collect();
-            let counts = retry(|| client.count_replicas(&pins, Purpose::Report)).await;
-            let counts = counts
-                .map_err(|error| failure = Some(error.message))
-                .unwrap_or_default();
+            let counts = match retry(|| client.count_replicas(&pins, Purpose::Report)).await {
+                Ok(counts) => counts,
+                Err(error) => {
+                    failure = Some(error.message);
+                    Vec::new()
+                }
+            };
+
             for mut pin in batch {
                 let count = counts.iter().find(|count| count.cid == pin.entry.cid);
                 match count.map_or(Verdict::Idle, |count| pin.update(count)) {
@@ -143,35 +167,19 @@ pub(super) async fn wait(
                             pin.entry.cid
                         ));
                     }
-                    Verdict::Working => pending.push(Pending {
-                        idle_since: None,
-                        ..pin
-                    }),
-                    Verdict::Failed
-                        if pin.may_recover
-                            && client.recover(pin.entry.cid, false).await.is_ok() =>
-                    {
-                        pending.push(Pending {
-                            may_recover: false,
-                            ..pin
-                        });
-                    }
-                    Verdict::Idle
-                        if pin.idle_since.is_none_or(|at| at.elapsed() < IDLE_TIMEOUT) =>
-                    {
-                        pending.push(Pending {
-                            idle_since: pin.idle_since.or(Some(Instant::now())),
-                            ..pin
-                        });
-                    }
-                    Verdict::Idle | Verdict::Failed => {
-                        report.not_arrived.push(pin.entry.missing(pin.state))
+                    verdict => {
+                        if pin.keeps_waiting(client, verdict).await {
+                            pending.push(pin);
+                        } else {
+                            report.not_arrived.push(pin.entry.missing(pin.state));
+                        }
                     }
                 }
             }
             progress.set(n_arrived);
         }
         pending.extend(rest);
+
         let left = if timeout.is_zero() {
             Duration::MAX
         } else {
@@ -183,11 +191,13 @@ pub(super) async fn wait(
         // A long round is followed by a long pause, which leaves the peers time for the pins.
         tokio::time::sleep(round_at.elapsed().max(POLL_INTERVAL).min(left)).await;
     }
+
     report.arrived = Some(n_arrived);
-    report.not_arrived.extend(pending.iter().map(|pin| {
-        pin.entry.missing(match &failure {
+    for pin in &pending {
+        let reason = match &failure {
             Some(cause) => format!("cannot read its status: {cause}"),
             None => format!("still waiting after --wait-timeout; {}", pin.state),
-        })
-    }));
+        };
+        report.not_arrived.push(pin.entry.missing(reason));
+    }
 }

@@ -49,6 +49,7 @@ pub(super) fn is_source(path: &Path) -> bool {
 fn has_header(path: &Path) -> bool {
     let mut start = Vec::new();
     let read = File::open(path).and_then(|file| file.take(16).read_to_end(&mut start));
+
     // The header is a CBOR map, and its first key follows the length.
     let follows_map = |key: &[u8]| {
         start
@@ -72,20 +73,19 @@ fn list(
         }
         return Ok(());
     }
+
     let names = path
         .read_dir()
         .and_then(|names| names.map(|name| Ok(name?.file_name())).collect());
     let mut names: Vec<OsString> =
         names.map_err(|cause: io::Error| format!("{}: {cause}", path.display()))?;
     names.sort();
-    names.iter().try_for_each(|name| {
-        list(
-            &path.join(name),
-            depth + 1,
-            is_hidden || name.as_encoded_bytes().starts_with(b"."),
-            files,
-        )
-    })
+
+    for name in names {
+        let is_hidden = is_hidden || name.as_encoded_bytes().starts_with(b".");
+        list(&path.join(name), depth + 1, is_hidden, files)?;
+    }
+    Ok(())
 }
 
 /// Verifies and indexes the files, and returns their roots. What cannot be imported is rejected in
@@ -96,33 +96,36 @@ pub(super) async fn read(
     progress: &mut Progress<'_, '_>,
 ) -> Result<(Index, Vec<Entry>), String> {
     let mut index = Index::default();
-    let mut roots = Vec::new();
-    let mut linked = HashSet::new();
-    sources
-        .iter()
-        .try_for_each(|source| list(source.as_ref(), 0, false, &mut index.paths))?;
+    for source in sources {
+        list(source.as_ref(), 0, false, &mut index.paths)?;
+    }
     if index.paths.is_empty() {
         return Err("the directory has no files".to_owned());
     }
+
     progress.note(&format!("Verifying {} CAR files", index.paths.len()));
+    let mut roots = Vec::new();
+    let mut linked = HashSet::new();
     for (file, path) in index.paths.clone().iter().enumerate() {
         if let Err(cause) = index.add(file, path, &mut roots, &mut linked).await {
             listing.reject(&path.display().to_string(), cause);
         }
     }
+
     linked.extend(roots.iter().map(|root| root.cid.hash().to_bytes()));
     let mut n_unlinked = vec![0_usize; index.paths.len()];
-    index
-        .places
-        .iter()
-        .filter(|(key, _)| !linked.contains(*key))
-        .for_each(|(_, at)| n_unlinked[at.file] += 1);
+    for (multihash, place) in &index.places {
+        if !linked.contains(multihash) {
+            n_unlinked[place.file] += 1;
+        }
+    }
     for (path, n) in index.paths.iter().zip(n_unlinked).filter(|(_, n)| *n > 0) {
         let reason = format!(
             "{n} of its blocks belong to no root; give all CAR files of the upload together"
         );
         listing.reject(&path.display().to_string(), reason);
     }
+
     Ok((index, roots))
 }
 
@@ -137,6 +140,7 @@ impl Index {
         linked: &mut HashSet<Vec<u8>>,
     ) -> Result<(), String> {
         let (own, mut sections) = car_files::open(path).await?;
+
         let stem = path
             .file_stem()
             .unwrap_or_default()
@@ -152,6 +156,7 @@ impl Index {
             name: name.clone(),
             ..Entry::default()
         }));
+
         let mut first_fault = Ok(());
         while let Some(section) = sections.next().await.map_err(|cause| cause.to_string())? {
             if self.places.len().max(linked.len()) >= MAX_BLOCKS {
@@ -162,27 +167,35 @@ impl Index {
             if matches!(car::split(&section), Ok(None)) {
                 continue;
             }
-            let indexed = car::check(section)
-                .map_err(|cause| cause.to_string())
-                .and_then(|block| {
-                    let n_bytes = block.data.len();
-                    let end = sections.position();
-                    self.places.insert(
-                        block.cid.hash().to_bytes(),
-                        Place {
-                            file,
-                            offset: end - n_bytes as u64,
-                            n_bytes,
-                        },
-                    );
-                    ipld::each_nested_link(&block.cid, &block.data, &mut |link| {
-                        linked.insert(link.cid.hash().to_bytes());
-                        Ok(())
-                    })
-                });
+
+            let indexed = self.add_block(file, section, sections.position(), linked);
             first_fault = first_fault.and(indexed);
         }
         first_fault
+    }
+
+    /// Verifies and indexes the block of a section that ends at the offset `end` of a file.
+    fn add_block(
+        &mut self,
+        file: usize,
+        section: Bytes,
+        end: u64,
+        linked: &mut HashSet<Vec<u8>>,
+    ) -> Result<(), String> {
+        let block = car::check(section).map_err(|cause| cause.to_string())?;
+
+        let n_bytes = block.data.len();
+        let place = Place {
+            file,
+            offset: end - n_bytes as u64,
+            n_bytes,
+        };
+        self.places.insert(block.cid.hash().to_bytes(), place);
+
+        ipld::each_nested_link(&block.cid, &block.data, &mut |link| {
+            linked.insert(link.cid.hash().to_bytes());
+            Ok(())
+        })
     }
 
     /// Streams the DAG of `root`. The stream ends with an error at the first block that no file
@@ -194,9 +207,11 @@ impl Index {
                 let Some(cid) = stack.pop() else {
                     return Ok::<_, String>(None);
                 };
+
                 let reader = Arc::clone(&index);
                 let block = tokio::task::spawn_blocking(move || reader.block(&cid)).await;
                 let block = block.map_err(|cause| cause.to_string())??;
+
                 let n_before = stack.len();
                 ipld::each_nested_link(&cid, &block, &mut |link| {
                     if !link.is_inline() && seen.insert(link.cid) {
@@ -205,10 +220,9 @@ impl Index {
                     Ok(())
                 })?;
                 stack[n_before..].reverse();
-                Ok(Some((
-                    Bytes::from([&cid.to_bytes()[..], &block[..]].concat()),
-                    (index, stack, seen),
-                )))
+
+                let section = Bytes::from([&cid.to_bytes()[..], &block[..]].concat());
+                Ok(Some((section, (index, stack, seen))))
             },
         );
         sections.boxed()
@@ -219,10 +233,12 @@ impl Index {
         if let Some(block) = ipld::inline_block(cid) {
             return Ok(block);
         }
+
         let place = self.places.get(&cid.hash().to_bytes());
         let place = place.ok_or_else(|| {
             format!("no CAR file has its block {cid}; give all files of the upload")
         })?;
+
         let path = &self.paths[place.file];
         let mut block = vec![0; place.n_bytes];
         let read = File::open(path).and_then(|file| file.read_exact_at(&mut block, place.offset));

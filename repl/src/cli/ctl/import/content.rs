@@ -43,6 +43,7 @@ impl Content {
         if contains_its_dag(&entry.cid) {
             return Ok(Vec::new());
         }
+
         let query = AddParams {
             options,
             no_pin: !pins,
@@ -54,6 +55,7 @@ impl Content {
             code: SOURCE_FAILED,
             message,
         };
+
         let mut n_downloads = 0;
         loop {
             let sections = match self {
@@ -61,6 +63,7 @@ impl Content {
                 Self::Cars(index) => Arc::clone(index).dag(entry.cid),
             };
             n_downloads += 1;
+
             // The client reports an error of the body like a lost connection.
             let fault = Arc::new(OnceLock::<String>::new());
             let seen = Arc::clone(&fault);
@@ -72,12 +75,11 @@ impl Content {
             );
             let outputs: client::Result<Vec<_>> =
                 client.add(&query, Box::new(upload)).try_collect().await;
+
             match fault.get() {
                 None => {
-                    return Ok(outputs?
-                        .pop()
-                        .map(|root| root.allocations)
-                        .unwrap_or_default());
+                    let root = outputs?.pop();
+                    return Ok(root.map(|root| root.allocations).unwrap_or_default());
                 }
                 Some(cause) if matches!(self, Self::Cars(_)) => return Err(failed(cause.clone())),
                 Some(cause) if n_downloads == MAX_DOWNLOADS => {
@@ -96,6 +98,7 @@ fn contains_its_dag(cid: &Cid) -> bool {
     let Some(block) = ipld::inline_block(cid) else {
         return false;
     };
+
     let mut has_all = true;
     let visited = ipld::each_nested_link(cid, &block, &mut |link| {
         has_all &= link.is_inline();
@@ -120,10 +123,12 @@ async fn download(gateway: &Remote, entry: &Entry) -> Result<SectionStream, Stri
     } else {
         "format=car&dag-scope=block"
     }));
+
     let response = gateway
         .get(&url, "application/vnd.ipld.car")
         .await
         .map_err(|error| error.message)?;
+
     let pieces = response
         .bytes_stream()
         .map_err(|cause| api::Error::internal(describe(cause)));
@@ -132,6 +137,7 @@ async fn download(gateway: &Remote, entry: &Entry) -> Result<SectionStream, Stri
         .roots()
         .await
         .map_err(|cause| format!("the gateway's response is not a CAR file: {cause}"))?;
+
     let download = Download {
         sections,
         root,
@@ -155,37 +161,40 @@ struct Download {
 
 impl Download {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
-        // A gateway that lacks a block can only end its response early, because the status has been
-        // sent.
-        let Some(section) = self
+        let section = self
             .sections
             .next()
             .await
-            .map_err(|cause| cause.to_string())?
-        else {
-            // As a raw block, the root has no links.
-            let root = if self.is_whole {
-                self.root
-            } else {
-                Cid::new_v1(ipld::RAW, *self.root.hash())
-            };
-            return self
-                .blocks
+            .map_err(|cause| cause.to_string())?;
+
+        // A gateway that lacks a block can only end its response early, because the status has been
+        // sent.
+        let Some(section) = section else {
+            let root = self.tracked(self.root);
+            self.blocks
                 .check(root)
-                .map(|()| None)
-                .map_err(|_| "it lacks blocks".to_owned());
+                .map_err(|_| "it lacks blocks".to_owned())?;
+            return Ok(None);
         };
-        if !matches!(car::split(&section), Ok(None)) {
+
+        let is_inlined = matches!(car::split(&section), Ok(None));
+        if !is_inlined {
             let block = car::check(section.clone()).map_err(|cause| cause.to_string())?;
-            let cid = if self.is_whole {
-                block.cid
-            } else {
-                Cid::new_v1(ipld::RAW, *block.cid.hash())
-            };
+            let cid = self.tracked(block.cid);
             self.blocks
                 .add(&cid, &block.data)
                 .map_err(|_| format!("the links of {cid} cannot be read"))?;
         }
         Ok(Some(section))
+    }
+
+    /// Returns the CID under which a block is checked for completeness. If only the root is needed,
+    /// that is a raw CID, because a raw block has no links.
+    fn tracked(&self, cid: Cid) -> Cid {
+        if self.is_whole {
+            cid
+        } else {
+            Cid::new_v1(ipld::RAW, *cid.hash())
+        }
     }
 }

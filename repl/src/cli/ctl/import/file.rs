@@ -47,6 +47,7 @@ pub(super) async fn read(
                 .map_err(|cause| failed(&cause))?,
         )
     };
+
     let mut bytes = Vec::new();
     input
         .take(MAX_FILE_BYTES + 1)
@@ -58,6 +59,7 @@ pub(super) async fn read(
             "it is larger than {MAX_FILE_BYTES} bytes; split it"
         )));
     }
+
     parse(bytes, listing, &mut |note| progress.note(note)).map_err(|cause| failed(&cause))
 }
 
@@ -72,75 +74,102 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
         let first = first.map(|(at, line)| format!("; line {} is {:?}", at + 1, excerpt(line, 80)));
         return Err(format!("no line has a CID{}", first.unwrap_or_default()));
     }
+
     let mut labels = Labels::default();
     let is_json = json::is_json(&text);
     if is_json {
-        json::read(&text, &mut labels, listing)
+        json::read(&text, &mut labels, listing);
     } else {
-        lines::read(&text, &mut labels, note)
+        lines::read(&text, &mut labels, note);
     }
     labels.check_indirect_pins();
+
     for (number, line) in (1_usize..).zip(text.lines()) {
-        let fault = labels.bad_lines.remove(&number);
         let is_comment = !is_json && lines::is_comment(line);
-        let is_reported =
-            |text: &str| is_comment || fault.as_ref().is_some_and(|fault| fault.quotes(text));
-        let names: BTreeSet<&str> = scan::ipns_names(line).collect();
-        for name in names
-            .iter()
-            .filter(|name| !is_reported(name) && scan::tokens(name).next().is_none())
-        {
-            listing.check_space()?;
-            listing.reject(
-                &format!("line {number}"),
-                format!("{:?}: {IPNS_NAME}", excerpt(name, 120)),
-            );
-        }
-        let keys: HashSet<Cid> = names.into_iter().flat_map(scan::cids).collect();
-        for token in scan::tokens(line) {
-            listing.check_space()?;
-            match token.cid {
-                Some(cid) => account(
-                    cid,
-                    token.before,
-                    is_comment,
-                    keys.contains(&cid),
-                    &labels,
-                    listing,
-                )?,
-                None if is_reported(token.text) => {}
-                None => listing.reject(
-                    &format!("line {number}"),
-                    Fault::not_a_cid(token.text).to_string(),
-                ),
-            }
-        }
-        if let Some(fault) = fault {
-            listing.check_space()?;
-            listing.reject(&format!("line {number}"), fault.to_string());
+        account_line(number, line, is_comment, &mut labels, listing)?;
+    }
+
+    // JSON can be cut after its last line, and can spell a CID with escape sequences.
+    for fault in labels.bad_lines.values() {
+        listing.reject("the end of the file", fault.to_string());
+    }
+    for cid in labels.subjects.keys().chain(labels.companions.keys()) {
+        if !listing.knows(cid) {
+            account(*cid, Position::Plain, &labels, listing)?;
         }
     }
-    // JSON can be cut after its last line, and can spell a CID with escape sequences.
-    labels
-        .bad_lines
-        .values()
-        .for_each(|fault| listing.reject("the end of the file", fault.to_string()));
-    let mut decoded = labels.subjects.keys().chain(labels.companions.keys());
-    decoded.try_for_each(|cid| {
-        if listing.knows(cid) {
-            Ok(())
-        } else {
-            account(*cid, "", false, false, &labels, listing)
-        }
-    })
+    Ok(())
 }
 
-/// Lists, skips or rejects one CID. `before` is the text before it in its line.
+/// Accounts for the IPNS names, the CIDs and the fault of one line.
+fn account_line(
+    number: usize,
+    line: &str,
+    is_comment: bool,
+    labels: &mut Labels,
+    listing: &mut Listing,
+) -> Result<(), String> {
+    let fault = labels.bad_lines.remove(&number);
+    let is_reported =
+        |text: &str| is_comment || fault.as_ref().is_some_and(|fault| fault.quotes(text));
+    let reject = |listing: &mut Listing, reason| listing.reject(&format!("line {number}"), reason);
+
+    let names: BTreeSet<&str> = scan::ipns_names(line).collect();
+    for name in &names {
+        if !is_reported(name) && scan::tokens(name).next().is_none() {
+            listing.check_space()?;
+            reject(listing, format!("{:?}: {IPNS_NAME}", excerpt(name, 120)));
+        }
+    }
+
+    let ipns_keys: HashSet<Cid> = names.into_iter().flat_map(scan::cids).collect();
+    for token in scan::tokens(line) {
+        listing.check_space()?;
+        match token.cid {
+            Some(cid) => {
+                let position = Position::of(token.before, is_comment, ipns_keys.contains(&cid));
+                account(cid, position, labels, listing)?;
+            }
+            None if is_reported(token.text) => {}
+            None => reject(listing, Fault::not_a_cid(token.text).to_string()),
+        }
+    }
+
+    if let Some(fault) = fault {
+        listing.check_space()?;
+        reject(listing, fault.to_string());
+    }
+    Ok(())
+}
+
+/// Where a CID stands in its line.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    StartOfComment,
+    InComment,
+    InIpnsLink,
+    Plain,
+}
+
+impl Position {
+    /// Classifies a CID that follows the text `before`.
+    fn of(before: &str, is_comment: bool, is_ipns_link: bool) -> Self {
+        if is_comment && before.trim_matches(['#', ' ', '\t']).is_empty() {
+            Self::StartOfComment
+        } else if is_comment {
+            Self::InComment
+        } else if is_ipns_link {
+            Self::InIpnsLink
+        } else {
+            Self::Plain
+        }
+    }
+}
+
+/// Lists, skips or rejects one CID.
 fn account(
     cid: Cid,
-    before: &str,
-    is_comment: bool,
-    is_ipns_link: bool,
+    position: Position,
     labels: &Labels,
     listing: &mut Listing,
 ) -> Result<(), String> {
@@ -155,14 +184,19 @@ fn account(
         mode,
         ..Entry::default()
     };
+
     let is_container =
         CONTAINER_CODECS.contains(&cid.codec()) || PIECE_HASHES.contains(&cid.hash().code());
-    let is_name = is_ipns_link || cid.codec() == ipld::LIBP2P_KEY;
-    match labels.excuses.get(&cid).filter(|_| subject.is_none()) {
-        _ if is_comment && before.trim_matches(['#', ' ', '\t']).is_empty() => {
-            listing.skip(&entry, "it is commented out");
-        }
-        _ if is_comment => listing.refuse(
+    let is_name = position == Position::InIpnsLink || cid.codec() == ipld::LIBP2P_KEY;
+    let excuse = if subject.is_none() {
+        labels.excuses.get(&cid)
+    } else {
+        None
+    };
+
+    match excuse {
+        _ if position == Position::StartOfComment => listing.skip(&entry, "it is commented out"),
+        _ if position == Position::InComment => listing.refuse(
             &entry,
             "it is in a comment; give it a line of its own, or remove it",
         ),
@@ -194,6 +228,7 @@ fn decode(bytes: Vec<u8>, note: &mut dyn FnMut(&str)) -> Result<String, String> 
                 .to_owned(),
         );
     }
+
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         text.push_str(chunk.valid());
@@ -207,6 +242,7 @@ fn decode(bytes: Vec<u8>, note: &mut dyn FnMut(&str)) -> Result<String, String> 
     if text.len() != bytes.len() {
         note("the file is not valid UTF-8, so its names are read as Windows-1252");
     }
+
     // Files that were joined have byte-order marks in the middle, and DOS ends a file with Ctrl-Z.
     Ok(text
         .replace("\r\n", "\n")

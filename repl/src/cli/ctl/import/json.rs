@@ -44,6 +44,7 @@ pub(super) fn read(text: &str, labels: &mut Labels, listing: &mut Listing) {
             }
         }
     }
+
     let n_counted = labels.n_counted;
     let n_paged = labels.n_paged;
     if n_paged < n_counted {
@@ -68,9 +69,11 @@ fn check_extent(object: &Map<String, Value>, labels: &mut Labels, listing: &mut 
         labels.n_counted = labels.n_counted.max(count);
         labels.n_paged += page.len() as u64;
     }
+
     if let Some(token) = object.get("next_page_token") {
         labels.has_next_page = token.as_str().is_some_and(|token| !token.is_empty());
     }
+
     // Kubo ends a stream that fails with such an object.
     if object.get("Type").and_then(Value::as_str) == Some("error")
         && let Some(message) = object.get("Message").and_then(Value::as_str)
@@ -91,6 +94,7 @@ fn field<'a>(object: &'a Map<String, Value>, headings: &[&str]) -> Option<&'a st
             .as_str()
             .filter(|text| !text.is_empty())
     };
+
     let ranked = object.iter().filter_map(|(key, value)| {
         let text = text(value)?;
         let key = heading(key);
@@ -106,10 +110,12 @@ fn describe<'a>(object: &'a Map<String, Value>, outer: Record<'a>) -> Record<'a>
     let mut nested = ["metadata", "pinataMetadata", "meta"].into_iter();
     let name = field(object, &NAME_HEADINGS)
         .or_else(|| nested.find_map(|key| field(object.get(key)?.as_object()?, &NAME_HEADINGS)));
+
     // In other schemas, the type "direct" does not mean that only the root block is wanted.
     let is_kubo_pin = object
         .keys()
         .all(|key| matches!(heading(key).as_str(), "cid" | "name" | "type"));
+
     Record {
         name: name.unwrap_or(if has_subject { "" } else { outer.name }),
         kind: field(object, &[if is_kubo_pin { "type" } else { "status" }]).unwrap_or(outer.kind),
@@ -133,11 +139,12 @@ fn visit<'a>(
         Value::String(text) => {
             for cid in scan::cids(text) {
                 if record.has_subject && !CID_HEADINGS.contains(&key) {
-                    labels.companion(cid, record.name)
+                    labels.companion(cid, record.name);
                 } else {
-                    labels.subject(cid, record.name, record.kind)
+                    labels.subject(cid, record.name, record.kind);
                 }
             }
+
             // Other headings, such as `hash`, are also used for other things. The scan reports
             // damaged CIDs.
             let needs_cid =
@@ -149,55 +156,64 @@ fn visit<'a>(
                 );
             }
         }
-        Value::Array(items) => items
-            .iter()
-            .for_each(|item| visit(item, key, record, labels, listing)),
-        Value::Object(object) => {
-            check_extent(object, labels, listing);
-            let record = describe(object, record);
-            // A cluster uses the CID as the request ID, so a record without another CID needs it.
-            let pin = object.get("pin").and_then(Value::as_object);
-            let has_cid = pin.map_or(record, |pin| describe(pin, record)).has_subject;
-            for (inner_key, inner) in object {
-                if key == "peermap" {
-                    labels.excuse(inner_key, PEER_ID);
-                    visit(
-                        inner,
-                        "",
-                        Record {
-                            is_in_peer_map: true,
-                            ..record
-                        },
-                        labels,
-                        listing,
-                    );
-                    continue;
-                }
-                // In Kubo's `pin/ls`, the CIDs are the keys.
-                for cid in scan::cids(inner_key) {
-                    let own = inner
-                        .as_object()
-                        .map(|inner| describe(inner, Record::default()));
-                    let own = own.unwrap_or(Record {
-                        name: inner.as_str().unwrap_or_default(),
-                        ..record
-                    });
-                    labels.subject(cid, own.name, own.kind);
-                }
-                let inner_key = if inner_key == "/" {
-                    key.to_owned()
-                } else {
-                    heading(inner_key)
-                };
-                match inner
-                    .as_str()
-                    .filter(|_| has_cid && inner_key == "requestid")
-                {
-                    Some(id) => labels.excuse(id, REQUEST_ID),
-                    None => visit(inner, &inner_key, record, labels, listing),
-                }
+        Value::Array(items) => {
+            for item in items {
+                visit(item, key, record, labels, listing);
             }
         }
+        Value::Object(object) => visit_object(object, key, record, labels, listing),
         _ => {}
+    }
+}
+
+/// Labels the CIDs in the keys and the values of an object that stands under the heading `key`.
+fn visit_object<'a>(
+    object: &'a Map<String, Value>,
+    key: &str,
+    outer: Record<'a>,
+    labels: &mut Labels,
+    listing: &mut Listing,
+) {
+    check_extent(object, labels, listing);
+    let record = describe(object, outer);
+
+    if key == "peermap" {
+        let record = Record {
+            is_in_peer_map: true,
+            ..record
+        };
+        for (peer, status) in object {
+            labels.excuse(peer, PEER_ID);
+            visit(status, "", record, labels, listing);
+        }
+        return;
+    }
+
+    // A cluster uses the CID as the request ID, so a record without another CID needs it.
+    let pin = object.get("pin").and_then(Value::as_object);
+    let has_cid = pin.map_or(record, |pin| describe(pin, record)).has_subject;
+
+    for (inner_key, inner) in object {
+        // In Kubo's `pin/ls`, the CIDs are the keys.
+        for cid in scan::cids(inner_key) {
+            let own = match inner.as_object() {
+                Some(inner) => describe(inner, Record::default()),
+                None => Record {
+                    name: inner.as_str().unwrap_or_default(),
+                    ..record
+                },
+            };
+            labels.subject(cid, own.name, own.kind);
+        }
+
+        let inner_key = if inner_key == "/" {
+            key.to_owned()
+        } else {
+            heading(inner_key)
+        };
+        match inner.as_str() {
+            Some(id) if has_cid && inner_key == "requestid" => labels.excuse(id, REQUEST_ID),
+            _ => visit(inner, &inner_key, record, labels, listing),
+        }
     }
 }

@@ -61,6 +61,7 @@ pub(super) fn url(address: &str) -> Result<String, String> {
         ["https"] | ["tls", "http"] => "https",
         _ => return Err(unsupported()),
     };
+
     Ok(if *family == "ip6" {
         format!("{scheme}://[{host}]:{port}")
     } else {
@@ -76,10 +77,10 @@ pub(super) async fn read(
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
-    let origins = match remote
+    let identity = remote
         .json::<Identity>(Method::POST, remote.url(API, "/id"), progress)
-        .await
-    {
+        .await;
+    let origins = match identity {
         Ok(identity) => origins_at(remote.host(), identity.addresses.unwrap_or_default()),
         Err(error) if error.status == 0 => return Err(error.into()),
         Err(error) => {
@@ -90,6 +91,7 @@ pub(super) async fn read(
             Vec::new()
         }
     };
+
     for kind in ["recursive", "direct"] {
         let mut url = remote.url(API, "/pin/ls");
         url.set_query(Some(&format!("type={kind}&names=true")));
@@ -100,6 +102,7 @@ pub(super) async fn read(
                 "the response to pin/ls is not a list of pins; it has the fields {fields}"
             ));
         }
+
         for (text, key) in keys.unwrap_or_default() {
             let name = key.name.unwrap_or_default();
             let mode = PinMode::parse(&key.r#type);
@@ -115,9 +118,20 @@ pub(super) async fn read(
             }
         }
     }
-    if !wants_mfs {
-        return Ok(());
+
+    if wants_mfs {
+        read_mfs(remote, origins, listing, progress).await?;
     }
+    Ok(())
+}
+
+/// Adds the root of the daemon's MFS to `listing`, unless it is empty or the daemon has none.
+async fn read_mfs(
+    remote: &Remote,
+    origins: Vec<Multiaddr>,
+    listing: &mut Listing,
+    progress: &mut Progress<'_, '_>,
+) -> Result<(), String> {
     let mut url = remote.url(API, "/files/stat");
     url.set_query(Some("arg=/"));
     let root = match remote.json::<Stat>(Method::POST, url, progress).await {
@@ -125,10 +139,10 @@ pub(super) async fn read(
             progress.note(&format!("The source has no MFS: {}", error.message));
             return Ok(());
         }
-        stat => stat
-            .map_err(|error| error.message)
-            .and_then(|stat| parse_cid(&stat.hash)),
+        Err(error) => Err(error.message),
+        Ok(stat) => parse_cid(&stat.hash),
     };
+
     match root {
         Ok(cid) if ipld::hash::verify(&cid, EMPTY_DIRECTORY).is_ok() => {}
         Ok(cid) => {
@@ -155,6 +169,7 @@ pub(super) fn origins_at(host: &str, mut addresses: Vec<String>) -> Vec<Multiadd
     let host_of = |address: &str| address.split('/').nth(2).unwrap_or_default().to_owned();
     // Plain TCP has the fewest parts, and every node can dial it.
     addresses.sort_by_key(|address| address.matches('/').count());
+
     // Behind a published port or a host name, the daemon does not know this address.
     if addresses.iter().all(|address| host_of(address) != host)
         && let Some(rest) = addresses
@@ -166,6 +181,7 @@ pub(super) fn origins_at(host: &str, mut addresses: Vec<String>) -> Vec<Multiadd
             .map_or("dns", |ip| if ip.is_ipv4() { "ip4" } else { "ip6" });
         addresses.push(format!("/{family}/{host}/tcp/{rest}"));
     }
+
     let mut n_of_host = HashMap::new();
     let mut ranked = Vec::new();
     for address in &addresses {
@@ -173,6 +189,7 @@ pub(super) fn origins_at(host: &str, mut addresses: Vec<String>) -> Vec<Multiadd
         *rank += 1;
         ranked.push(((*rank, host_of(address) != host), address.as_str()));
     }
+
     ranked.sort_by_key(|(rank, _)| *rank);
     origins(ranked.into_iter().map(|(_, address)| address))
 }

@@ -94,6 +94,7 @@ impl Labels {
                 .insert(cid, if kind == "failed" { FAILED } else { INDIRECT });
             return;
         }
+
         let (first_name, mode) = self
             .subjects
             .entry(cid)
@@ -122,11 +123,11 @@ impl Labels {
     /// Withdraws the excuse of indirect pins if the file has no recursive pin that they could be a
     /// part of.
     pub(super) fn check_indirect_pins(&mut self) {
-        if self
+        let are_all_direct = self
             .subjects
             .values()
-            .all(|(_, mode)| *mode == PinMode::Direct)
-        {
+            .all(|(_, mode)| *mode == PinMode::Direct);
+        if are_all_direct {
             self.excuses.retain(|_, excuse| *excuse != INDIRECT);
         }
     }

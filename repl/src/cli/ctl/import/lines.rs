@@ -24,48 +24,61 @@ pub(super) fn read(text: &str, labels: &mut Labels, note: &mut dyn FnMut(&str)) 
     };
     let (first_at, first) = lines().find(|(_, line)| has_cid(line)).unwrap_or_default();
     let above = lines().take_while(|(at, _)| *at < first_at);
-    let header = above
-        .clone()
-        .filter(|(_, line)| is_header(line))
-        .last()
-        .or_else(|| {
-            // A header in other words is the line before the first CID, with as many columns.
-            let (at, line) = above.clone().last()?;
-            let delimiter = delimiter_beside_cid(first)?;
-            let is_alike = line.contains(delimiter)
-                && line.split(delimiter).count() <= first.split(delimiter).count();
-            (is_alike && !words(line).any(resembles_cid)).then_some((at, line))
-        });
+    let header = find_header(above.clone(), first);
+
     let start = header.map_or(first_at, |(at, _)| at);
     for (at, line) in above.take_while(|(at, _)| *at < start) {
         if header.is_none() || words(line).any(resembles_cid) {
-            drop(labels.bad_lines.insert(at + 1, Fault::not_a_cid(line)))
+            labels.bad_lines.insert(at + 1, Fault::not_a_cid(line));
         } else {
             note(&format!(
                 "line {} is above the header, and is skipped: {}",
                 at + 1,
                 excerpt(line, 80)
-            ))
+            ));
         }
     }
+
     let data = lines().filter(|(at, _)| *at >= start + usize::from(header.is_some()));
     let delimiter = match header {
-        Some((_, line)) => DELIMITERS
-            .into_iter()
-            .filter(|c| line.contains(*c))
-            .max_by_key(|c| line.matches(*c).count()),
+        Some((_, line)) => commonest_delimiter(line),
         None => data
             .clone()
             .find(|(_, line)| words(line).nth(1).is_some())
             .and_then(|(_, line)| delimiter_beside_cid(line)),
     };
-    match delimiter {
-        Some(delimiter) => parse_table(text, start, header.is_some(), delimiter, labels),
-        None => parse_plain(
-            data.filter(|(_, line)| header.is_none_or(|(_, header)| header != *line)),
-            labels,
-        ),
+
+    if let Some(delimiter) = delimiter {
+        parse_table(text, start, header.is_some(), delimiter, labels);
+    } else {
+        // Files that were joined repeat the header.
+        let header = header.map(|(_, line)| line);
+        parse_plain(data.filter(|(_, line)| header != Some(*line)), labels);
     }
+}
+
+/// Returns the header and its index, among the lines `above` the `first` line that has a CID.
+fn find_header<'a>(
+    above: impl Iterator<Item = (usize, &'a str)> + Clone,
+    first: &str,
+) -> Option<(usize, &'a str)> {
+    if let Some(header) = above.clone().filter(|(_, line)| is_header(line)).last() {
+        return Some(header);
+    }
+
+    // A header in other words is the line before the first CID, with as many columns.
+    let (at, line) = above.last()?;
+    let delimiter = delimiter_beside_cid(first)?;
+    let is_alike =
+        line.contains(delimiter) && line.split(delimiter).count() <= first.split(delimiter).count();
+    (is_alike && !words(line).any(resembles_cid)).then_some((at, line))
+}
+
+fn commonest_delimiter(line: &str) -> Option<char> {
+    DELIMITERS
+        .into_iter()
+        .filter(|c| line.contains(*c))
+        .max_by_key(|c| line.matches(*c).count())
 }
 
 /// Returns whether a line is empty, a comment or Excel's `sep=;`.
@@ -79,20 +92,23 @@ pub(super) fn is_ignored(line: &str) -> bool {
 /// `#1 CID` or `#,cid`.
 pub(super) fn is_comment(line: &str) -> bool {
     let line = line.trim_start_matches(|c: char| c.is_whitespace() || c == '"');
-    let Some(text) = line
-        .strip_prefix('#')
-        .map(|text| text.trim_start_matches('#'))
-    else {
+    if !line.starts_with('#') {
         return false;
-    };
-    let is_row = |(first, rest): (&str, &str)| {
-        (is_header(rest) || rest.split(DELIMITERS).any(|field| cid(field).is_some()))
-            && !words(first).any(resembles_cid)
-    };
-    let is_numbered = text
+    }
+
+    let is_numbered = line
+        .trim_start_matches('#')
         .split_once(' ')
         .is_some_and(|(first, rest)| !first.is_empty() && !resembles_cid(first) && has_cid(rest));
-    !is_numbered && !line.split_once(DELIMITERS).is_some_and(is_row)
+    if is_numbered {
+        return false;
+    }
+
+    let Some((first, rest)) = line.split_once(DELIMITERS) else {
+        return true;
+    };
+    let has_columns = is_header(rest) || rest.split(DELIMITERS).any(|field| cid(field).is_some());
+    !has_columns || words(first).any(resembles_cid)
 }
 
 fn is_separator(c: char) -> bool {
@@ -110,12 +126,13 @@ fn has_cid(text: &str) -> bool {
 /// Returns the CID of a text that is one word: a CID, or a path or a link with one.
 fn cid(text: &str) -> Option<Cid> {
     let text = text.trim_matches(|c: char| !c.is_ascii_alphanumeric());
-    let token = scan::tokens(text)
-        .next()
-        .filter(|_| !text.contains(is_separator))?;
-    token
-        .cid
-        .filter(|_| token.text == text || text.contains('/') || text.contains(".ipfs."))
+    let token = scan::tokens(text).next()?;
+    let is_cid_or_link = token.text == text || text.contains('/') || text.contains(".ipfs.");
+    if is_cid_or_link && !text.contains(is_separator) {
+        token.cid
+    } else {
+        None
+    }
 }
 
 /// Returns whether a word may be a mistyped CID.
@@ -160,6 +177,7 @@ fn split_plain(line: &str) -> Option<(Cid, &str)> {
     let (word, found) = line
         .split(is_gap)
         .find_map(|word| Some((word, cid(word)?)))?;
+
     let (before, mut after) = line.split_once(word)?;
     while let Some(word) = after
         .split(is_gap)
@@ -168,59 +186,61 @@ fn split_plain(line: &str) -> Option<(Cid, &str)> {
     {
         after = after.split_once(word)?.1;
     }
-    // `ipfs add` prints "added CID NAME".
-    let before = Some(before.trim_matches(is_gap))
-        .filter(|before| *before != "added")
-        .unwrap_or_default();
-    Some((
-        found,
-        Some(after.trim_matches(is_gap))
-            .filter(|after| !after.is_empty())
-            .unwrap_or(before),
-    ))
+
+    let name = match (before.trim_matches(is_gap), after.trim_matches(is_gap)) {
+        // `ipfs add` prints "added CID NAME".
+        ("added", "") => "",
+        (before, "") => before,
+        (_, after) => after,
+    };
+    Some((found, name))
 }
 
 /// Records the subject of a row, and gives its name to the other CIDs in `text`.
 fn label(labels: &mut Labels, text: &str, subject: Cid, name: &str, kind: &str) {
     labels.subject(subject, name, kind);
-    scan::cids(text)
-        .filter(|cid| *cid != subject)
-        .for_each(|cid| labels.companion(cid, name));
+    for cid in scan::cids(text).filter(|cid| *cid != subject) {
+        labels.companion(cid, name);
+    }
+}
+
+/// Returns whether the lines are the output of `ipfs pin ls`, in which the pin type precedes the
+/// name.
+fn has_pin_types<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> bool {
+    // Names can begin with "direct" too, and a direct pin would keep only the root block.
+    let mut is_certain = false;
+    for (_, line) in lines.filter(|(_, line)| split_plain(line).is_some()) {
+        let mut after_cid = words(line).skip(1);
+        match (after_cid.next(), after_cid.next()) {
+            (None, _) | (Some("direct"), Some(_)) => {}
+            // An indirect pin has no name.
+            (Some("recursive"), _) | (Some("direct" | "indirect"), None) => is_certain = true,
+            _ => return false,
+        }
+    }
+    is_certain
 }
 
 /// Reads lines of a CID and an optional name.
 fn parse_plain<'a>(lines: impl Iterator<Item = (usize, &'a str)> + Clone, labels: &mut Labels) {
-    // In the output of `ipfs pin ls`, the type precedes the name, and an indirect pin has no name.
-    let after_cid = |(_, line)| {
-        split_plain(line)
-            .is_some()
-            .then(|| (words(line).nth(1), words(line).nth(2)))
-    };
-    let mut rests = lines
-        .clone()
-        .filter_map(after_cid)
-        .filter(|(first, _)| first.is_some());
-    let is_type = |rest| {
-        matches!(
-            rest,
-            (Some("recursive" | "direct"), _) | (Some("indirect"), None)
-        )
-    };
-    // Names can begin with "direct" too, and a direct pin would keep only the root block.
-    let are_types =
-        rests.clone().all(is_type) && rests.any(|rest| !matches!(rest, (Some("direct"), Some(_))));
+    let has_types = has_pin_types(lines.clone());
+
     for (at, line) in lines {
         match split_plain(line) {
             Some((cid, rest)) => {
-                let (kind, name) = if are_types {
+                let (kind, name) = if has_types {
                     rest.split_once(char::is_whitespace).unwrap_or((rest, ""))
+                } else if rest.starts_with("# ") {
+                    ("", "")
                 } else {
-                    ("", if rest.starts_with("# ") { "" } else { rest })
+                    ("", rest)
                 };
                 label(labels, line, cid, &unquote(name), kind);
             }
             None if has_cid(line) => {}
-            None => drop(labels.bad_lines.insert(at + 1, Fault::not_a_cid(line))),
+            None => {
+                labels.bad_lines.insert(at + 1, Fault::not_a_cid(line));
+            }
         }
     }
 }
@@ -249,45 +269,33 @@ fn parse_table(text: &str, start: usize, has_header: bool, delimiter: char, labe
         }
     });
     let text = kept.collect::<Vec<_>>().join("\n");
+
     let mut builder = csv::ReaderBuilder::new();
     builder
         .has_headers(false)
         .flexible(true)
         .delimiter(delimiter as u8);
+
     let rows = || {
-        let rows = builder
+        let records = builder
             .from_reader(text.as_bytes())
             .into_records()
-            .flatten()
-            .map(|record| {
-                let mut fields: Vec<String> = record.iter().map(str::to_owned).collect();
-                while fields.pop_if(|field| field.trim().is_empty()).is_some() {}
-                // The position of a record is that of the empty lines before it.
-                let (line, byte) = record
-                    .position()
-                    .map_or((0, 0), |at| (at.line() as usize, at.byte() as usize));
-                (
-                    line + text
-                        .bytes()
-                        .skip(byte)
-                        .take_while(|byte| *byte == b'\n')
-                        .count(),
-                    fields,
-                )
-            });
+            .flatten();
+        let rows = records.map(|record| to_row(&record, &text));
         rows.filter(|(_, fields): &Row| {
             let line = fields.join(",");
             line.contains(char::is_alphanumeric) && (has_cid(&line) || !is_comment(&line))
         })
     };
-    let header = rows()
-        .next()
-        .filter(|_| has_header)
-        .map(|(_, fields)| fields)
-        .unwrap_or_default();
+
+    let header = match rows().next() {
+        Some((_, fields)) if has_header => fields,
+        _ => Vec::new(),
+    };
     let data = || rows().filter(|(_, fields)| *fields != header);
     let columns = Columns::find(&header, &data);
     let headings: Vec<String> = header.iter().map(String::as_str).map(heading).collect();
+
     for (number, fields) in data() {
         if let Err(cause) = columns.label(&fields, delimiter, labels) {
             labels.bad_lines.insert(number, cause);
@@ -297,14 +305,40 @@ fn parse_table(text: &str, start: usize, has_header: bool, delimiter: char, labe
     }
 }
 
+/// Converts a record of the CSV in `text`.
+fn to_row(record: &csv::StringRecord, text: &str) -> Row {
+    let mut fields: Vec<String> = record.iter().map(str::to_owned).collect();
+    while fields.pop_if(|field| field.trim().is_empty()).is_some() {}
+
+    // The position of a record is that of the empty lines before it.
+    let (line, byte) = record
+        .position()
+        .map_or((0, 0), |at| (at.line() as usize, at.byte() as usize));
+    let n_empty_lines = text
+        .bytes()
+        .skip(byte)
+        .take_while(|byte| *byte == b'\n')
+        .count();
+    (line + n_empty_lines, fields)
+}
+
+/// Returns the position of the column with the most preferred of the `headings`.
+fn column_titled(header: &[String], headings: &[&str]) -> Option<usize> {
+    headings
+        .iter()
+        .find_map(|wanted| header.iter().position(|field| heading(field) == *wanted))
+}
+
 /// Records the peer IDs and request IDs of a row.
 fn excuse_ids(headings: &[String], fields: &[String], labels: &mut Labels) {
     for (at, field) in fields.iter().enumerate() {
         // Surplus fields may have shifted the columns.
-        let title = headings
-            .get(at)
-            .filter(|_| fields.len() <= headings.len())
-            .map_or("", String::as_str);
+        let title = if fields.len() <= headings.len() {
+            headings[at].as_str()
+        } else {
+            ""
+        };
+
         // The output of `ipfs-cluster-ctl pin ls` has no header.
         if names_peers(title) || field.starts_with(" Allocations: [") {
             labels.excuse(field, PEER_ID);
@@ -315,27 +349,25 @@ fn excuse_ids(headings: &[String], fields: &[String], labels: &mut Labels) {
 }
 
 impl Columns {
+    /// Finds the columns by their headings, or else by their content. `rows` starts a pass over the
+    /// data.
     fn find<I: Iterator<Item = Row>>(header: &[String], rows: &impl Fn() -> I) -> Self {
-        let titled = |headings: &[&str]| {
-            headings
-                .iter()
-                .find_map(|wanted| header.iter().position(|field| heading(field) == *wanted))
-        };
-        let found =
-            || rows().find_map(|(_, fields)| fields.iter().position(|field| cid(field).is_some()));
         // A column with the heading `hash` may have other hashes.
         let is_used = |at: &usize| {
             rows().any(|(_, fields)| fields.get(*at).is_some_and(|field| has_cid(field)))
         };
-        let at = titled(&CID_HEADINGS)
+        let at = column_titled(header, &CID_HEADINGS)
             .filter(is_used)
-            .or_else(found)
+            .or_else(|| {
+                rows().find_map(|(_, fields)| fields.iter().position(|field| cid(field).is_some()))
+            })
             .unwrap_or(0);
         let with_cid = || {
             rows()
                 .map(|(_, fields)| fields)
                 .filter(|row| row.get(at).is_some_and(|field| cid(field).is_some()))
         };
+
         if !header.is_empty() {
             // Of two columns, one with an unknown heading is the name, unless it has only numbers.
             let other = usize::from(at == 0);
@@ -345,8 +377,11 @@ impl Columns {
                         .is_some_and(|field| field.contains(char::is_alphabetic))
                 })
             };
-            let name = titled(&NAME_HEADINGS)
-                .or_else(|| (header.len() == 2 && has_words()).then_some(other));
+            let mut name = column_titled(header, &NAME_HEADINGS);
+            if name.is_none() && header.len() == 2 && has_words() {
+                name = Some(other);
+            }
+
             return Self {
                 cid: at,
                 name,
@@ -354,19 +389,20 @@ impl Columns {
                 has_status: false,
             };
         }
+
         let width = with_cid()
             .map(|row| row.len())
             .filter(|n| *n > 1)
             .min()
             .unwrap_or(2);
+
         // `ipfs pin remote ls` prints the status before the name.
         let statuses = ["queued", "pinning", "pinned", "failed"];
-        if at == 0
-            && with_cid().all(|row| {
-                row.get(1)
-                    .is_some_and(|field| statuses.contains(&field.trim()))
-            })
-        {
+        let has_status = |row: Vec<String>| {
+            row.get(1)
+                .is_some_and(|field| statuses.contains(&field.trim()))
+        };
+        if at == 0 && with_cid().all(has_status) {
             return Self {
                 cid: at,
                 name: Some(2),
@@ -374,6 +410,7 @@ impl Columns {
                 has_status: true,
             };
         }
+
         let first = with_cid().next().unwrap_or_default();
         let after =
             (at + 1..width).find(|at| first.get(*at).is_none_or(|field| cid(field).is_none()));
@@ -389,6 +426,7 @@ impl Columns {
     fn label(&self, fields: &[String], delimiter: char, labels: &mut Labels) -> Result<(), Fault> {
         let row = fields.join(" ");
         let text = fields.get(self.cid).map_or("", String::as_str);
+
         // A hand-written list may mix its separators.
         if let [line] = fields
             && !line.contains('\n')
@@ -397,6 +435,7 @@ impl Columns {
             label(labels, line, cid, &unquote(name), "");
             return Ok(());
         }
+
         let Some(subject) = scan::cids(text).next() else {
             return if text.trim().is_empty() && has_cid(&row) {
                 Ok(())
@@ -404,30 +443,36 @@ impl Columns {
                 Err(Fault::not_a_cid(text))
             };
         };
-        let name = match self.name {
-            // The surplus fields after a name in the last column are an unquoted delimiter.
-            Some(at) if at + 1 == self.width && fields.len() > self.width => {
-                unquote(&fields[at..].join(&delimiter.to_string()))
-            }
-            at => match at.and_then(|at| fields.get(at)) {
-                // After a space, the CSV reader keeps the quotes.
-                Some(field) if field.starts_with(' ') => unquote(field),
-                field => field.map_or("", |field| field.trim()).to_owned(),
-            },
-        };
+
+        let name = self.name_in(fields, delimiter);
         // A quote that is not closed puts the following lines into one field.
         let is_name = cid(&name).is_none() && !name.lines().skip(1).any(has_cid);
-        let status = fields
-            .get(1)
-            .filter(|_| self.has_status)
-            .map_or("", |status| status.trim());
-        label(
-            labels,
-            &row,
-            subject,
-            if is_name { &name } else { "" },
-            status,
-        );
+        let name = if is_name { &name } else { "" };
+        let status = match fields.get(1) {
+            Some(status) if self.has_status => status.trim(),
+            _ => "",
+        };
+
+        label(labels, &row, subject, name, status);
         Ok(())
+    }
+
+    /// Returns the text in the name column of a row.
+    fn name_in(&self, fields: &[String], delimiter: char) -> String {
+        let Some(at) = self.name else {
+            return String::new();
+        };
+
+        // The surplus fields after a name in the last column are an unquoted delimiter.
+        if at + 1 == self.width && fields.len() > self.width {
+            return unquote(&fields[at..].join(&delimiter.to_string()));
+        }
+
+        match fields.get(at) {
+            // After a space, the CSV reader keeps the quotes.
+            Some(field) if field.starts_with(' ') => unquote(field),
+            Some(field) => field.trim().to_owned(),
+            None => String::new(),
+        }
     }
 }

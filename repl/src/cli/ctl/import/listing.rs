@@ -106,6 +106,7 @@ impl Listing {
             }
             return Ok(());
         }
+
         self.check_space()?;
         self.positions.insert(entry.cid, self.entries.len());
         self.entries.push(entry);
@@ -173,13 +174,18 @@ impl Listing {
             rejected: self.rejected,
             skipped: Vec::new(),
         };
+
         for (cid, missing, is_harmless) in self.left_out {
-            match is_harmless {
-                _ if self.positions.contains_key(&cid) => {}
-                true => account.skipped.push(missing),
-                false => account.rejected.push(missing),
+            if self.positions.contains_key(&cid) {
+                continue;
+            }
+            if is_harmless {
+                account.skipped.push(missing);
+            } else {
+                account.rejected.push(missing);
             }
         }
+
         account
     }
 }
@@ -201,6 +207,7 @@ pub(super) fn origins<'a>(addresses: impl Iterator<Item = &'a str>) -> Vec<Multi
             ranked.push((*rank, address));
         }
     }
+
     ranked.sort_by_key(|(rank, _)| *rank);
     ranked
         .into_iter()

@@ -144,18 +144,20 @@ impl Text for Report {
             "Listed: {listed} | Added: {added} | Already in the pinset: {existing} | Arrived: \
              {arrived}"
         );
+
         if !self.skipped.is_empty() {
             put_line!(out, "Skipped: {}", self.skipped.len());
         }
-        self.skipped
-            .iter()
-            .for_each(|skipped| skipped.text(now, out));
+        for skipped in &self.skipped {
+            skipped.text(now, out);
+        }
+
         if !self.not_arrived.is_empty() {
             out.line("Did not arrive:");
         }
-        self.not_arrived
-            .iter()
-            .for_each(|missing| missing.text(now, out));
+        for missing in &self.not_arrived {
+            missing.text(now, out);
+        }
     }
 }
 
@@ -163,38 +165,10 @@ impl Text for Report {
 pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flags = request.flags;
     let defaults = new_pin_options(request)?;
-    let timeout = flags.duration("wait-timeout");
-    if timeout < Duration::ZERO || timeout > Duration::ZERO && flags.bool("no-wait") {
-        return Err(Failure::new(
-            "reading the arguments",
-            format!("--wait-timeout {timeout} must be positive, and excludes --no-wait"),
-        ));
-    }
-    let has_cars = !request.args.is_empty()
-        && request
-            .args
-            .iter()
-            .all(|path| cars::is_source(path.as_ref()));
-    if request.args.len() != 1 && !has_cars {
-        return Err(Failure::new(
-            "reading the arguments",
-            "pin import takes one source: a file, a URL or a multiaddress; only CAR files may be \
-             several",
-        ));
-    }
-    let mut content = match flags.string("gateway") {
-        "" => None,
-        _ if has_cars => {
-            return Err(Failure::new(
-                "reading the arguments",
-                "--gateway excludes CAR files",
-            ));
-        }
-        url => Some(Content::Gateway(
-            Remote::new(url, String::new())
-                .map_err(|cause| Failure::new("reading --gateway", cause))?,
-        )),
-    };
+    let timeout = wait_timeout(request)?;
+    let has_cars = has_car_sources(request)?;
+    let mut content = gateway(request, has_cars)?;
+
     let mut progress = Progress::new(output);
     let mut listing = Listing::default();
     if let Err(cause) = read(request, has_cars, &mut listing, &mut content, &mut progress).await {
@@ -203,6 +177,7 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
         }
         listing.reject("the rest of the source", cause);
     }
+
     let Account {
         entries,
         rejected: not_arrived,
@@ -214,14 +189,15 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
         skipped,
         ..Report::default()
     };
+
     if flags.bool("dry-run") {
         drop(progress);
-        entries.iter().try_for_each(|entry| output.show(entry))?;
-        report
-            .skipped
-            .iter()
-            .chain(&report.not_arrived)
-            .try_for_each(|missing| output.show(missing))?;
+        for entry in &entries {
+            output.show(entry)?;
+        }
+        for missing in report.skipped.iter().chain(&report.not_arrived) {
+            output.show(missing)?;
+        }
     } else {
         let pending = submit::all(
             &request.client,
@@ -232,6 +208,7 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
             &mut progress,
         )
         .await?;
+
         if !flags.bool("no-wait") {
             arrival::wait(
                 &request.client,
@@ -242,9 +219,11 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
             )
             .await;
         }
+
         drop(progress);
         output.show(&report)?;
     }
+
     match report.not_arrived.len() {
         0 => Ok(()),
         n => {
@@ -256,6 +235,50 @@ pub(super) async fn import(request: &Request<'_>, output: &mut Output<'_>) -> Re
             ))
         }
     }
+}
+
+fn wait_timeout(request: &Request<'_>) -> Result<Duration, Failure> {
+    let timeout = request.flags.duration("wait-timeout");
+    let is_contradictory = timeout > Duration::ZERO && request.flags.bool("no-wait");
+    if timeout < Duration::ZERO || is_contradictory {
+        return Err(Failure::new(
+            "reading the arguments",
+            format!("--wait-timeout {timeout} must be positive, and excludes --no-wait"),
+        ));
+    }
+    Ok(timeout)
+}
+
+/// Returns whether the sources are CAR files. Otherwise there must be exactly one source.
+fn has_car_sources(request: &Request<'_>) -> Result<bool, Failure> {
+    let sources = request.args;
+    let has_cars = !sources.is_empty() && sources.iter().all(|path| cars::is_source(path.as_ref()));
+    if sources.len() != 1 && !has_cars {
+        return Err(Failure::new(
+            "reading the arguments",
+            "pin import takes one source: a file, a URL or a multiaddress; only CAR files may be \
+             several",
+        ));
+    }
+    Ok(has_cars)
+}
+
+/// Returns the gateway that supplies the content, if `--gateway` names one.
+fn gateway(request: &Request<'_>, has_cars: bool) -> Result<Option<Content>, Failure> {
+    let url = request.flags.string("gateway");
+    if url.is_empty() {
+        return Ok(None);
+    }
+    if has_cars {
+        return Err(Failure::new(
+            "reading the arguments",
+            "--gateway excludes CAR files",
+        ));
+    }
+
+    let gateway = Remote::new(url, String::new())
+        .map_err(|cause| Failure::new("reading --gateway", cause))?;
+    Ok(Some(Content::Gateway(gateway)))
 }
 
 /// Returns the options that the flags give to every new pin.
@@ -270,6 +293,7 @@ fn new_pin_options(request: &Request<'_>) -> Result<PinOptions, Failure> {
         0 => (flags.int("replication-min"), flags.int("replication-max")),
         both => (both, both),
     };
+
     options.set_factors((min, max));
     // The peer supplies a factor of 0, so only it can check such a pair.
     if min != 0 && max != 0 {
@@ -292,6 +316,7 @@ async fn read(
     let source = request.arg(0);
     let flags = request.flags;
     let token_file = flags.string("source-token-file");
+
     let (url, is_kubo) = match parse_multiaddr(&source) {
         Ok(_) if !source.starts_with("/ipfs/") => (kubo::url(&source)?, true),
         _ if source.contains("://") => (source, flags.bool("kubo")),
@@ -309,9 +334,11 @@ async fn read(
         }
         _ => return file::read(&request.args[0], listing, progress).await,
     };
+
     if flags.bool("no-mfs") && !is_kubo {
         return Err("--no-mfs needs Kubo as the source; add --kubo".into());
     }
+
     let token = match token_file {
         "" => std::env::var(TOKEN_VARIABLE)
             .unwrap_or_default()
@@ -320,6 +347,7 @@ async fn read(
         path => tokens::read_file(path)?,
     };
     let remote = Remote::new(&url, token)?;
+
     progress.start("Listed", 0);
     if is_kubo {
         kubo::read(&remote, !flags.bool("no-mfs"), listing, progress).await

@@ -34,6 +34,7 @@ impl<'a, 'b> Progress<'a, 'b> {
     pub(super) fn start(&mut self, phase: &'static str, total: usize) {
         self.phase = phase;
         self.total = total;
+
         if self.bar.is_none() && self.output.wants_progress() {
             let style =
                 ProgressStyle::with_template("{bar:30} {msg} {pos} of {len} pins, {elapsed}");
@@ -43,6 +44,7 @@ impl<'a, 'b> Progress<'a, 'b> {
             self.output.show_progress(&bar);
             self.bar = Some(bar);
         }
+
         if let Some(bar) = &self.bar {
             bar.set_message(phase);
             bar.set_position(0);
@@ -69,6 +71,8 @@ impl<'a, 'b> Progress<'a, 'b> {
 
 impl Drop for Progress<'_, '_> {
     fn drop(&mut self) {
-        self.bar.iter().for_each(ProgressBar::finish_and_clear);
+        if let Some(bar) = &self.bar {
+            bar.finish_and_clear();
+        }
     }
 }

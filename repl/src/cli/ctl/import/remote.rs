@@ -81,11 +81,13 @@ impl Attempts {
             0 | 408 | 500 | 502..=504 | 506..=599 => (&mut self.n_failures, MAX_RETRIES),
             _ => return Err(error),
         };
+
         let pause = match asked_pause {
             Some(asked) => asked.max(BACKOFF.first()),
             None => BACKOFF.delay(*n_attempts),
         };
         *n_attempts += 1;
+
         if pause > MAX_RETRY_AFTER {
             let message = format!("{}; it asks to wait {} s", error.message, pause.as_secs());
             return Err(RequestError { message, ..error });
@@ -119,15 +121,16 @@ impl Remote {
                     .into(),
             );
         }
+
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        let basic = (!base.username().is_empty() || base.password().is_some()).then(|| {
-            (
-                decode(base.username()),
-                decode(base.password().unwrap_or_default()),
-            )
-        });
+        let mut basic = None;
+        if !base.username().is_empty() || base.password().is_some() {
+            let password = base.password().unwrap_or_default();
+            basic = Some((decode(base.username()), decode(password)));
+        }
         // These calls fail only for a URL without a host, which an HTTP URL cannot be.
         let _ = (base.set_username(""), base.set_password(None));
+
         if basic.is_some() && !token.is_empty() {
             return Err(
                 "the source has both a token and a user name in its URL; use one of them".into(),
@@ -138,6 +141,7 @@ impl Remote {
                 "{TOKEN_VARIABLE} must hold one token and nothing else"
             ));
         }
+
         let client = Client::builder()
             .user_agent("ipfs-cluster-ctl")
             .connect_timeout(CONNECT_TIMEOUT)
@@ -176,6 +180,7 @@ impl Remote {
                     .map_err(|cause| (self.error(&url, 0, &cause), None)),
                 Err(setback) => Err(setback),
             };
+
             let (pause, cause) = match body {
                 Ok(body) => {
                     return serde_json::from_slice(&body).map_err(|cause| {
@@ -197,6 +202,7 @@ impl Remote {
                 }
                 Err(setback) => attempts.pause(setback)?,
             };
+
             progress.note(&format!(
                 "{cause}; trying again in {:.1} s",
                 pause.as_secs_f64()
@@ -228,15 +234,18 @@ impl Remote {
             None if self.token.is_empty() => request,
             None => request.bearer_auth(&self.token),
         };
+
         let response = request
             .send()
             .await
             .map_err(|cause| (self.error(url, 0, &describe(cause)), None))?;
+
         let status = response.status();
         let pause = retry_after(&response);
         if status.is_success() {
             return Ok(response);
         }
+
         let text = body(response, MAX_ERROR_BYTES)
             .await
             .unwrap_or_else(String::into_bytes);
@@ -293,15 +302,12 @@ async fn body(mut response: Response, max_bytes: usize) -> Result<Vec<u8>, Strin
 /// Reads `Retry-After`, which is a number of seconds or a date.
 fn retry_after(response: &Response) -> Option<Duration> {
     let text = response.headers().get(RETRY_AFTER)?.to_str().ok()?.trim();
-    match text.parse::<f64>() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => Some(
-            httpdate::parse_http_date(text)
-                .ok()?
-                .duration_since(SystemTime::now())
-                .unwrap_or_default(),
-        ),
+    if let Ok(seconds) = text.parse::<f64>() {
+        return Duration::try_from_secs_f64(seconds).ok();
     }
+
+    let date = httpdate::parse_http_date(text).ok()?;
+    Some(date.duration_since(SystemTime::now()).unwrap_or_default())
 }
 
 /// Returns the innermost cause of an error.

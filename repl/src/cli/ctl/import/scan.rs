@@ -31,45 +31,56 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
     std::iter::from_fn(move || {
         loop {
             let start = at + text[at..].find(|c: char| c.is_ascii_alphanumeric())?;
-            let (before, rest) = text.split_at(start);
-            let run = &rest[..rest
+            let rest = &text[start..];
+            let run_len = rest
                 .find(|c: char| !c.is_ascii_alphanumeric())
-                .unwrap_or(rest.len())];
-            at = start + run.len();
-            if precedes_peer_id(before) {
-                continue;
-            }
-            // A run begins with the end of an escape sequence such as `%2F`, `%252F`, `\n` or
-            // `\u002f`.
-            let skips: &[usize] = match before.as_bytes().last() {
-                Some(b'%') => &[0, 2, 4],
-                Some(b'\\') => &[0, 1, 3, 5],
-                _ => &[0],
-            };
-            let runs = || {
-                skips
-                    .iter()
-                    .filter_map(|skip| Some((start + skip, run.get(*skip..)?)))
-            };
-            let found = runs()
-                .chain(base64_run(rest).map(|run| (start, run)))
-                .find_map(|(start, run)| Some((start, run, Some(parse(run)?))))
-                .or_else(|| {
-                    runs()
-                        .find(|(_, run)| is_damaged(run))
-                        .map(|(start, run)| (start, run, None))
-                })
-                .or_else(|| is_linked(before, run).then_some((start, run, None)));
-            if let Some((start, run, cid)) = found {
-                at = at.max(start + run.len());
-                return Some(Token {
-                    before: &text[..start],
-                    text: run,
-                    cid,
-                });
+                .unwrap_or(rest.len());
+            at = start + run_len;
+
+            if let Some(token) = token_in_run(text, start, at) {
+                at = at.max(token.before.len() + token.text.len());
+                return Some(token);
             }
         }
     })
+}
+
+/// Returns the token that begins in `text[start..end]`, which is a run of letters and digits.
+fn token_in_run(text: &str, start: usize, end: usize) -> Option<Token<'_>> {
+    let (before, rest) = text.split_at(start);
+    if precedes_peer_id(before) {
+        return None;
+    }
+
+    // A run begins with the end of an escape sequence such as `%2F`, `%252F`, `\n` or `\u002f`.
+    let skips: &[usize] = match before.as_bytes().last() {
+        Some(b'%') => &[0, 2, 4],
+        Some(b'\\') => &[0, 1, 3, 5],
+        _ => &[0],
+    };
+    let run = &text[start..end];
+    let candidates = skips
+        .iter()
+        .filter_map(|skip| Some((start + skip, run.get(*skip..)?)));
+    let token = |at: usize, found, cid| Token {
+        before: &text[..at],
+        text: found,
+        cid,
+    };
+
+    let in_base64 = base64_run(rest).map(|run| (start, run));
+    for (at, candidate) in candidates.clone().chain(in_base64) {
+        if let Some(cid) = parse(candidate) {
+            return Some(token(at, candidate, Some(cid)));
+        }
+    }
+
+    for (at, candidate) in candidates {
+        if is_damaged(candidate) {
+            return Some(token(at, candidate, None));
+        }
+    }
+    is_linked(before, run).then(|| token(start, run, None))
 }
 
 /// Returns the valid CIDs of a text.
@@ -90,12 +101,14 @@ pub(super) fn ipns_names(text: &str) -> impl Iterator<Item = &str> {
                 .rsplit_once(|c: char| !is_label(c))?;
             return (scheme.ends_with(['/', '\\']) && !name.is_empty()).then_some(name);
         }
+
         let url = after
             .strip_prefix(':')
             .and_then(strip_slash)
             .and_then(strip_slash);
         let is_path = SLASHES.into_iter().any(|slash| before.ends_with(slash));
         let rest = url.or_else(|| strip_slash(after).filter(|_| is_path))?;
+
         let name = rest
             .split(|c: char| !is_label(c) && c != '.')
             .next()?
@@ -131,7 +144,11 @@ fn is_linked(before: &str, run: &str) -> bool {
 fn parse(run: &str) -> Option<Cid> {
     let is_long = run.len() >= MIN_LEN && !run.bytes().all(|byte| byte.is_ascii_digit());
     let may_be_cid = run.len() <= MAX_LEN && (is_long || run.starts_with("ba"));
-    may_be_cid.then(|| parse_cid(run).ok()).flatten()
+    if may_be_cid {
+        parse_cid(run).ok()
+    } else {
+        None
+    }
 }
 
 /// Returns the start of `text` if that may be a CID in base 64, whose alphabets have two more
@@ -163,6 +180,7 @@ fn is_damaged(run: &str) -> bool {
     if run.len() < 20 || run.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return false;
     }
+
     let is_base32 = |text: &str| {
         text.bytes()
             .all(|byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7'))

@@ -78,20 +78,20 @@ pub(super) async fn read(
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
 ) -> Result<(), String> {
-    let seen = HashSet::new();
-    let hasher = RandomState::new();
     let mut pager = Pager {
         remote,
         listing,
         progress,
-        seen,
-        hasher,
+        seen: HashSet::new(),
+        hasher: RandomState::new(),
         limit: LIMITS[0],
     };
+
     let first = pager.first_page().await?;
     let mut total = first.count;
     pager.progress.start("Listed", total);
     let has_gap = pager.later_pages(first).await?;
+
     let mut n_listed = pager.seen.len();
     if n_listed < total {
         // The count is read again, because pins may have been removed meanwhile.
@@ -103,13 +103,28 @@ pub(super) async fn read(
             total = total.min(count);
         }
     }
-    match n_listed {
-        n if n < total => Err(format!(
-            "the service counts {total} pins, but its pages have only {n}; export the list from \
-             the service, and import that file"
-        )),
-        _ => Ok(()),
+
+    if n_listed < total {
+        return Err(format!(
+            "the service counts {total} pins, but its pages have only {n_listed}; export the list \
+             from the service, and import that file"
+        ));
     }
+    Ok(())
+}
+
+/// Returns the precision with which a service seems to record these times: 1 s, 1 ms or 1 µs.
+fn precision(times: &[Time]) -> Duration {
+    let divides_all = |nanos: &u32| {
+        times
+            .iter()
+            .all(|time| time.subsec_nanos().is_multiple_of(*nanos))
+    };
+    let nanos = [1_000_000_000, 1_000_000]
+        .into_iter()
+        .find(divides_all)
+        .unwrap_or(1000);
+    Duration(i64::from(nanos))
 }
 
 impl Pager<'_, '_, '_> {
@@ -117,12 +132,11 @@ impl Pager<'_, '_, '_> {
     async fn first_page(&mut self) -> Result<Extent, String> {
         let mut smaller = LIMITS.iter().skip(1);
         loop {
-            match (
-                self.fetch(ALL_STATUSES, self.limit, &[]).await,
-                smaller.next(),
-            ) {
-                (Err(error), Some(limit)) if error.is_refusal() => self.limit = *limit,
-                (result, _) => return Ok(result?),
+            let result = self.fetch(ALL_STATUSES, self.limit, &[]).await;
+            let is_refused = result.as_ref().is_err_and(RequestError::is_refusal);
+            match smaller.next() {
+                Some(limit) if is_refused => self.limit = *limit,
+                _ => return Ok(result?),
             }
         }
     }
@@ -140,6 +154,7 @@ impl Pager<'_, '_, '_> {
                 let (_, is_complete) = self.list_at_once(&tied).await?;
                 has_gap |= !is_complete;
             }
+
             // In some services `before` includes the time itself.
             if next.oldest >= Some(oldest) {
                 next = self
@@ -161,6 +176,7 @@ impl Pager<'_, '_, '_> {
         if page.n_results >= page.count {
             return Ok((page.count, true));
         }
+
         match self
             .fetch(ALL_STATUSES, page.count.saturating_add(self.limit), times)
             .await
@@ -169,6 +185,7 @@ impl Pager<'_, '_, '_> {
             Err(error) if !error.is_refusal() => return Err(error.into()),
             _ => {}
         }
+
         let mut is_complete = true;
         for status in ALL_STATUSES.split(',') {
             let part = self.fetch(status, self.limit, times).await?;
@@ -194,19 +211,12 @@ impl Pager<'_, '_, '_> {
         )));
         let page: Page = self.remote.json(Method::GET, url, self.progress).await?;
         let results = page.results.unwrap_or_default();
+
         let created = results
             .iter()
             .filter_map(|result| Time::parse_rfc3339(result.created.as_ref()?).ok());
         let created: Vec<Time> = created.filter(|time| time.unix() > 0).collect();
-        let divides_all = |tick: &u32| {
-            created
-                .iter()
-                .all(|time| time.subsec_nanos().is_multiple_of(*tick))
-        };
-        let tick = [1_000_000_000, 1_000_000]
-            .into_iter()
-            .find(divides_all)
-            .unwrap_or(1000);
+
         let n_results = results.len();
         let oldest = created.iter().min().copied();
         for result in results {
@@ -214,43 +224,40 @@ impl Pager<'_, '_, '_> {
                 .map_err(|message| RequestError { status: 0, message })?;
         }
         self.progress.set(self.seen.len());
+
         Ok(Extent {
             count: page.count,
             n_results,
             oldest,
-            tick: Duration(i64::from(tick)),
+            tick: precision(&created),
         })
     }
 
-    fn add(
-        &mut self,
-        PinStatus {
+    /// Lists, skips or rejects the pin of a request, unless an earlier page had that request.
+    fn add(&mut self, request: PinStatus) -> Result<(), String> {
+        let PinStatus {
             requestid,
             status,
             pin,
             delegates,
             ..
-        }: PinStatus,
-    ) -> Result<(), String> {
+        } = request;
         let text = pin.cid.unwrap_or_default();
-        if !self
-            .seen
-            .insert(self.hasher.hash_one((requestid.to_string(), &text)))
-        {
+        let key = self.hasher.hash_one((requestid.to_string(), &text));
+        if !self.seen.insert(key) {
             return Ok(());
         }
         self.listing.check_space()?;
+
         let name = pin.name.unwrap_or_default();
         let cid = match parse_cid(&text) {
             Ok(cid) if status == "failed" => {
-                self.listing.skip(
-                    &Entry {
-                        cid,
-                        name,
-                        ..Entry::default()
-                    },
-                    FAILED,
-                );
+                let entry = Entry {
+                    cid,
+                    name,
+                    ..Entry::default()
+                };
+                self.listing.skip(&entry, FAILED);
                 return Ok(());
             }
             Ok(cid) => cid,
@@ -266,6 +273,7 @@ impl Pager<'_, '_, '_> {
                 return Ok(());
             }
         };
+
         if cid.codec() == DAG_CBOR && name.ends_with("-shard-0") {
             self.progress.note(&format!(
                 "Warning: {name:?} is a shard, and a Go cluster does not list the file that it \
@@ -273,6 +281,7 @@ impl Pager<'_, '_, '_> {
                  source cluster"
             ));
         }
+
         // The specification allows only strings, but some services have numbers.
         let as_text = |(key, value)| match value {
             Value::Null => None,
@@ -280,22 +289,6 @@ impl Pager<'_, '_, '_> {
             other => Some((key, other.to_string())),
         };
         let metadata: BTreeMap<_, _> = pin.meta.into_iter().flatten().filter_map(as_text).collect();
-        for cid in metadata
-            .values()
-            .chain([&name])
-            .flat_map(|text| scan::cids(text))
-            .filter(|other| *other != cid)
-        {
-            let reason =
-                "the service does not pin it, and has it only in the name or metadata of a pin";
-            self.listing.skip(
-                &Entry {
-                    cid,
-                    ..Entry::default()
-                },
-                reason,
-            );
-        }
         let origins = origins(
             delegates
                 .iter()
@@ -303,12 +296,33 @@ impl Pager<'_, '_, '_> {
                 .flatten()
                 .map(String::as_str),
         );
-        self.listing.add(Entry {
+
+        let entry = Entry {
             cid,
             name,
             metadata,
             origins,
             ..Entry::default()
-        })
+        };
+
+        self.skip_mentioned_cids(&entry);
+        self.listing.add(entry)
+    }
+
+    /// Records the other CIDs in the name and the metadata of a pin as skipped.
+    fn skip_mentioned_cids(&mut self, entry: &Entry) {
+        let reason =
+            "the service does not pin it, and has it only in the name or metadata of a pin";
+        for text in entry.metadata.values().chain([&entry.name]) {
+            for cid in scan::cids(text).filter(|other| *other != entry.cid) {
+                self.listing.skip(
+                    &Entry {
+                        cid,
+                        ..Entry::default()
+                    },
+                    reason,
+                );
+            }
+        }
     }
 }

@@ -53,20 +53,20 @@ pub(super) async fn all<'a>(
         .map(submit)
         .buffered(MAX_CONCURRENT)
         .enumerate();
+
     let mut pending = Vec::new();
     while let Some((n, (entry, result, lost_metadata))) = results.next().await {
-        report.not_arrived.extend(
-            lost_metadata
-                .into_iter()
-                .map(|reason| entry.missing(reason)),
-        );
+        for reason in lost_metadata {
+            report.not_arrived.push(entry.missing(reason));
+        }
+
         match result {
             Ok((pin, existed)) => {
-                *(if existed {
-                    &mut report.existing
+                if existed {
+                    report.existing += 1;
                 } else {
-                    &mut report.added
-                }) += 1;
+                    report.added += 1;
+                }
                 if !pin.options.expire_at.is_zero() {
                     progress.note(&format!(
                         "Warning: the existing pin {} expires at {}; \"pin edit --expire-in \
@@ -84,7 +84,7 @@ pub(super) async fn all<'a>(
                 return Err(error.into());
             }
             Err(error) if error.code == SOURCE_FAILED => {
-                report.not_arrived.push(entry.missing(error.message))
+                report.not_arrived.push(entry.missing(error.message));
             }
             Err(error) => report
                 .not_arrived
@@ -102,7 +102,7 @@ pub(super) async fn retry<T, F: Future<Output = client::Result<T>>>(
     for n_earlier in 0..MAX_RETRIES {
         match request().await {
             Err(error) if matches!(error.code, 0 | 429 | 502..=504) => {
-                tokio::time::sleep(BACKOFF.delay(n_earlier)).await
+                tokio::time::sleep(BACKOFF.delay(n_earlier)).await;
             }
             result => return result,
         }
@@ -124,10 +124,12 @@ async fn one(
         }
         Err(error) => return Err(error),
     };
+
     let (pin, is_changed) = match repin(entry, defaults, &existing) {
         Some(options) => (client.pin(entry.cid, &options).await?, true),
         None => (existing, false),
     };
+
     if let Some(content) = content
         && (is_changed || !has_arrived(client, entry, &pin).await)
     {
@@ -160,6 +162,7 @@ async fn create(
             options.clone()
         }
     };
+
     if let Some(content) = content {
         // An upload can make only a recursive pin.
         let pins = entry.mode == PinMode::Recursive;
@@ -168,6 +171,7 @@ async fn create(
             options.user_allocations = Some(allocations);
         }
     }
+
     match client.pin(entry.cid, &options).await {
         Err(error) if error.code == TOO_LONG => client.pin(entry.cid, &short(&options)).await,
         result => result,
@@ -181,16 +185,17 @@ async fn add_long_metadata(client: &RestClient, wanted: &PinOptions, pin: &Pin) 
     let Some(metadata) = wanted.metadata.as_ref().filter(|_| is_long(wanted)) else {
         return lacking;
     };
+
     for (key, value) in metadata {
-        if value.is_empty()
-            || pin
-                .options
-                .metadata
-                .as_ref()
-                .is_some_and(|has| has.contains_key(key))
-        {
+        let has_key = pin
+            .options
+            .metadata
+            .as_ref()
+            .is_some_and(|has| has.contains_key(key));
+        if value.is_empty() || has_key {
             continue;
         }
+
         let edit = PinEdit {
             metadata: [(key.clone(), Some(value.clone()))].into(),
             ..PinEdit::default()
@@ -210,14 +215,11 @@ async fn add_long_metadata(client: &RestClient, wanted: &PinOptions, pin: &Pin) 
 }
 
 fn new_pin(entry: &Entry, defaults: &PinOptions) -> PinOptions {
-    let name = entry.name.clone();
-    let metadata = Some(entry.metadata.clone());
-    let origins = Some(entry.origins.clone());
     let mut options = PinOptions {
-        name,
+        name: entry.name.clone(),
         mode: entry.mode,
-        metadata,
-        origins,
+        metadata: Some(entry.metadata.clone()),
+        origins: Some(entry.origins.clone()),
         ..defaults.clone()
     };
     // The claims of a source cluster mean nothing here.
@@ -245,31 +247,30 @@ fn repin(entry: &Entry, defaults: &PinOptions, existing: &Pin) -> Option<PinOpti
         PinMode::Recursive
     };
     let lead = existing.claims().into_iter().next()?;
+
     if lead.party.kind() == PartyKind::Users {
-        let origins = lead
-            .options
-            .origins
-            .clone()
-            .filter(|origins| !origins.is_empty());
-        let origins = origins.or_else(|| shorten(new_pin(entry, defaults)).origins);
-        let user_allocations = existing.allocations.clone();
         // A pin that has expired only awaits its removal.
         let has_expired = existing.is_expired_at(Time::now());
-        let expire_at = if has_expired {
-            Time::ZERO
-        } else {
-            lead.options.expire_at
-        };
-        let renewed = PinOptions {
+        let becomes_recursive = is_shallow && mode == PinMode::Recursive;
+        if !has_expired && !becomes_recursive {
+            return None;
+        }
+
+        let mut renewed = PinOptions {
             mode,
-            origins,
-            user_allocations,
-            expire_at,
+            user_allocations: existing.allocations.clone(),
             pin_update: None,
             ..lead.options
         };
-        return (has_expired || is_shallow && mode == PinMode::Recursive).then_some(renewed);
+        if has_expired {
+            renewed.expire_at = Time::ZERO;
+        }
+        if renewed.origins.as_ref().is_none_or(Vec::is_empty) {
+            renewed.origins = shorten(new_pin(entry, defaults)).origins;
+        }
+        return Some(renewed);
     }
+
     // Only others need the pin, such as a token or an MFS. It would end with their claims, so the
     // import adds its own, whose name and metadata the pin may show from then on.
     let mut entry = Entry {

@@ -74,6 +74,7 @@ pub(crate) fn of_removed(record: RemovedPin) -> FilePin {
 pub(crate) fn pins(client: &RestClient, query: &PinQuery) -> Items<FilePin> {
     let client = client.clone();
     let query = query.clone();
+
     let listing = async move {
         let mut files = client.every_file(&FileQuery::from(query.clone()));
         match files.next().await {
@@ -94,6 +95,7 @@ pub(crate) fn pins(client: &RestClient, query: &PinQuery) -> Items<FilePin> {
             None => stream::empty().boxed(),
         }
     };
+
     stream::once(listing).flatten().boxed()
 }
 
@@ -105,17 +107,19 @@ pub(crate) async fn pins_of(client: &RestClient, cids: &[Cid]) -> client::Result
             Err(error) if error.is_files_unsupported() => {
                 for cid in some {
                     match client.allocation(*cid).await {
-                        Err(error) if error.code == 404 => {}
-                        pin => found.push(FilePin {
-                            pin: pin?,
+                        Ok(pin) => found.push(FilePin {
+                            pin,
                             file: FileInfo::default(),
                         }),
+                        Err(error) if error.code == 404 => {}
+                        Err(error) => return Err(error),
                     }
                 }
             }
             files => found.extend(files?),
         }
     }
+
     Ok(found)
 }
 
@@ -133,6 +137,7 @@ pub(crate) fn named<T: Named>(client: &RestClient, items: Items<T>) -> Items<T> 
         }
         Some((stream::iter(batch), (batches, client)))
     });
+
     batches.flatten().boxed()
 }
 
@@ -148,6 +153,7 @@ async fn fill<T: Named>(client: &RestClient, items: Vec<&mut T>) -> client::Resu
     if blanks.is_empty() {
         return Ok(());
     }
+
     let cids: Vec<Cid> = blanks.iter().map(|(cid, _)| *cid).collect();
     let files: Vec<FilePin> = client.files_of(&cids).try_collect().await?;
     for (cid, name) in blanks {
@@ -174,6 +180,7 @@ pub(crate) async fn describe(
     } else {
         pins_of(client, cids).await?
     };
+
     let quoted = |found: &FilePin| {
         let names = file_info::all_names(&found.pin, Some(&found.file));
         names
@@ -187,6 +194,7 @@ pub(crate) async fn describe(
         .map(|found| (found.pin.cid, quoted(found)))
         .collect();
     names.retain(|_, name| !name.is_empty());
+
     Ok(cids
         .iter()
         .map(|cid| names.get(cid).cloned().unwrap_or_else(|| cid.to_string()))

@@ -75,6 +75,7 @@ impl Lookup {
             }
             _ => return None,
         };
+
         parse_cid(text).is_err().then_some(lookup)
     }
 }
@@ -91,12 +92,16 @@ pub(crate) async fn resolve_pins(
     let mut args = run.args.clone();
     for (n, arg) in args.iter_mut().enumerate() {
         let text = arg.to_string_lossy().into_owned();
-        let Some(lookup) = Lookup::of(run, n, &text).filter(|_| !text.is_empty()) else {
+        if text.is_empty() {
+            continue;
+        }
+        let Some(lookup) = Lookup::of(run, n, &text) else {
             continue;
         };
+
         match find_pin(client, &text, lookup, output).await {
             Ok(None) if text.contains('…') => {
-                output.note(&format!("no pinned CID matches {text:?}"))
+                output.note(&format!("no pinned CID matches {text:?}"));
             }
             Ok(None) => output.note(&format!("no pin has the name {text:?}")),
             Ok(Some(cid)) => {
@@ -104,7 +109,7 @@ pub(crate) async fn resolve_pins(
                 *arg = cid.to_string().into();
             }
             Err(NameError::Other(Failure::Call(error))) => {
-                output.note(&format!("cannot look up a pin named {text:?}: {error}"))
+                output.note(&format!("cannot look up a pin named {text:?}: {error}"));
             }
             Err(NameError::Ambiguous(failure) | NameError::Other(failure)) => return Err(failure),
         }
@@ -145,6 +150,7 @@ pub(crate) async fn content_path(
             format!("{:?} {cause}", argument.to_string_lossy()),
         )
     };
+
     let decoded: Option<Vec<u8>> = text
         .strip_prefix(b"ipfs://")
         .map(|uri| percent_encoding::percent_decode(uri).collect());
@@ -154,10 +160,12 @@ pub(crate) async fn content_path(
     if parts().any(|part| part == b"..") {
         return Err(failure("contains \"..\"; give the path without it"));
     }
+
     let name = parts()
         .rfind(|part| !matches!(*part, b"" | b"."))
         .unwrap_or_default()
         .to_vec();
+
     let first = parts().next().unwrap_or_default();
     match parse_cid(&String::from_utf8_lossy(first)) {
         Ok(root) => return Ok((ContentPath::below(root, &text[first.len()..]), name)),
@@ -166,33 +174,12 @@ pub(crate) async fn content_path(
         }
         Err(_) => {}
     }
+
     if let Some(root) = published(client, &String::from_utf8_lossy(first)).await? {
         return Ok((ContentPath::below(root, &text[first.len()..]), name));
     }
-    // A name may contain slashes, so each split of the argument into a name and a path is a
-    // possible reading.
-    let mut readings: Vec<(usize, Vec<Cid>)> = Vec::new();
-    for end in (1..=text.len())
-        .rev()
-        .filter(|end| text.get(*end).is_none_or(|byte| *byte == b'/'))
-    {
-        let Ok(prefix) = str::from_utf8(&text[..end]) else {
-            continue;
-        };
-        let roots = stored_pins(client, prefix, Lookup::Pin).await?;
-        if !roots.is_empty() {
-            readings.push((end, roots));
-        }
-    }
-    let mut possible = Vec::new();
-    for (end, roots) in &readings {
-        if readings.len() > 1 && is_in_any(client, roots, &text[*end..]).await {
-            possible.extend(roots.iter().map(|root| (*root, *end)));
-        }
-    }
-    if let Some((end, roots)) = readings.first().filter(|_| possible.is_empty()) {
-        possible.extend(roots.iter().map(|root| (*root, *end)));
-    }
+
+    let possible = possible_roots(client, text).await?;
     match possible[..] {
         [] => Err(failure(
             "starts with neither a CID nor a name; \"ls\" lists what is stored. Go peers and \
@@ -201,13 +188,44 @@ pub(crate) async fn content_path(
         [(root, end)] => Ok((ContentPath::below(root, &text[end..]), name)),
         _ => {
             let roots: Vec<Cid> = possible.iter().map(|(root, _)| *root).collect();
-            Err(ambiguous(
-                &argument.to_string_lossy(),
-                labels::pins_of(client, &roots).await?,
-                output,
-            ))
+            let candidates = labels::pins_of(client, &roots).await?;
+            Err(ambiguous(&argument.to_string_lossy(), candidates, output))
         }
     }
+}
+
+/// Returns the pins that `text`, a name with an optional path, may start with, each with the length
+/// of its name.
+async fn possible_roots(client: &RestClient, text: &[u8]) -> Result<Vec<(Cid, usize)>, Failure> {
+    // A name may contain slashes, so each split of the argument into a name and a path is a
+    // possible reading. The longest name comes first.
+    let mut readings: Vec<(usize, Vec<Cid>)> = Vec::new();
+    for end in (1..=text.len()).rev() {
+        let ends_part = text.get(end).is_none_or(|byte| *byte == b'/');
+        if ends_part && let Ok(name) = str::from_utf8(&text[..end]) {
+            let roots = stored_pins(client, name, Lookup::Pin).await?;
+            if !roots.is_empty() {
+                readings.push((end, roots));
+            }
+        }
+    }
+
+    // Of several readings, those count whose path exists.
+    let mut possible = Vec::new();
+    if readings.len() > 1 {
+        for (end, roots) in &readings {
+            if is_in_any(client, roots, &text[*end..]).await {
+                possible.extend(roots.iter().map(|root| (*root, *end)));
+            }
+        }
+    }
+
+    if possible.is_empty()
+        && let Some((end, roots)) = readings.first()
+    {
+        possible.extend(roots.iter().map(|root| (*root, *end)));
+    }
+    Ok(possible)
 }
 
 /// Returns whether one of `roots` may contain `path`. Only a clear refusal rules a root out.
@@ -215,6 +233,7 @@ async fn is_in_any(client: &RestClient, roots: &[Cid], path: &[u8]) -> bool {
     if path.is_empty() || roots.len() > MAX_LISTED {
         return true;
     }
+
     for root in roots {
         let found = client.content_stat(&ContentPath::below(*root, path)).await;
         if !matches!(found, Err(error) if matches!(error.code, 400 | 404)) {
@@ -229,6 +248,7 @@ async fn published(client: &RestClient, name: &str) -> Result<Option<Cid>, Failu
     let Ok(names) = ClusterApi::names(client) else {
         return Ok(None);
     };
+
     match names.current(name).await {
         // A token with the scope `own` has no published names.
         Err(cause) if cause.kind == cluster_compat::api::ErrorKind::Unauthorized => Ok(None),
@@ -242,25 +262,28 @@ async fn matching_pins(
     text: &str,
     lookup: Lookup,
 ) -> Result<Vec<Cid>, Failure> {
-    // Shells complete the name of a directory with a slash.
-    let bare = text.strip_suffix('/').unwrap_or(text);
     // This request comes first, because its failure shows that the peer cannot be reached.
     let found = stored_pins(client, text, lookup).await;
     if lookup == Lookup::Abbreviation || matches!(found, Err(Failure::Call(_))) {
         return found;
     }
-    match (published(client, bare).await?, lookup) {
-        (Some(_), Lookup::Removal) => {
+
+    // Shells complete the name of a directory with a slash.
+    let bare = text.strip_suffix('/').unwrap_or(text);
+    if let Some(current) = published(client, bare).await? {
+        if lookup == Lookup::Removal {
             let cause =
                 format!("{bare:?} is a published name; remove it with \"names rm\", or give a CID");
-            Err(Failure::new(ERROR_CONTEXT, cause))
+            return Err(Failure::new(ERROR_CONTEXT, cause));
         }
-        (Some(current), _) => Ok(vec![current]),
-        (None, _) => match found? {
-            found if found.is_empty() && bare != text => stored_pins(client, bare, lookup).await,
-            found => Ok(found),
-        },
+        return Ok(vec![current]);
     }
+
+    let found = found?;
+    if found.is_empty() && bare != text {
+        return stored_pins(client, bare, lookup).await;
+    }
+    Ok(found)
 }
 
 /// Returns the pins that have the name or the file name `text`, or whose CID it abbreviates.
@@ -277,31 +300,33 @@ async fn stored_pins(client: &RestClient, text: &str, lookup: Lookup) -> Result<
             return Ok(found);
         }
     }
+
     if lookup == Lookup::Abbreviation || text.is_empty() {
         return Ok(Vec::new());
     }
+
     let pins = client.every_pin(&PinQuery {
         name: text.to_owned(),
         ..PinQuery::default()
     });
     let named = pins.try_filter(|pin| future::ready(pin.options.name == text));
     let mut found = first_matches(named.map_ok(|pin| pin.cid)).await?;
+
     let files = client.every_file(&FileQuery {
         file_name: text.to_owned(),
         ..FileQuery::default()
     });
-    match first_matches(files.map_ok(|file| file.pin.cid)).await {
-        Err(error) if error.is_files_unsupported() => {}
-        cids => {
-            let others: Vec<Cid> = cids?
-                .into_iter()
-                .filter(|cid| !found.contains(cid))
-                .collect();
-            found.extend(others);
-            if let ([cid], Lookup::Removal) = (&found[..], lookup) {
-                refuse_shared(client, *cid).await?;
-            }
-        }
+    let mut by_file_name = match first_matches(files.map_ok(|file| file.pin.cid)).await {
+        Err(error) if error.is_files_unsupported() => return Ok(found),
+        cids => cids?,
+    };
+    by_file_name.retain(|cid| !found.contains(cid));
+    found.extend(by_file_name);
+
+    if lookup == Lookup::Removal
+        && let [cid] = found[..]
+    {
+        refuse_shared(client, cid).await?;
     }
     Ok(found)
 }
@@ -313,6 +338,7 @@ async fn refuse_shared(client: &RestClient, cid: Cid) -> Result<(), Failure> {
     if file.other_names.is_empty() {
         return Ok(());
     }
+
     let names = file
         .names()
         .map(|name| format!("{name:?}"))
@@ -349,6 +375,7 @@ pub(crate) fn ambiguous(text: &str, mut found: Vec<FilePin>, output: &mut Output
             owners.join(", ")
         ));
     }
+
     let listed = if found.len() > MAX_LISTED {
         format!("{MAX_LISTED} of which are listed above")
     } else {

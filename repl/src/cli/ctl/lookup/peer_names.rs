@@ -59,13 +59,13 @@ impl<'a> PeerResolver<'a> {
         if let Ok(peer) = parse_peer_id(text) {
             return Ok(peer);
         }
+
         let names = match &mut self.names {
             Some(names) => names,
-            none => none.insert(
-                Box::pin(all_names(self.client))
-                    .await
-                    .map_err(Unresolved::Lookup)?,
-            ),
+            none => {
+                let fetched = Box::pin(all_names(self.client)).await;
+                none.insert(fetched.map_err(Unresolved::Lookup)?)
+            }
         };
         find_peer(text, names).map_err(Unresolved::Name)
     }
@@ -75,14 +75,13 @@ impl<'a> PeerResolver<'a> {
     /// `is_eager`, the names in removals, drains and moves are resolved too, so that a confirmation
     /// or a dry run can show the peer.
     pub(crate) async fn resolve(&mut self, run: &Run, is_eager: bool) -> Result<Run, Unresolved> {
-        let path = run.path.clone();
-        let globals = run.globals.clone();
         let mut run = Run {
-            path,
-            globals,
+            path: run.path.clone(),
+            globals: run.globals.clone(),
             flags: run.flags.clone(),
             args: run.args.clone(),
         };
+
         for flag in LIST_FLAGS {
             let mut ids = Vec::new();
             for text in entries(run.flags.string(flag)) {
@@ -92,14 +91,16 @@ impl<'a> PeerResolver<'a> {
                 run.flags.put(flag, ids.join(","));
             }
         }
-        let is_due =
-            |text: &str, has_names: bool| !text.is_empty() && (has_names || text.contains('…'));
+
+        let needs_lookup = |text: &str, resolves_names: bool| {
+            !text.is_empty() && (resolves_names || text.contains('…'))
+        };
         let resolves_names = match run.path[..] {
             ["peers", "rm" | "drain" | "undrain" | "replace"] => is_eager,
             ["peers", "maintenance" | "safe-to-stop"] | ["activity"] => false,
             ["pin", "move"] => {
                 for flag in ["to", "from"] {
-                    if is_due(run.flags.string(flag), is_eager) {
+                    if needs_lookup(run.flags.string(flag), is_eager) {
                         let peer = self.find(run.flags.string(flag)).await?;
                         run.flags.put(flag, peer.to_string());
                     }
@@ -108,9 +109,10 @@ impl<'a> PeerResolver<'a> {
             }
             _ => return Ok(run),
         };
+
         for arg in &mut run.args {
             let text = arg.to_string_lossy().into_owned();
-            if is_due(&text, resolves_names) {
+            if needs_lookup(&text, resolves_names) {
                 *arg = self.find(&text).await?.to_string().into();
             }
         }
@@ -148,10 +150,12 @@ fn undecodable_allocations() -> Failure {
 
 /// Parses the resolved value of `--allocations`. Returns `None` if the flag is empty.
 pub(crate) fn ids(list: &str) -> Result<Option<Vec<PeerId>>, Failure> {
-    let parse = |text| parse_peer_id(text).map_err(|_| undecodable_allocations());
-    (!list.is_empty())
-        .then(|| list.split(',').map(parse).collect())
-        .transpose()
+    if list.is_empty() {
+        return Ok(None);
+    }
+
+    let ids: Result<Vec<PeerId>, _> = list.split(',').map(parse_peer_id).collect();
+    ids.map(Some).map_err(|_| undecodable_allocations())
 }
 
 /// Warns if a pin did not get all the peers of `--allocations`. An empty `allocated` means every
@@ -195,12 +199,9 @@ pub(crate) fn ping_names(pings: &[Metric]) -> HashMap<PeerId, String> {
 /// Returns the escaped names of the peers whose ping metric has expired.
 pub(crate) async fn expired_names(client: &RestClient) -> HashMap<PeerId, String> {
     let alerts = client.alerts().await.ok().flatten().unwrap_or_default();
-    let metrics = alerts.into_iter().map(|alert| alert.metric);
-    ping_names(
-        &metrics
-            .filter(|metric| metric.name == "ping")
-            .collect::<Vec<_>>(),
-    )
+    let mut metrics: Vec<Metric> = alerts.into_iter().map(|alert| alert.metric).collect();
+    metrics.retain(|metric| metric.name == "ping");
+    ping_names(&metrics)
 }
 
 /// Returns the escaped names of all members, including offline ones. The result is empty for a Go
@@ -210,6 +211,7 @@ pub(crate) async fn member_names(client: &RestClient) -> HashMap<PeerId, String>
         tokio::time::timeout(MEMBERS_TIMEOUT, client.health_summary()),
         tokio::time::timeout(MEMBERS_TIMEOUT, client.missing_peers())
     );
+
     let mut members: Vec<(PeerId, String)> = Vec::new();
     if let Ok(Ok(missing)) = missing {
         members.extend(missing.into_iter().map(|peer| (peer.id, peer.peername)));
@@ -217,6 +219,7 @@ pub(crate) async fn member_names(client: &RestClient) -> HashMap<PeerId, String>
     if let Ok(Ok(summary)) = summary {
         members.extend(summary.peers.into_iter().map(|peer| (peer.id, peer.name)));
     }
+
     let named = members.into_iter().filter(|(_, name)| !name.is_empty());
     named
         .map(|(id, name)| (id, clean(&name).into_owned()))
@@ -231,6 +234,7 @@ async fn all_names(client: &RestClient) -> client::Result<HashMap<PeerId, String
         client.metrics("ping"),
         expired_names(client)
     );
+
     for mut others in [ping_names(&pings?.unwrap_or_default()), expired] {
         others.retain(|id, name| {
             !names.contains_key(id) && !names.values().any(|known| known == name)

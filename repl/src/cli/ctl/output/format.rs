@@ -39,9 +39,9 @@ impl Lines {
     /// Formats a list of responses as text.
     pub(crate) fn of<T: Text>(responses: &[T], now: Time) -> String {
         let mut lines = Self::default();
-        responses
-            .iter()
-            .for_each(|response| response.text(now, &mut lines));
+        for response in responses {
+            response.text(now, &mut lines);
+        }
         lines.0
     }
 
@@ -108,12 +108,14 @@ impl Text for Id {
             put_line!(out, "{id} | ERROR: {}", self.error);
             return;
         }
+
         let others = self.cluster_peers.as_ref().map_or(0, Vec::len) as i64 - 1;
         put_line!(out, "{id} | {} | Sees {others} other peers", self.peername);
         out.line("  > Addresses:");
         for address in sorted(self.addresses.as_ref()) {
             put_line!(out, "    - {address}");
         }
+
         if !self.ipfs.error.is_empty() {
             put_line!(out, "  > IPFS ERROR: {}", self.ipfs.error);
             return;
@@ -138,6 +140,7 @@ impl Text for GlobalPinInfo {
             put!(out, " | {}", self.name);
         }
         out.line(":");
+
         for (id, info) in self.peer_map.iter() {
             let name = if info.peername.is_empty() {
                 id
@@ -152,6 +155,7 @@ impl Text for GlobalPinInfo {
             if !info.error.is_empty() {
                 put!(out, ": {}", info.error);
             }
+
             let time = info.timestamp;
             let attempts = info.attempt_count;
             let priority = info.priority_pin;
@@ -159,6 +163,7 @@ impl Text for GlobalPinInfo {
                 out,
                 " | {time} | Attempts: {attempts} | Priority: {priority}"
             );
+
             if let Some(retained) = &info.retained {
                 put!(
                     out,
@@ -198,6 +203,7 @@ impl Text for Pin {
             self.cid,
             self.options.name
         );
+
         if self.is_pin_everywhere() {
             out.push("Repl. Factor: -1 | Allocations: [everywhere]");
         } else {
@@ -216,11 +222,13 @@ impl Text for Pin {
                 peers.join(" ")
             );
         }
+
         match self.max_depth {
             0 => out.push(" | Direct"),
             -1 => out.push(" | Recursive"),
             depth => put!(out, " | Recursive-{depth}"),
         }
+
         let has_metadata = self
             .options
             .metadata
@@ -231,6 +239,7 @@ impl Text for Pin {
             " | Metadata: {}",
             if has_metadata { "yes" } else { "no" }
         );
+
         let expires = match self.options.expire_at {
             never if never.is_zero() => "∞".into(),
             time => date_and_time(time),
@@ -351,6 +360,7 @@ impl Text for RaftHealth {
             self.term
         );
         put_line!(out, " | Applied: {applied} of {last}");
+
         out.line("  > Members:");
         for member in &self.members {
             put!(
@@ -385,6 +395,7 @@ impl Text for GlobalRepoGc {
             } else {
                 put_line!(out, "{name:<15} | ERROR: {}", item.error);
             }
+
             out.line("  > CIDs:");
             for key in item.keys.iter().flatten() {
                 match key.key {
@@ -392,6 +403,7 @@ impl Text for GlobalRepoGc {
                     _ => put_line!(out, "    - ERROR: {}", key.error),
                 }
             }
+
             let n_removed = item
                 .keys
                 .iter()
@@ -440,12 +452,14 @@ fn relative(now: Time, then: Time) -> String {
         (2 * YEAR, 0, "2 years"),
         (37 * YEAR, YEAR, "years"),
     ];
+
     let difference = now.unix_nanos().saturating_sub(then.unix_nanos());
     let side = if difference < 0 { "from now" } else { "ago" };
     let difference = difference.saturating_abs();
     if difference < SECOND {
         return "now".into();
     }
+
     match STEPS.iter().find(|(bound, ..)| difference < *bound) {
         Some((_, 0, name)) => format!("{name} {side}"),
         Some((_, unit, name)) => format!("{} {name} {side}", difference / unit),

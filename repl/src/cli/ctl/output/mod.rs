@@ -171,18 +171,13 @@ impl<'a> Output<'a> {
     pub(super) fn record(&mut self, value: &impl Serialize, text: &str) -> Result<(), Failure> {
         let json = json::to_string(value);
         let text = format!("{}\n", one_line(text).trim_end());
+
         match &mut self.to {
-            Destination::Sink(sink) => {
-                if sink.take(Answer {
-                    rows: None,
-                    text,
-                    json,
-                }) {
-                    Ok(())
-                } else {
-                    Err(Failure::Gone)
-                }
-            }
+            Destination::Sink(sink) => continue_if(sink.take(Answer {
+                rows: None,
+                text,
+                json,
+            })),
             Destination::Bytes(_) if self.is_json => self.raw(&format!("{}\n", json.trim_end())),
             Destination::Bytes(_) => self.raw(&text),
         }
@@ -229,11 +224,8 @@ impl<'a> Output<'a> {
         if wants.json {
             item.json = json::to_string(answer);
         }
-        if sink.take(item) {
-            Ok(())
-        } else {
-            Err(Failure::Gone)
-        }
+
+        continue_if(sink.take(item))
     }
 
     /// Prints a single response.
@@ -269,6 +261,7 @@ impl<'a> Output<'a> {
             }
             return Ok(());
         };
+
         loop {
             match tokio::time::timeout(IDLE_FLUSH_DELAY, items.next()).await {
                 Ok(None) => return Ok(()),
@@ -314,11 +307,7 @@ impl<'a> Output<'a> {
                     text: format!("{line}\n"),
                     ..Answer::default()
                 };
-                if sink.take(answer) {
-                    Ok(())
-                } else {
-                    Err(Failure::Gone)
-                }
+                continue_if(sink.take(answer))
             }),
         }
     }
@@ -331,21 +320,26 @@ impl<'a> Output<'a> {
         piece: Option<&[u8]>,
     ) -> Result<(), Failure> {
         let bytes = piece.unwrap_or_default();
-        let is_open = match &mut self.to {
-            Destination::Bytes(_) if std::io::stdout().is_terminal() => None,
+        match &mut self.to {
+            Destination::Bytes(_) if std::io::stdout().is_terminal() => {}
             Destination::Bytes(writer) => {
                 let written = writer.write_all(bytes).and_then(|()| writer.flush());
                 return written.map_err(|error| write_failure(&error));
             }
-            Destination::Sink(sink) => sink.take_bytes(bytes),
-        };
-        if let Some(is_open) = is_open {
-            return if is_open { Ok(()) } else { Err(Failure::Gone) };
+            Destination::Sink(sink) => {
+                if let Some(is_open) = sink.take_bytes(bytes) {
+                    return continue_if(is_open);
+                }
+            }
         }
+
         rest.extend_from_slice(bytes);
-        let end = match rest.iter().rposition(|byte| *byte == b'\n') {
-            _ if piece.is_none() || rest.len() > MAX_LINE_BYTES => rest.len(),
-            last => last.map_or(0, |at| at + 1),
+        let end = if piece.is_none() || rest.len() > MAX_LINE_BYTES {
+            rest.len()
+        } else {
+            rest.iter()
+                .rposition(|byte| *byte == b'\n')
+                .map_or(0, |at| at + 1)
         };
         let text = String::from_utf8_lossy(rest.drain(..end).as_slice()).replace("\r\n", "\n");
         self.raw(&multiline(&text))
@@ -377,43 +371,56 @@ impl<'a> Output<'a> {
                 if is_no_space(&error.message) {
                     error.code = 500;
                 }
-                // The Go implementation does not print the detailed reason of an error. To keep
-                // standard output identical, the reason goes to standard error.
-                let (message, reason) = split_reason(&error.message);
-                let written = if self.is_json {
-                    self.document(&ErrorResponse {
-                        code: error.code,
-                        message,
-                    })
-                } else {
-                    // A plain-text error response ends in a line feed. Keep it, because the Go
-                    // implementation prints it too.
-                    let (text, end) = message
-                        .strip_suffix('\n')
-                        .map_or((message, ""), |text| (text, "\n"));
-                    let message = one_line(text) + end;
-                    self.raw(&format!(
-                        "An error occurred:\n  Code: {}\n  Message: {message}\n",
-                        error.code
-                    ))
-                };
-                if let Err(Failure::Line(failure)) = written {
-                    print_error_line(&failure.line);
-                    print_error_line(message);
-                }
-                if !reason.is_empty() {
-                    print_error_line(&essence(reason));
-                }
-                if message.ends_with(PLAIN_PORT_ERROR) {
-                    print_error_line(PLAIN_PORT_ADVICE);
-                }
-                if message == NO_REMOVAL_ERROR {
-                    print_error_line(NO_REMOVAL_ADVICE);
-                }
+                self.print_call_error(&error);
                 if error.code == 0 { 1 } else { 2 }
             }
         }
     }
+
+    /// Prints a failed API call on standard output, and its reason and any advice on standard
+    /// error.
+    fn print_call_error(&mut self, error: &client::Error) {
+        // The Go implementation does not print the detailed reason of an error. To keep
+        // standard output identical, the reason goes to standard error.
+        let (message, reason) = split_reason(&error.message);
+
+        let written = if self.is_json {
+            self.document(&ErrorResponse {
+                code: error.code,
+                message,
+            })
+        } else {
+            // A plain-text error response ends in a line feed. Keep it, because the Go
+            // implementation prints it too.
+            let message = match message.strip_suffix('\n') {
+                Some(text) => one_line(text) + "\n",
+                None => one_line(message),
+            };
+            self.raw(&format!(
+                "An error occurred:\n  Code: {}\n  Message: {message}\n",
+                error.code
+            ))
+        };
+        if let Err(Failure::Line(failure)) = written {
+            print_error_line(&failure.line);
+            print_error_line(message);
+        }
+
+        if !reason.is_empty() {
+            print_error_line(&essence(reason));
+        }
+        if message.ends_with(PLAIN_PORT_ERROR) {
+            print_error_line(PLAIN_PORT_ADVICE);
+        }
+        if message == NO_REMOVAL_ERROR {
+            print_error_line(NO_REMOVAL_ADVICE);
+        }
+    }
+}
+
+/// Ends the command with [`Failure::Gone`] if the sink accepts no more.
+fn continue_if(is_open: bool) -> Result<(), Failure> {
+    if is_open { Ok(()) } else { Err(Failure::Gone) }
 }
 
 /// Converts an error of standard output. A broken pipe is not reported, because the reader has

@@ -21,6 +21,7 @@ fn addresses(
         .map(Multiaddr::to_string)
         .collect();
     texts.sort();
+
     for (n, text) in texts.into_iter().enumerate() {
         fields.push((if n == 0 { name } else { " " }, Cell::text(text)));
     }
@@ -33,16 +34,19 @@ pub(crate) fn id(id: &Id, is_alone: bool) -> Rows {
         .as_ref()
         .map_or(0, Vec::len)
         .saturating_sub(1);
-    let daemon = match () {
-        () if !id.error.is_empty() => Cell::Empty,
-        () if id.ipfs.error.is_empty() => Cell::text("up"),
-        () => Cell::text("down"),
+    let daemon = if !id.error.is_empty() {
+        Cell::Empty
+    } else if id.ipfs.error.is_empty() {
+        Cell::text("up")
+    } else {
+        Cell::text("down")
     };
     let error = if id.error.is_empty() {
         &id.ipfs.error
     } else {
         &id.error
     };
+
     if !is_alone {
         let sees = if id.error.is_empty() {
             Cell::number(sees)
@@ -60,6 +64,7 @@ pub(crate) fn id(id: &Id, is_alone: bool) -> Rows {
             ],
         );
     }
+
     let mut fields = vec![
         ("name", Cell::text(&id.peername)),
         ("id", peer),
@@ -72,6 +77,7 @@ pub(crate) fn id(id: &Id, is_alone: bool) -> Rows {
             )),
         ),
     ];
+
     addresses(&mut fields, "addresses", id.addresses.as_ref());
     fields.push(("daemon", id.ipfs.id.map_or(Cell::Empty, Cell::Id)));
     addresses(&mut fields, "at", id.ipfs.addresses.as_ref());
@@ -86,10 +92,12 @@ pub(crate) fn replication_factor(pin: &Pin) -> String {
 
 /// Formats a minimum and a maximum replication factor, like [`replication_factor`].
 pub(crate) fn factors((min, max): (i64, i64)) -> String {
-    match () {
-        () if (min, max) == (-1, -1) => "everywhere".into(),
-        () if min == max => min.to_string(),
-        () => format!("{min} to {max}"),
+    if (min, max) == (-1, -1) {
+        "everywhere".into()
+    } else if min == max {
+        min.to_string()
+    } else {
+        format!("{min} to {max}")
     }
 }
 
@@ -103,6 +111,7 @@ pub(crate) fn pin(pin: &Pin, is_alone: bool) -> Rows {
     };
     let added = Cell::time(pin.timestamp);
     let expires = Cell::time(options.expire_at);
+
     if !is_alone {
         return Rows::one(
             &["cid", "name", "copies", "peers", "added", "expires"],
@@ -116,6 +125,7 @@ pub(crate) fn pin(pin: &Pin, is_alone: bool) -> Rows {
             ],
         );
     }
+
     let mut fields = vec![
         ("cid", Cell::Cid(pin.cid)),
         ("name", Cell::text(&options.name)),
@@ -145,6 +155,7 @@ pub(crate) fn pin(pin: &Pin, is_alone: bool) -> Rows {
         ),
         ("refers to", pin.reference.map_or(Cell::Empty, Cell::Cid)),
     ];
+
     for (n, (key, value)) in options.metadata.iter().flatten().enumerate() {
         fields.push((
             if n == 0 { "metadata" } else { " " },
@@ -163,15 +174,18 @@ pub(crate) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
     let shown = info.peer_map.iter().filter(|(_, short)| {
         is_alone || !has_others || !is_remote(short.status) || short.retained.is_some()
     });
+
     // Sort by name, because the order of peer IDs means nothing to the user.
     let mut shown: Vec<_> = shown.collect();
     shown.sort_by_key(|(_, short)| &short.peername);
+
     let rows = shown.into_iter().map(|(id, short)| {
         let peer = match (short.peername.as_str(), parse_peer_id(id)) {
             ("", Ok(peer)) => Cell::Peer(peer),
             ("", Err(_)) => Cell::text(id),
             (name, _) => Cell::text(name),
         };
+
         let mut row = vec![
             info.cid.map_or(Cell::Empty, Cell::Cid),
             Cell::text(&info.name),
@@ -182,6 +196,7 @@ pub(crate) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
         if is_alone {
             row.push(Cell::number(short.attempt_count));
         }
+
         row.push(match &short.retained {
             Some(retained) => Cell::text(format!(
                 "retained: {}",
@@ -191,6 +206,7 @@ pub(crate) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
         });
         row
     });
+
     let columns: &[&str] = if is_alone {
         &["cid", "name", "peer", "state", "since", "tries", "error"]
     } else {
@@ -294,6 +310,7 @@ pub(crate) fn repo_gc(gc: &GlobalRepoGc) -> Rows {
         } else {
             item.error.clone()
         };
+
         vec![
             Cell::text(if item.peername.is_empty() {
                 id
@@ -313,9 +330,11 @@ pub(crate) fn repo_gc(gc: &GlobalRepoGc) -> Rows {
 
 /// Returns the Raft role of a member.
 pub(crate) fn role(health: &RaftHealth, member: &RaftMember) -> &'static str {
-    match () {
-        () if Some(member.peer) == health.leader => "leader",
-        () if member.voter => "follower",
-        () => "catching up",
+    if Some(member.peer) == health.leader {
+        "leader"
+    } else if member.voter {
+        "follower"
+    } else {
+        "catching up"
     }
 }

@@ -54,6 +54,7 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         [path] if !path.is_empty() && path != "-" => Path::new(path),
         _ => return Err(Failure::new("", "backup takes the name of one file")),
     };
+
     let unwritable = |cause| {
         Failure::new(
             ERROR_CONTEXT,
@@ -61,6 +62,7 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         )
     };
     let mut file = AtomicFile::create_private(path).map_err(unwritable)?;
+
     let mut lines = request.client.backup();
     let mut verifier = Verifier::default();
     while let Some(line) = lines.next().await {
@@ -75,6 +77,7 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
             .and_then(|()| file.write_all(b"\n"))
             .map_err(unwritable)?;
     }
+
     let summary = verifier
         .finish()
         .map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?;
@@ -87,6 +90,7 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         return Err(Failure::new(ERROR_CONTEXT, cause));
     }
     file.commit().map_err(unwritable)?;
+
     if !summary.warning.is_empty() {
         output.note(&format!(
             "Warning: {}",

@@ -25,6 +25,7 @@ pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> R
     if output.has_items() {
         return Ok(());
     }
+
     let client = &request.client;
     let members = if request.local() {
         stream::once(async { client.id().await }).boxed()
@@ -36,15 +37,18 @@ pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> R
         .filter_map(|member| async { member.ok() })
         .collect()
         .await;
+
     let failures: Vec<String> = members.iter().filter_map(failure).collect();
     if failures.is_empty() {
         return Ok(());
     }
+
     let mut text = failures[..failures.len().min(MAX_NAMED)].join("; ");
     if failures.len() > MAX_NAMED {
         text.push_str(&format!("; {} more", failures.len() - MAX_NAMED));
     }
     let failure = exit::Failure::new("asking the IPFS daemons", text).with_code(2);
+
     if failures.len() == members.len() {
         return Err(Failure::Line(failure));
     }

@@ -55,12 +55,12 @@ pub(crate) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<FileQ
             parameters.set(key, flags.size(flag).to_string());
         }
     }
+
     let mut query = FileQuery::from_query(&parameters).map_err(|cause| Failure::new("", cause))?;
     query.pins.types = types;
-    Ok(
-        (flags.bool("long") || query.has_file_conditions() || query.sort.is_some())
-            .then_some(query),
-    )
+
+    let needs_files = flags.bool("long") || query.has_file_conditions() || query.sort.is_some();
+    Ok(needs_files.then_some(query))
 }
 
 /// Lists the pins that match a query, with `--long` together with their sizes, kinds and file
@@ -72,31 +72,25 @@ pub(crate) async fn list(
 ) -> Result<(), Failure> {
     let client = &request.client;
     let is_long = request.flags.bool("long");
+
     if query.pins.limit.is_none() {
-        return if is_long {
-            output.stream(client.every_file(query)).await
-        } else {
-            request
-                .stream(
-                    client.every_file(query).map_ok(|found| found.pin).boxed(),
-                    output,
-                )
-                .await
-        };
+        let files = client.every_file(query);
+        if is_long {
+            return output.stream(files).await;
+        }
+        let pins = files.map_ok(|found| found.pin).boxed();
+        return request.stream(pins, output).await;
     }
+
     let page = client.find_files(query).await?;
     if is_long {
         return query::show(page, output).await;
     }
-    request
-        .page(
-            Page {
-                items: page.items.into_iter().map(|found| found.pin).collect(),
-                next: page.next,
-            },
-            output,
-        )
-        .await
+    let pins = Page {
+        items: page.items.into_iter().map(|found| found.pin).collect(),
+        next: page.next,
+    };
+    request.page(pins, output).await
 }
 
 /// Lists everything that is stored, the oldest first, without the parts of sharded pins.
@@ -113,6 +107,7 @@ pub(crate) async fn list_stored(
         types: PinTypes::parse("pin,meta-pin").unwrap_or_default(),
         ..query
     };
+
     output.stream(labels::pins(&request.client, &query)).await?;
     if !output.has_items() && !output.is_shell() {
         output.note("Nothing is stored yet. \"add -r PATH\" stores a file or a directory.");
@@ -123,15 +118,14 @@ pub(crate) async fn list_stored(
 /// Returns the name of a pin if it has one, and then the file names that differ from it.
 pub(crate) fn all_names<'a>(pin: &'a Pin, file: Option<&'a FileInfo>) -> Vec<&'a str> {
     let own = pin.options.name.as_str();
-    let others = file
-        .into_iter()
-        .flat_map(FileInfo::names)
-        .filter(|name| *name != own);
-    Some(own)
-        .filter(|name| !name.is_empty())
-        .into_iter()
-        .chain(others)
-        .collect()
+    let mut names = Vec::new();
+    if !own.is_empty() {
+        names.push(own);
+    }
+    if let Some(file) = file {
+        names.extend(file.names().filter(|name| *name != own));
+    }
+    names
 }
 
 impl Text for FilePin {
@@ -183,6 +177,7 @@ pub(crate) async fn capacity(
             format!("invalid --replication {factor}: it must be a positive number"),
         ));
     }
+
     output.show(&request.client.capacity(replicas).await?)
 }
 
@@ -191,6 +186,7 @@ impl Text for Capacity {
         if self.peers == 0 {
             return out.line("No peer has reported the size of its IPFS repository yet.");
         }
+
         let space = |free, total| format!("{} free of {}", format_size(free), format_size(total));
         let count = |n, what| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
         let raw = space(self.raw_free_bytes, self.raw_total_bytes);

@@ -13,6 +13,7 @@ use super::query;
 use crate::cli::ctl::lookup::peer_names;
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::request::{Request, cid, metadata};
+use crate::cli::table::Values;
 
 /// Delay before the first status request after a write, and the polling interval of `--wait`. Go:
 /// `main.go:42`.
@@ -21,13 +22,12 @@ pub(crate) const POLL_INTERVAL: StdDuration = StdDuration::from_secs(1);
 /// Runs the `pin add` command.
 pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flags = request.flags;
-    let mut min = flags.int("replication-min");
-    let mut max = flags.int("replication-max");
-    if flags.int("replication") != 0 {
-        min = flags.int("replication");
-        max = flags.int("replication");
-    }
+    let (min, max) = match flags.int("replication") {
+        0 => (flags.int("replication-min"), flags.int("replication-max")),
+        both => (both, both),
+    };
     let user_allocations = peer_names::ids(flags.string("allocations"))?;
+
     let options = PinOptions {
         replication_factor_min: min,
         replication_factor_max: max,
@@ -38,8 +38,10 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         metadata: Some(metadata(flags.list("metadata"))?),
         ..PinOptions::default()
     };
+
     let path = path(&request.arg(0))?;
     let pin = request.client.pin_path(&path, &options).await?;
+
     let allocated = pin.allocations.as_deref().unwrap_or_default();
     peer_names::warn_unallocated(options.user_allocations.as_deref(), allocated, output);
     warn_overruled(&pin, options.expire_at, options.factors(), output);
@@ -53,10 +55,12 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
     if request.args.len() > 1 {
         output.note("pin rm removes only its first argument. The others are still pinned.");
     }
+
     if let Some(version) = pin.version_claims().next() {
         let cid = pin.cid;
         let number = version.number;
         let name = version.name;
+
         match request.client.allocation(cid).await {
             Ok(left) => {
                 output.note(&format!(
@@ -73,6 +77,7 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
             Err(error) => return Err(error.into()),
         }
     }
+
     finish_write(request, output, &pin, TrackerStatus::UNPINNED).await
 }
 
@@ -86,6 +91,7 @@ pub(crate) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Re
         pin_update: Some(from),
         ..PinOptions::default()
     };
+
     let path = path(&request.arg(1))?;
     let pin = request.client.pin_path(&path, &options).await?;
     warn_overruled(&pin, options.expire_at, options.factors(), output);
@@ -106,9 +112,8 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             if request.flags.bool("long") {
                 output.show(&request.client.file(cid).await?)
             } else {
-                request
-                    .show(request.client.allocation(cid).await?, output)
-                    .await
+                let pin = request.client.allocation(cid).await?;
+                request.show(pin, output).await
             }
         }
     }
@@ -120,29 +125,25 @@ async fn list(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Fail
     if let Some(query) = super::file_info::from_flags(request.flags, pin_types)? {
         return super::file_info::list(request, &query, output).await;
     }
+
     match query::from_flags(request.flags, pin_types)? {
         Some(query) if query.limit.is_some() => {
-            request
-                .page(request.client.find_pins(&query).await?, output)
-                .await
+            let page = request.client.find_pins(&query).await?;
+            request.page(page, output).await
         }
         Some(query) => {
-            request
-                .stream(request.client.every_pin(&query), output)
-                .await
+            let pins = request.client.every_pin(&query);
+            request.stream(pins, output).await
         }
         None => {
-            request
-                .stream(request.client.allocations(&types(filter)), output)
-                .await
+            let pins = request.client.allocations(&types(filter));
+            request.stream(pins, output).await
         }
     }
 }
 
-/// Runs the `pin edit` command.
-pub(crate) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let flags = request.flags;
-    let cid = cid(&request.arg(0))?;
+/// Returns the changes that the flags of `pin edit` ask for, apart from `--file-name`.
+fn requested_edit(flags: &Values) -> Result<PinEdit, Failure> {
     let factor = |name: &str| {
         let name = if flags.is_set("replication") {
             "replication"
@@ -156,6 +157,7 @@ pub(crate) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
         "never" => Some(Time::ZERO),
         span => Some(expire_at(span)?),
     };
+
     let set = metadata(flags.list("metadata"))?
         .into_iter()
         .map(|(key, value)| (key, Some(value)));
@@ -163,7 +165,8 @@ pub(crate) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
         .list("remove-metadata")
         .iter()
         .map(|key| (key.clone(), None));
-    let edit = PinEdit {
+
+    Ok(PinEdit {
         name: flags
             .is_set("name")
             .then(|| flags.string("name").to_owned()),
@@ -172,7 +175,15 @@ pub(crate) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
         expire_at,
         metadata: removed.chain(set).collect(),
         origins: None,
-    };
+    })
+}
+
+/// Runs the `pin edit` command.
+pub(crate) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let flags = request.flags;
+    let cid = cid(&request.arg(0))?;
+    let edit = requested_edit(flags)?;
+
     if flags.is_set("file-name") {
         if !edit.is_empty() {
             return Err(Failure::new(
@@ -180,19 +191,17 @@ pub(crate) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
                 "--file-name cannot be combined with other changes; run two commands",
             ));
         }
-        return output.show(
-            &request
-                .client
-                .set_file_names(cid, &[flags.string("file-name")])
-                .await?,
-        );
+        let names = [flags.string("file-name")];
+        return output.show(&request.client.set_file_names(cid, &names).await?);
     }
+
     if edit.is_empty() {
         return Err(Failure::new(
             "",
             "no change was requested; \"pin edit --help\" lists the options",
         ));
     }
+
     let pin = request.client.edit(cid, &edit).await?;
     let (expire_at, factors) = edit.requested();
     warn_overruled(&pin, expire_at, factors, output);
@@ -234,10 +243,12 @@ async fn finish_write(
     let flags = request.flags;
     let mut status = None;
     if flags.bool("wait") {
-        let limit = match () {
-            () if flags.is_set("wait-limit") => flags.int("wait-limit"),
-            () if target == TrackerStatus::PINNED => pin.options.replication_factor_min,
-            () => 0,
+        let limit = if flags.is_set("wait-limit") {
+            flags.int("wait-limit")
+        } else if target == TrackerStatus::PINNED {
+            pin.options.replication_factor_min
+        } else {
+            0
         };
         let timeout = flags.duration("wait-timeout").to_std();
         let wait = Wait {
@@ -247,11 +258,14 @@ async fn finish_write(
             every: POLL_INTERVAL,
             timeout,
         };
+
         status = Some(super::wait::wait(request, output, wait).await?);
     }
+
     if flags.bool("no-status") {
         return output.show(pin);
     }
+
     let status = match status {
         Some(status) => status,
         None => {

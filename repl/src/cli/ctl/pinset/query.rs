@@ -109,6 +109,7 @@ pub(crate) fn warn_of_file_names(flags: &Values, output: &mut Output<'_>) {
     if output.is_verbatim() {
         return;
     }
+
     if !flags.string("name").is_empty() {
         if !output.has_items() {
             output

@@ -100,27 +100,28 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             "pin removed takes no argument; use --since 1h to list recent removals",
         ));
     }
+
     let client = &request.client;
     let since = since(request)?;
-    match (request.flags.bool("long"), output.is_json()) {
-        (true, _) => output.stream(client.removed_files(since)).await,
-        (false, true) => output.stream(client.removed_pins(since)).await,
-        (false, false) => {
-            let with_one_name = |mut record: RemovedPin| {
-                if let Some(file) = record
-                    .file
-                    .take()
-                    .filter(|_| record.pin.options.name.is_empty())
-                {
-                    record.pin.options.name = file.name;
-                }
-                record
-            };
-            output
-                .stream(client.removed_files(since).map_ok(with_one_name))
-                .await
-        }
+    if request.flags.bool("long") {
+        output.stream(client.removed_files(since)).await
+    } else if output.is_json() {
+        output.stream(client.removed_pins(since)).await
+    } else {
+        output
+            .stream(client.removed_files(since).map_ok(with_one_name))
+            .await
     }
+}
+
+/// Drops the file names of a removed pin. If the pin has no name, it takes the first of them.
+fn with_one_name(mut record: RemovedPin) -> RemovedPin {
+    if let Some(file) = record.file.take()
+        && record.pin.options.name.is_empty()
+    {
+        record.pin.options.name = file.name;
+    }
+    record
 }
 
 /// Runs the `pin restore` command.
@@ -140,23 +141,28 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
             return Err(Failure::new("", usage));
         }
     };
+
     let results = if output.is_json() {
         results
     } else {
         labels::named(&request.client, results)
     };
+
     let mut totals = Totals::default();
     let results = results.inspect_ok(|result| totals.count(result)).boxed();
     output.stream(results).await?;
+
     if !output.has_items() {
         let since = request.flags.string("since");
         output.note(&format!(
             "nothing to restore among the pins that were removed in the last {since}"
         ));
     }
-    totals
-        .failure()
-        .map_or(Ok(()), |failure| Err(Failure::Line(failure)))
+
+    match totals.failure() {
+        Some(failure) => Err(Failure::Line(failure)),
+        None => Ok(()),
+    }
 }
 
 /// Restores the pins one after another. An error that concerns only one CID becomes the result for
@@ -185,6 +191,7 @@ pub(crate) async fn forget(request: &Request<'_>, output: &mut Output<'_>) -> Re
             "pin forget needs a CID; \"pin removed\" lists the pins",
         ));
     }
+
     let mut n_failed = 0;
     for &cid in &cids {
         match request.client.forget_pin(cid).await {
@@ -196,6 +203,7 @@ pub(crate) async fn forget(request: &Request<'_>, output: &mut Output<'_>) -> Re
             }
         }
     }
+
     if n_failed == 0 {
         return Ok(());
     }
@@ -234,37 +242,42 @@ async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>
         .filter(|text| cid(text).is_err())
         .map(|text| (text.as_str(), Vec::new()))
         .collect();
+
     if !sought.is_empty() {
         let mut listed = request.client.removed_files(None);
         while let Some(record) = listed.try_next().await? {
             for (text, found) in &mut sought {
-                let is_new =
-                    |found: &[FilePin]| found.iter().all(|known| known.pin.cid != record.pin.cid);
-                if found.len() < MAX_CANDIDATES && is_meant(&record, text) && is_new(found) {
+                if found.len() >= MAX_CANDIDATES || !is_meant(&record, text) {
+                    continue;
+                }
+                if found.iter().all(|known| known.pin.cid != record.pin.cid) {
                     found.push(labels::of_removed(record.clone()));
                 }
             }
         }
     }
-    let resolve = |text: &String| {
-        let cause = match sought
-            .iter()
-            .find(|(name, _)| name == text)
-            .map(|(_, found)| &found[..])
-        {
-            None => return cid(text),
-            Some([only]) => return Ok(only.pin.cid),
-            Some([]) => {
-                format!(
-                    "{text:?} is neither a CID nor the name of a removed pin; \"pin removed \
-                     --long\" lists them"
-                )
-            }
-            Some(several) => return Err(ambiguous(text, several.to_vec(), output)),
-        };
-        Err(Failure::new("finding the pin", cause))
+
+    let resolve = |text: &String| match sought.iter().find(|(name, _)| name == text) {
+        Some((_, found)) => only_match(text, found, output),
+        None => cid(text),
     };
     texts.iter().map(resolve).collect()
+}
+
+/// Returns the CID of the one removed pin that was `found` for `text`, or explains why there is
+/// none.
+fn only_match(text: &str, found: &[FilePin], output: &mut Output<'_>) -> Result<Cid, Failure> {
+    match found {
+        [only] => Ok(only.pin.cid),
+        [] => {
+            let cause = format!(
+                "{text:?} is neither a CID nor the name of a removed pin; \"pin removed --long\" \
+                 lists them"
+            );
+            Err(Failure::new("finding the pin", cause))
+        }
+        several => Err(ambiguous(text, several.to_vec(), output)),
+    }
 }
 
 /// Returns whether `text` is a name of the removed pin, or its CID as the shell's tables abbreviate
@@ -307,6 +320,7 @@ impl Totals {
             "the content of {} is missing; add it again with add --no-pin",
             pins(self.n_missing)
         );
+
         let (cause, code) = match (self.n_failed, self.n_missing) {
             (0, 0) => return None,
             (0, _) => (missing, CONTENT_IS_MISSING),
@@ -359,6 +373,7 @@ impl Text for RestoredPin {
             put_line!(out, "ERROR: {}", self.error);
             return;
         }
+
         let (state, meaning) = describe(self.content);
         put!(out, "Restored | Content: {state}");
         if !meaning.is_empty() {
@@ -377,6 +392,7 @@ impl Text for RestoredPin {
         } else {
             ("", "")
         };
+
         Some(Rows::one(
             &["cid", "name", "restored", "content", "expiry", "note"],
             vec![

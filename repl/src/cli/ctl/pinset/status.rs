@@ -16,87 +16,80 @@ pub(crate) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
     if !cids.is_empty() {
         query::warn_ignored(request.flags, output);
     }
+
     match cids[..] {
-        [] => {
-            let text = request.flags.string("filter");
-            let filter = TrackerStatus::parse_filter(text);
-            if filter == TrackerStatus::UNDEFINED && !text.is_empty() {
-                return Err(Failure::new("parsing filter flag", "invalid filter name"));
-            }
-            let client = &request.client;
-            let filter = status_filter(filter);
-            let is_local = request.local();
-            match query::from_flags(request.flags, PinTypes::ALL)? {
-                Some(query) if query.limit.is_some() => {
-                    request
-                        .page(
-                            client.find_statuses(&query, &filter, is_local).await?,
-                            output,
-                        )
-                        .await?;
-                }
-                Some(query) => {
-                    request
-                        .stream(client.every_status(&query, &filter, is_local), output)
-                        .await?
-                }
-                None => {
-                    request
-                        .stream(client.status_all(&filter, is_local), output)
-                        .await?
-                }
-            }
-            query::warn_of_file_names(request.flags, output);
-            if !text.is_empty() && !is_local {
-                summary::hint_at_unavailable_pins(request, output).await;
-            }
-            empty_list::explain(request, output).await
-        }
+        [] => list(request, output).await,
         [cid] => {
-            request
-                .show(request.client.status(cid, request.local()).await?, output)
-                .await
+            let status = request.client.status(cid, request.local()).await?;
+            request.show(status, output).await
         }
         _ => {
-            request
-                .stream(request.client.status_cids(&cids, request.local()), output)
-                .await
+            let statuses = request.client.status_cids(&cids, request.local());
+            request.stream(statuses, output).await
         }
     }
+}
+
+/// Lists the status of all pins that match the flags, and then says what the list may hide.
+async fn list(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let text = request.flags.string("filter");
+    let filter = TrackerStatus::parse_filter(text);
+    if filter == TrackerStatus::UNDEFINED && !text.is_empty() {
+        return Err(Failure::new("parsing filter flag", "invalid filter name"));
+    }
+
+    let client = &request.client;
+    let filter = status_filter(filter);
+    let is_local = request.local();
+    match query::from_flags(request.flags, PinTypes::ALL)? {
+        Some(query) if query.limit.is_some() => {
+            let page = client.find_statuses(&query, &filter, is_local).await?;
+            request.page(page, output).await?;
+        }
+        Some(query) => {
+            let statuses = client.every_status(&query, &filter, is_local);
+            request.stream(statuses, output).await?;
+        }
+        None => {
+            let statuses = client.status_all(&filter, is_local);
+            request.stream(statuses, output).await?;
+        }
+    }
+
+    query::warn_of_file_names(request.flags, output);
+    if !text.is_empty() && !is_local {
+        summary::hint_at_unavailable_pins(request, output).await;
+    }
+    empty_list::explain(request, output).await
 }
 
 /// Runs the `recover` command.
 pub(crate) async fn recover(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.arg(0).as_str() {
         "" => {
-            request
-                .stream(request.client.recover_all(request.local()), output)
-                .await?;
+            let statuses = request.client.recover_all(request.local());
+            request.stream(statuses, output).await?;
             empty_list::explain(request, output).await
         }
         text => {
-            request
-                .show(
-                    request.client.recover(cid(text)?, request.local()).await?,
-                    output,
-                )
-                .await
+            let status = request.client.recover(cid(text)?, request.local()).await?;
+            request.show(status, output).await
         }
     }
 }
 
 /// Runs the legacy `sync` command, which recovers failed pins and then shows the status.
 pub(crate) async fn sync(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    if request.args.is_empty() {
-        let mut queued = request.client.recover_all(request.local());
-        while let Some(item) = queued.next().await {
-            item?;
-        }
-        request
-            .stream(request.client.status_all("", request.local()), output)
-            .await?;
-        empty_list::explain(request, output).await
-    } else {
-        recover(request, output).await
+    if !request.args.is_empty() {
+        return recover(request, output).await;
     }
+
+    let mut queued = request.client.recover_all(request.local());
+    while let Some(item) = queued.next().await {
+        item?;
+    }
+
+    let statuses = request.client.status_all("", request.local());
+    request.stream(statuses, output).await?;
+    empty_list::explain(request, output).await
 }

@@ -30,11 +30,13 @@ pub(crate) async fn wait(
     if !output.wants_progress() {
         return wait_quietly(client, wait).await;
     }
+
     let style = ProgressStyle::with_template("{spinner} {elapsed} {wide_msg}");
     let bar = ProgressBar::new_spinner()
         .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     bar.enable_steady_tick(REDRAW_INTERVAL);
     output.show_progress(&bar);
+
     let waited = tokio::select! {
         waited = wait_quietly(client, wait) => waited,
         never = update_progress(client, &wait, &bar) => match never {},
@@ -84,6 +86,7 @@ fn progress_line(
         done.len(),
         done.len() + others.len()
     );
+
     for (id, info) in others.iter().take(MAX_SHOWN) {
         let state = match fetching.iter().find(|peer| peer.peer.to_string() == **id) {
             Some(FetchPercentage {
@@ -107,6 +110,7 @@ async fn with_peer_errors(client: &RestClient, wait: &Wait, error: WaitError) ->
         .peer_map
         .iter()
         .filter(|(_, info)| !info.error.is_empty());
+
     let reasons = failed.take(MAX_SHOWN).map(|(id, info)| {
         format!(
             "{}: {}",
@@ -115,20 +119,19 @@ async fn with_peer_errors(client: &RestClient, wait: &Wait, error: WaitError) ->
         )
     });
     let reasons: Vec<String> = reasons.collect();
-    match reasons.is_empty() {
-        false if reasons.iter().any(|reason| is_no_space(reason)) => {
-            let advice = no_space_message(client.health_summary().await.ok().as_ref());
-            Failure::new(
-                "waiting for pin status",
-                format!("{advice} ({})", reasons.join("; ")),
-            )
-        }
-        true => error.into(),
-        false => Failure::new(
-            "waiting for pin status",
-            format!("{error} ({})", reasons.join("; ")),
-        ),
+    if reasons.is_empty() {
+        return error.into();
     }
+
+    let summary = if reasons.iter().any(|reason| is_no_space(reason)) {
+        no_space_message(client.health_summary().await.ok().as_ref())
+    } else {
+        error.to_string()
+    };
+    Failure::new(
+        "waiting for pin status",
+        format!("{summary} ({})", reasons.join("; ")),
+    )
 }
 
 #[cfg(test)]

@@ -50,6 +50,7 @@ pub(crate) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     } else {
         labels::name(&request.client, why).await
     };
+
     let progress = progress(&request.client, &why).await;
     output.show(&Report {
         why,
@@ -93,9 +94,9 @@ impl Text for Report {
             colour: false,
             ..self.view.clone().unwrap_or_else(plain)
         };
-        page(&self.why, &self.progress, &view)
-            .lines()
-            .for_each(|line| out.line(line));
+        for line in page(&self.why, &self.progress, &view).lines() {
+            out.line(line);
+        }
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -123,96 +124,111 @@ pub(crate) fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width:
         names: Arc::new(names),
         ..view.clone()
     };
-    let mut out = String::new();
-    let mut line = |label: &str, text: &str| {
-        let _ = write!(out, "{label:LABEL_WIDTH$}");
-        wrap(
-            text,
-            width.saturating_sub(LABEL_WIDTH),
-            &" ".repeat(LABEL_WIDTH),
-            &mut out,
-        );
-        out.push('\n');
+
+    let mut page = ReportPage {
+        text: String::new(),
+        view,
+        width,
     };
-    line("content", &why.cid.to_string());
+    page.field("content", &why.cid.to_string());
     match &why.pin {
-        None => line("pinset", "not in it"),
-        Some(pin) => {
-            if !pin.options.name.is_empty() {
-                line("name", &clean(&pin.options.name));
-            }
-            line("pinset", &pinset_line(pin, view));
-            if !pin.options.expire_at.is_zero() {
-                line("expires", &date_and_age(pin.options.expire_at, view));
-            }
-            line("copies", &replicas_line(why, pin));
-            if pin.options.has_marks() {
-                for (n, claim) in pin.claims().iter().enumerate() {
-                    line(
-                        if n == 0 { "needed by" } else { "" },
-                        &claim_line(claim, view),
-                    );
-                }
-            }
-        }
+        Some(pin) => page.pin_fields(why, pin),
+        None => page.field("pinset", "not in it"),
     }
-    out.push('\n');
-    let rows = peers(why, false);
-    if !rows.rows.is_empty() {
-        let mut table = Table::default();
-        table.take(rows, view, &mut out);
-        table.flush(view, &mut out);
-        out.push('\n');
-    }
-    for peer in why.peers.iter().filter(|peer| !peer.error.is_empty()) {
-        let name = name(peer, view);
-        let _ = write!(out, "{}: ", Tone::Bad.paint(&name, view.colour));
-        wrap(
-            &clean(&essence(&peer.error)),
-            width.saturating_sub(name.chars().count() + 2),
-            "  ",
-            &mut out,
-        );
-        out.push('\n');
-    }
-    let mut line = |label: &str, text: &str| {
-        let _ = write!(out, "{label:LABEL_WIDTH$}");
-        wrap(
-            text,
-            width.saturating_sub(LABEL_WIDTH),
-            &" ".repeat(LABEL_WIDTH),
-            &mut out,
-        );
-        out.push('\n');
-    };
+
+    page.text.push('\n');
+    page.peer_table(why);
+    page.peer_errors(why);
+
     for fetch in progress {
         if let (Some(percent), Some(total)) = (fetch.percent, fetch.total_bytes) {
-            line(
-                "fetching",
-                &format!(
-                    "{} has {percent}% of {}",
-                    view.peer(&fetch.peer),
-                    format_size(total)
-                ),
+            let text = format!(
+                "{} has {percent}% of {}",
+                view.peer(&fetch.peer),
+                format_size(total)
             );
+            page.field("fetching", &text);
         }
     }
     for peer in &why.peers {
         if let Some(retained) = &peer.retained {
             let waits_for = retained.describe(|other| view.peer(other));
-            line(
-                "retained",
-                &format!("{} keeps its replica: {waits_for}", name(peer, view)),
-            );
+            let text = format!("{} keeps its replica: {waits_for}", name(peer, view));
+            page.field("retained", &text);
         }
     }
-    for (n, text) in chosen(why, view).iter().enumerate() {
-        line(if n == 0 { "chosen" } else { "" }, text);
+
+    page.list("chosen", &chosen(why, view));
+    page.list("next", &advice(why, progress, view));
+    page.text
+}
+
+/// The text of a report while it is being written.
+struct ReportPage<'a> {
+    text: String,
+    view: &'a View,
+    width: usize,
+}
+
+impl ReportPage<'_> {
+    /// Appends a label and its value, which wraps in its own column.
+    fn field(&mut self, label: &str, value: &str) {
+        let _ = write!(self.text, "{label:LABEL_WIDTH$}");
+        let width = self.width.saturating_sub(LABEL_WIDTH);
+        wrap(value, width, &" ".repeat(LABEL_WIDTH), &mut self.text);
+        self.text.push('\n');
     }
-    for (n, text) in advice(why, progress, view).iter().enumerate() {
-        line(if n == 0 { "next" } else { "" }, text);
+
+    /// Appends several values under one label.
+    fn list(&mut self, label: &str, values: &[String]) {
+        for (n, value) in values.iter().enumerate() {
+            self.field(if n == 0 { label } else { "" }, value);
+        }
     }
-    out
+
+    fn pin_fields(&mut self, why: &Why, pin: &Pin) {
+        let view = self.view;
+        if !pin.options.name.is_empty() {
+            self.field("name", &clean(&pin.options.name));
+        }
+        self.field("pinset", &pinset_line(pin, view));
+        if !pin.options.expire_at.is_zero() {
+            self.field("expires", &date_and_age(pin.options.expire_at, view));
+        }
+        self.field("copies", &replicas_line(why, pin));
+
+        if pin.options.has_marks() {
+            let claims: Vec<String> = pin
+                .claims()
+                .iter()
+                .map(|claim| claim_line(claim, view))
+                .collect();
+            self.list("needed by", &claims);
+        }
+    }
+
+    fn peer_table(&mut self, why: &Why) {
+        let rows = peers(why, false);
+        if rows.rows.is_empty() {
+            return;
+        }
+
+        let mut table = Table::default();
+        table.take(rows, self.view, &mut self.text);
+        table.flush(self.view, &mut self.text);
+        self.text.push('\n');
+    }
+
+    fn peer_errors(&mut self, why: &Why) {
+        for peer in why.peers.iter().filter(|peer| !peer.error.is_empty()) {
+            let name = name(peer, self.view);
+            let _ = write!(self.text, "{}: ", Tone::Bad.paint(&name, self.view.colour));
+
+            let width = self.width.saturating_sub(name.chars().count() + 2);
+            wrap(&clean(&essence(&peer.error)), width, "  ", &mut self.text);
+            self.text.push('\n');
+        }
+    }
 }
 
 fn date_and_age(time: Time, view: &View) -> String {
@@ -229,15 +245,14 @@ fn pinset_line(pin: &Pin, view: &View) -> String {
     } else {
         pin.pin_type.as_str()
     };
-    match (pin.timestamp.is_zero(), kind) {
-        (true, "") => "in it".to_owned(),
-        (true, kind) => format!("in it, as {kind}"),
-        (false, "") => format!("in it since {}", date_and_age(pin.timestamp, view)),
-        (false, kind) => format!(
-            "in it since {}, as {kind}",
-            date_and_age(pin.timestamp, view)
-        ),
+    let mut line = "in it".to_owned();
+    if !pin.timestamp.is_zero() {
+        let _ = write!(line, " since {}", date_and_age(pin.timestamp, view));
     }
+    if !kind.is_empty() {
+        let _ = write!(line, ", as {kind}");
+    }
+    line
 }
 
 /// Formats a party that needs the pin, with the name, replication factors and expiry that it has
@@ -256,6 +271,7 @@ fn claim_line(claim: &Claim, view: &View) -> String {
             date_and_age(claim.options.expire_at, view)
         ));
     }
+
     let party = clean(&claim.describe()).into_owned();
     if details.is_empty() {
         party
@@ -269,12 +285,14 @@ fn replicas_line(why: &Why, pin: &Pin) -> String {
     if pin.pin_type == PinType::Meta {
         return format!("those of its shards; wanted: {}", replication_factor(pin));
     }
+
     let n_held = why.peers.iter().filter(|peer| is_held(peer)).count();
     let n_allocated = why.peers.iter().filter(|peer| peer.allocated).count();
     let (min, max) = pin.options.factors();
     let min = usize::try_from(min).unwrap_or(1);
     let max = usize::try_from(max).unwrap_or(n_allocated);
     let missing = Replica::n_needed(n_allocated, min, max).saturating_sub(n_held);
+
     let missing = if missing > 0 {
         format!("; {missing} missing")
     } else {
@@ -303,12 +321,14 @@ fn peers(why: &Why, with_errors: bool) -> Rows {
     };
     let mut shown: Vec<&WhyPeer> = why.peers.iter().filter(matters).collect();
     shown.sort_by_key(|peer| (!peer.allocated, peer.peername.clone()));
+
     let rows = shown.into_iter().map(|peer| {
-        let should = match (peer.allocated, &why.pin) {
-            (_, None) => Cell::Empty,
-            (true, _) => Cell::text("yes"),
-            (false, _) => Cell::text("no"),
+        let should = if why.pin.is_none() {
+            Cell::Empty
+        } else {
+            Cell::text(if peer.allocated { "yes" } else { "no" })
         };
+
         let mut row = vec![
             if peer.peername.is_empty() {
                 Cell::Peer(peer.peer)
@@ -324,15 +344,18 @@ fn peers(why: &Why, with_errors: bool) -> Rows {
                 Cell::number(peer.attempt_count)
             },
             peer.next_try.map_or(Cell::Empty, Cell::time),
-            peer.last_seen
-                .filter(|_| !peer.member)
-                .map_or(Cell::Empty, Cell::time),
+            match peer.last_seen {
+                Some(at) if !peer.member => Cell::time(at),
+                _ => Cell::Empty,
+            },
         ];
+
         if with_errors {
             row.push(Cell::error(&peer.error));
         }
         row
     });
+
     let columns: &[&str] = if with_errors {
         &[
             "peer",
@@ -363,12 +386,14 @@ fn chosen(why: &Why, view: &View) -> Vec<String> {
     let Some(pin) = why.pin.as_ref().filter(|pin| !pin.is_pin_everywhere()) else {
         return Vec::new();
     };
+
     let metrics = why
         .choice
         .as_ref()
         .map_or(&why.metrics, |choice| &choice.metrics);
     let mut names: Vec<&str> = metrics.iter().map(|metric| metric.name.as_str()).collect();
     names.dedup();
+
     // Initially, a Go peer may report only its own metrics. Without metrics of an allocated peer,
     // the allocation cannot be explained.
     let is_known = |peer: &PeerId| {
@@ -379,82 +404,86 @@ fn chosen(why: &Why, view: &View) -> Vec<String> {
     if names.is_empty() || !pin.allocations.iter().flatten().any(is_known) {
         return Vec::new();
     }
-    let of = |name: &str| {
-        metrics
-            .iter()
-            .filter(|metric| metric.name == name)
-            .collect::<Vec<&Metric>>()
-    };
-    // A metric with the same value on all peers did not influence the allocation.
-    let is_decisive = |name: &&&str| {
-        let mut values = of(name)
-            .into_iter()
-            .map(|metric| (&metric.value, metric.weight));
-        let first = values.next();
-        values.any(|value| Some(value) != first)
-    };
-    let by: Vec<_> = names
-        .iter()
-        .filter(is_decisive)
-        .map(|name| clean(name))
-        .collect();
-    let by = if by.is_empty() {
-        "peer ID, because all metrics were equal".into()
-    } else {
-        by.join(", then ")
-    };
-    let preferred = why
-        .choice
-        .as_ref()
-        .map_or(&[][..], |choice| &choice.preferred);
-    let preferred: Vec<String> = preferred.iter().map(|peer| view.peer(peer)).collect();
-    let by = match preferred.len() {
-        0 => by,
-        _ => format!("request ({}), then {by}", preferred.join(", ")),
-    };
-    let is_chosen = |peer: &PeerId| {
-        pin.allocations
-            .iter()
-            .flatten()
-            .any(|chosen| chosen == peer)
-    };
+
+    let by = criteria(why, &names, metrics, view);
     let mut lines = vec![match &why.choice {
-        Some(choice) => {
-            format!(
-                "by {by}; {} did it {} (* was chosen)",
-                view.peer(&choice.by),
-                relative(view.now, choice.at)
-            )
-        }
+        Some(choice) => format!(
+            "by {by}; {} did it {} (* was chosen)",
+            view.peer(&choice.by),
+            relative(view.now, choice.at)
+        ),
         None => format!(
             "by {by}; these are the current metrics, because the original ones are not stored (* \
              was chosen)"
         ),
     }];
-    lines.extend(names.iter().map(|name| {
-        let mut sorted = of(name);
-        sorted.sort_by_key(|metric| std::cmp::Reverse(metric.weight));
-        let values: Vec<String> = sorted
-            .iter()
-            .take(MAX_VALUES)
-            .map(|metric| value(metric, &is_chosen, view))
-            .collect();
-        let more = sorted.len().saturating_sub(MAX_VALUES);
-        let more = if more > 0 {
-            format!(", and {more} more")
-        } else {
-            String::new()
-        };
-        format!("{}: {}{more}", clean(name), values.join(", "))
-    }));
+
+    let allocations = pin.allocations.as_deref().unwrap_or_default();
+    for name in names {
+        lines.push(ranking(name, metrics, allocations, view));
+    }
     lines
 }
 
-fn value(metric: &Metric, is_chosen: &dyn Fn(&PeerId) -> bool, view: &View) -> String {
+/// Says what decided the allocation: the request, and then those of the metrics `names` that differ
+/// between peers.
+fn criteria(why: &Why, names: &[&str], metrics: &[Metric], view: &View) -> String {
+    let decisive: Vec<_> = names
+        .iter()
+        .filter(|name| differs_between_peers(name, metrics))
+        .map(|name| clean(name))
+        .collect();
+    let by_metrics = if decisive.is_empty() {
+        "peer ID, because all metrics were equal".into()
+    } else {
+        decisive.join(", then ")
+    };
+
+    let preferred = why.choice.iter().flat_map(|choice| &choice.preferred);
+    let preferred: Vec<String> = preferred.map(|peer| view.peer(peer)).collect();
+    if preferred.is_empty() {
+        by_metrics
+    } else {
+        format!("request ({}), then {by_metrics}", preferred.join(", "))
+    }
+}
+
+fn differs_between_peers(name: &str, metrics: &[Metric]) -> bool {
+    let mut values = metrics
+        .iter()
+        .filter(|metric| metric.name == name)
+        .map(|metric| (&metric.value, metric.weight));
+    let first = values.next();
+    values.any(|value| Some(value) != first)
+}
+
+/// Lists the peers' values of the metric `name`, the best first.
+fn ranking(name: &str, metrics: &[Metric], allocations: &[PeerId], view: &View) -> String {
+    let mut sorted: Vec<&Metric> = metrics
+        .iter()
+        .filter(|metric| metric.name == name)
+        .collect();
+    sorted.sort_by_key(|metric| std::cmp::Reverse(metric.weight));
+
+    let values: Vec<String> = sorted
+        .iter()
+        .take(MAX_VALUES)
+        .map(|metric| value(metric, allocations, view))
+        .collect();
+    let more = match sorted.len().saturating_sub(MAX_VALUES) {
+        0 => String::new(),
+        n_more => format!(", and {n_more} more"),
+    };
+    format!("{}: {}{more}", clean(name), values.join(", "))
+}
+
+/// Formats a peer with its value of a metric. A star marks an allocated peer.
+fn value(metric: &Metric, allocations: &[PeerId], view: &View) -> String {
     let Some(peer) = &metric.peer else {
         return String::new();
     };
-    let mark = if is_chosen(peer) { "*" } else { "" };
+
+    let mark = if allocations.contains(peer) { "*" } else { "" };
     let value = match u64::try_from(metric.weight) {
         Ok(weight) if metric.name == "freespace" && weight > 0 => size::ibytes(weight),
         _ => excerpt(&metric.value, 40),
@@ -469,28 +498,18 @@ pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Ve
     } else {
         why.cid.to_string()
     };
+
     let Some(pin) = &why.pin else {
-        let leaving = why.peers.iter().find(|peer| {
-            matches!(
-                peer.status,
-                TrackerStatus::UNPIN_ERROR | TrackerStatus::UNPINNING | TrackerStatus::UNPIN_QUEUED
-            )
-        });
-        return vec![match leaving {
-            Some(peer) => format!(
-                "{} still has to unpin it; recover {cid} retries now",
-                name(peer, view)
-            ),
-            None => {
-                format!("pin add {cid} adds it to the pinset; find TEXT searches for other pins")
-            }
-        }];
+        return vec![advice_without_pin(why, &cid, view)];
     };
+
     if pin.pin_type == PinType::Meta {
         return vec!["It is sharded. To see whether a shard lacks replicas: audit".to_owned()];
     }
+
+    // Each remedy, with the names of the peers that need it.
+    let mut remedies: Vec<(String, Vec<String>)> = Vec::new();
     let has_replica = why.peers.iter().any(is_held);
-    let mut found: Vec<(String, Vec<String>)> = Vec::new();
     for peer in why
         .peers
         .iter()
@@ -504,26 +523,45 @@ pub(crate) fn advice(why: &Why, progress: &[FetchPercentage], view: &View) -> Ve
         } else {
             remedy(peer, pin, &cid, has_replica, view)
         };
-        match found.iter_mut().find(|(known, _)| *known == text) {
+
+        match remedies.iter_mut().find(|(known, _)| *known == text) {
             Some((_, names)) => names.push(name(peer, view)),
-            None => found.push((text, vec![name(peer, view)])),
+            None => remedies.push((text, vec![name(peer, view)])),
         }
     }
+    if !remedies.is_empty() {
+        return remedies
+            .into_iter()
+            .map(|(text, names)| format!("{}: {text}", names.join(", ")))
+            .collect();
+    }
+
     let n_allocated = why.peers.iter().filter(|peer| peer.allocated).count();
     let wanted = usize::try_from(pin.options.replication_factor_min).unwrap_or(0);
-    if found.is_empty() && n_allocated < wanted {
+    if n_allocated < wanted {
         return vec![format!(
             "{n_allocated} of {wanted} replicas have a peer. To allocate more, run repin {cid} \
              in the shell"
         )];
     }
-    if found.is_empty() {
-        return vec!["no action is needed".to_owned()];
+    vec!["no action is needed".to_owned()]
+}
+
+/// Returns the next step for a CID that is not in the pinset.
+fn advice_without_pin(why: &Why, cid: &str, view: &View) -> String {
+    let leaving = why.peers.iter().find(|peer| {
+        matches!(
+            peer.status,
+            TrackerStatus::UNPIN_ERROR | TrackerStatus::UNPINNING | TrackerStatus::UNPIN_QUEUED
+        )
+    });
+    match leaving {
+        Some(peer) => format!(
+            "{} still has to unpin it; recover {cid} retries now",
+            name(peer, view)
+        ),
+        None => format!("pin add {cid} adds it to the pinset; find TEXT searches for other pins"),
     }
-    found
-        .into_iter()
-        .map(|(text, names)| format!("{}: {text}", names.join(", ")))
-        .collect()
 }
 
 /// Explains a running attempt that has received nothing. `has_replica` says whether another peer
@@ -550,6 +588,18 @@ fn was_seen_recently(peer: &WhyPeer, view: &View) -> bool {
 fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) -> String {
     let error = peer.error.to_lowercase();
     let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
+    let is_daemon_down = mentions(&[
+        "connection refused",
+        "no such file or directory",
+        "connect:",
+    ]);
+    let is_content_unavailable = mentions(&[
+        "context canceled",
+        "deadline exceeded",
+        "timed out",
+        "no peer",
+    ]);
+
     let next = match peer.next_try {
         Some(at) if at.unix() > view.now.unix() => {
             format!(
@@ -565,6 +615,7 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
     } else {
         ""
     };
+
     match peer.status {
         TrackerStatus::PIN_QUEUED => {
             format!("is queued; in the shell: watch status {cid} --until pinned")
@@ -577,21 +628,7 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
              and firewalls"
                 .to_owned()
         }
-        _ if !peer.member => {
-            let seen = peer
-                .last_seen
-                .map(|at| format!(", last seen {}", relative(view.now, at)));
-            let seen = seen.unwrap_or_default();
-            let alternative = if has_replica && pin.is_pin_everywhere() {
-                "remove it with peers rm if it is gone for good".to_owned()
-            } else if has_replica {
-                format!("run repin {cid} in the shell to allocate the pin to another peer")
-            } else {
-                "add the content again with add --no-pin, because no reachable peer has a replica"
-                    .to_owned()
-            };
-            format!("the peer is offline{seen}. Start it, or {alternative}")
-        }
+        _ if !peer.member => offline_remedy(peer, pin, cid, has_replica, view),
         TrackerStatus::UNEXPECTEDLY_UNPINNED => {
             format!("the IPFS daemon has lost it; recover {cid} pins it again")
         }
@@ -600,12 +637,7 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
         TrackerStatus::CLUSTER_ERROR if mentions(&["failed to dial"]) => {
             "the peer cannot be reached. Start it, or run peers replace if it is lost".to_owned()
         }
-        _ if mentions(&[
-            "connection refused",
-            "no such file or directory",
-            "connect:",
-        ]) =>
-        {
+        _ if is_daemon_down => {
             format!(
                 "the IPFS daemon does not respond. Start it; {next}. To retry now, run recover \
                 {cid}"
@@ -621,13 +653,7 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
         _ if mentions(&["queue is full"]) => {
             format!("its pin queue is full; wait, or raise max_pin_queue_size; {next}")
         }
-        _ if mentions(&[
-            "context canceled",
-            "deadline exceeded",
-            "timed out",
-            "no peer",
-        ]) =>
-        {
+        _ if is_content_unavailable => {
             format!(
                 "no reachable IPFS node has the content. Start a peer that has it, or add the \
                  files again with add --no-pin; {next}. To retry now, run recover {cid}. To \
@@ -639,6 +665,24 @@ fn remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) 
         }
         _ => format!("{next}. To retry now, run recover {cid}"),
     }
+}
+
+/// Suggests to start an offline peer, or else how to do without it.
+fn offline_remedy(peer: &WhyPeer, pin: &Pin, cid: &str, has_replica: bool, view: &View) -> String {
+    let seen = match peer.last_seen {
+        Some(at) => format!(", last seen {}", relative(view.now, at)),
+        None => String::new(),
+    };
+    let alternative = if has_replica && pin.is_pin_everywhere() {
+        "remove it with peers rm if it is gone for good".to_owned()
+    } else if has_replica {
+        format!("run repin {cid} in the shell to allocate the pin to another peer")
+    } else {
+        "add the content again with add --no-pin, because no reachable peer has a replica"
+            .to_owned()
+    };
+
+    format!("the peer is offline{seen}. Start it, or {alternative}")
 }
 
 #[cfg(test)]

@@ -48,6 +48,7 @@ impl Totals {
                 format!(" | Pins with replicas in one failure domain: {n} (rebalance spreads them)")
             }
         };
+
         let Self {
             n_unhealthy,
             missing,
@@ -72,6 +73,7 @@ pub(crate) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
     });
     output.stream(rows).await?;
     output.print_summary(&totals.line(lists_all))?;
+
     match totals.missing {
         0 => Ok(()),
         n => {
@@ -101,6 +103,7 @@ fn peers(row: &AuditRow) -> String {
             .find(|peer| peer.peer == *id && !peer.peername.is_empty());
         named.map_or_else(|| id.to_string(), |peer| peer.peername.clone())
     };
+
     let peer = |peer: &AuditPeer| {
         let name = name_of(&peer.peer);
         match (peer.missing_since, &peer.retained) {
@@ -122,6 +125,7 @@ impl Text for AuditRow {
             surplus,
             ..
         } = self;
+
         put_line!(
             out,
             "{cid} | {name} | Wanted: {} | Held: {held} | Missing: {missing} | Surplus: \

@@ -64,14 +64,12 @@ pub(crate) async fn set(request: &Request<'_>, output: &mut Output<'_>) -> Resul
             ));
         }
     };
+
     let peer = match request.args.len() {
-        1 => request
-            .client
-            .id()
-            .await?
-            .id
-            .map(|id| id.to_string())
-            .unwrap_or_default(),
+        1 => {
+            let contacted = request.client.id().await?;
+            contacted.id.map(|id| id.to_string()).unwrap_or_default()
+        }
         2 => peer(request, 1)?,
         _ => {
             return Err(Failure::new(
@@ -80,6 +78,7 @@ pub(crate) async fn set(request: &Request<'_>, output: &mut Output<'_>) -> Resul
             ));
         }
     };
+
     output.show(&request.client.set_maintenance(&peer, is_on).await?)
 }
 
@@ -94,6 +93,7 @@ pub(crate) async fn safe_to_stop(
             "peers safe-to-stop takes one peer at a time",
         ));
     }
+
     let peer = peer(request, 0)?;
     let allows_shortfall = request.flags.bool("allow-shortfall");
     let mut n_pins = 0_u64;
@@ -106,6 +106,7 @@ pub(crate) async fn safe_to_stop(
         future::ready(is_listed)
     });
     output.stream(at_risk).await?;
+
     let pins = match n_pins {
         0 => return output.print_summary(&format!("{peer} is safe to stop")),
         1 => "1 pin would fall below its minimum".to_owned(),

@@ -122,6 +122,7 @@ pub(crate) fn moves_command() -> Command {
         "\nFinished moves stay as they are. Unfinished ones leave the replica on its old peer.\n",
         vec![],
     );
+
     group(
         "moves",
         "Follow or cancel pin moves and a rebalance",
@@ -133,7 +134,9 @@ pub(crate) fn moves_command() -> Command {
 pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let members = request.client.moves().await?;
     let n_left: u64 = members.iter().map(|member| member.left).sum();
-    members.iter().try_for_each(|member| output.show(member))?;
+    for member in &members {
+        output.show(member)?;
+    }
     output.print_summary(&format!("Moves left: {n_left}"))
 }
 
@@ -148,8 +151,11 @@ pub(crate) async fn cancel(request: &Request<'_>, output: &mut Output<'_>) -> Re
     for cid in cids {
         members.extend(request.client.cancel_moves(Some(cid)).await?);
     }
+
     let n_cancelled: u64 = members.iter().map(|member| member.cancelled).sum();
-    members.iter().try_for_each(|member| output.show(member))?;
+    for member in &members {
+        output.show(member)?;
+    }
     output.print_summary(&format!("Moves cancelled: {n_cancelled}"))
 }
 
@@ -184,9 +190,9 @@ pub(crate) async fn move_pin(
         ));
     }
     let from = Some(request.flags.string("from")).filter(|from| !from.is_empty());
-    request
-        .show(request.client.move_pin(cid, to, from).await?, output)
-        .await
+
+    let moved = request.client.move_pin(cid, to, from).await?;
+    request.show(moved, output).await
 }
 
 /// Runs the `rebalance` command.
@@ -196,14 +202,15 @@ pub(crate) async fn rebalance(
 ) -> Result<(), Failure> {
     let max_bytes = Some(request.flags.size("max-bytes")).filter(|limit| *limit > 0);
     let is_dry_run = request.flags.bool("dry-run");
-    let mut n_moves = 0_u64;
-    let mut n_bytes = 0_u64;
     let moves = request.client.rebalance(is_dry_run, max_bytes);
     let moves = if output.is_json() {
         moves
     } else {
         labels::named(&request.client, moves)
     };
+
+    let mut n_moves = 0_u64;
+    let mut n_bytes = 0_u64;
     let moves = futures::StreamExt::inspect(moves, |item| {
         if let Ok(found) = item {
             n_moves += 1;
@@ -211,6 +218,7 @@ pub(crate) async fn rebalance(
         }
     });
     output.stream(moves).await?;
+
     let verb = if is_dry_run { "would move" } else { "move" };
     let pins = if n_moves == 1 { "copy" } else { "copies" };
     output.print_summary(&format!(
@@ -240,12 +248,14 @@ fn progress(drain: &Drain) -> String {
             format!("{n} pins")
         }
     };
+
     // Scripts, including those of released Helm charts, search this line for "drained".
     let mut text = match drain.left {
         None => "being drained, its pins are being counted".to_owned(),
         Some(0) => "drained, no pin is left to move".to_owned(),
         Some(n) => format!("being drained, {} left to move", pins(n)),
     };
+
     if let Some(to) = drain.to {
         let _ = write!(text, " to {to}");
     }
@@ -326,6 +336,7 @@ impl Text for MoveProgress {
             reason,
             moves,
         } = self;
+
         put_line!(
             out,
             "{peer} | {peername} | Left: {left} | Done: {done} | Failed: {failed} | Cancelled: \
@@ -346,6 +357,7 @@ impl Text for MoveProgress {
             .into_iter()
             .chain(counts)
             .chain([Cell::error(&self.reason)]);
+
         Some(Rows::one(
             &[
                 "peer",

@@ -74,13 +74,15 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
     } else {
         cids.into_iter().map(Some).collect()
     };
+
     let mut n_errors = 0_u64;
     let rows = stream::iter(selected)
         .flat_map(move |cid| client.remove_orphans(cid, local))
         .inspect(|row| {
-            n_errors += u64::from(row.as_ref().is_ok_and(|orphan| !orphan.error.is_empty()))
+            n_errors += u64::from(row.as_ref().is_ok_and(|orphan| !orphan.error.is_empty()));
         });
     output.stream(rows.boxed()).await?;
+
     if n_errors == 0 {
         return Ok(());
     }
@@ -108,6 +110,7 @@ impl Text for Orphan {
             }
             None => out.push(peer),
         }
+
         if !self.error.is_empty() {
             put!(out, " | ERROR: {}", self.error);
         }
@@ -121,10 +124,10 @@ impl Text for Orphan {
                 self.cid.map_or(Cell::Empty, Cell::Cid),
                 Cell::text(&self.name),
                 Cell::Peer(self.peer),
-                Cell::text(match (self.cid, self.from_cluster) {
-                    (None, _) => "",
-                    (_, true) => "cluster",
-                    (_, false) => "others",
+                Cell::text(match self.cid {
+                    None => "",
+                    Some(_) if self.from_cluster => "cluster",
+                    Some(_) => "others",
                 }),
                 Cell::error(&self.error),
             ],

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use cluster_compat::api::Upload;
-use cluster_compat::client::Wait;
+use cluster_compat::client::{self, Wait};
 use cluster_compat::go::query::Query;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{AddParams, AddedOutput, Cid, PinOptions, TrackerStatus};
@@ -20,9 +20,9 @@ use crate::cli::ctl::lookup::peer_names;
 use crate::cli::ctl::output::format::{Lines, Text};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::pinset::pin::{POLL_INTERVAL, expire_at};
-use crate::cli::ctl::pinset::wait::wait;
 use crate::cli::ctl::pinset::{pin, wait};
 use crate::cli::ctl::request::{Request, metadata};
+use crate::cli::table::Values;
 
 /// Default value of the `--hash` flag.
 const DEFAULT_HASH: &str = "sha2-256";
@@ -68,59 +68,34 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     if request.args.is_empty() {
         return Err(Failure::new("", "need at least one path"));
     }
+
     let (params, query) = parameters(request)?;
-    if params.wrap_with_directory && flags.string("format") == "car" {
+    let is_car = flags.string("format") == "car";
+    if params.wrap_with_directory && is_car {
         let cause = "only a single CAR file can be added and wrap-with-directory is not supported";
         return Err(Failure::new("", cause));
     }
-    let options = FileOptions {
-        recursive: params.recursive,
-        hidden: params.hidden,
-        no_copy: params.no_copy,
-    };
-    let name = Some(flags.string("stdin-name"))
-        .filter(|name| !name.is_empty())
-        .map(Into::into);
-    let stdin = Stdin {
-        name,
-        reader: Box::new(BufReader::new(tokio::io::stdin())),
-    };
-    let files = Files::new(request.args, options, stdin).await;
-    let mut files = files.map_err(|error| Failure::new("", error))?;
-    let is_car = flags.string("format") == "car";
+
     let joins_cars = is_car && request.args.len() > 1;
+    let mut files = sources(request, &params).await?;
     if !joins_cars {
         files
             .check_names()
             .map_err(|error| Failure::new("", error))?;
-        for warning in files
+        let warnings = files
             .link_warnings()
-            .map_err(|error| Failure::new("", error))?
-        {
+            .map_err(|error| Failure::new("", error))?;
+        for warning in warnings {
             output.note(&warning);
         }
     }
-    let show_progress = if flags.is_set("progress") {
-        flags.bool("progress")
-    } else {
-        output.wants_progress() && !flags.bool("quiet") && !flags.bool("quieter")
-    };
-    let bar = show_progress.then(|| progress_bar(files.local_bytes()));
+
+    let bar = shows_progress(flags, output).then(|| progress_bar(files.local_bytes()));
     if let Some(bar) = &bar {
         files = files.with_progress(bar.clone());
         output.show_progress(bar);
     }
 
-    let is_last_only = flags.bool("quieter");
-    let quiet = flags.bool("quiet") || is_last_only;
-    let is_buffered = flags.bool("no-stream");
-    // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that
-    // it is pinned.
-    let mut buffered: Vec<Added> = Vec::new();
-    // `--wait` waits for the last root, for all roots of a CAR file, or for all shards and the
-    // cluster DAG of a sharded add.
-    let mut awaited: Vec<Cid> = Vec::new();
-    let mut result = Ok(());
     let tally = std::sync::Arc::clone(&files.tally);
     let (upload, car_names) = if joins_cars {
         car_files::join(request.args, bar.clone())
@@ -129,99 +104,182 @@ pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     } else {
         (Box::new(files) as Box<dyn Upload>, HashMap::new())
     };
-    let mut outputs = request.client.add(&query, upload);
-    while let Some(item) = outputs.next().await {
-        match item {
-            Ok(item) if item.cid.is_none() => {}
-            Ok(mut item) => {
-                if let Some(name) = item.cid.and_then(|cid| car_names.get(&cid)) {
-                    item.name.clone_from(name);
-                }
-                let is_shard_metadata =
-                    params.shard && is_shard_metadata(&item, &params.options.name);
-                match item.cid {
-                    Some(cid) if is_shard_metadata || (is_car && !params.shard) => {
-                        awaited.push(cid)
-                    }
-                    Some(cid) if !params.shard => awaited = vec![cid],
-                    _ => {}
-                }
-                let added = Added {
-                    output: item,
-                    quiet,
-                };
-                if is_last_only {
-                    // Only the root of the added content is to be printed, so ignore shards, which
-                    // the peer may still report after the root.
-                    if !is_shard_metadata {
-                        buffered = vec![added];
-                    }
-                } else {
-                    buffered.push(added);
-                }
-            }
-            Err(error) => result = Err(Failure::from(error)),
-        }
-    }
+    let mut items = request.client.add(&query, upload);
+    let response = Response::read(&mut items, flags, &params, &car_names).await;
     if let Some(bar) = bar {
         bar.finish_and_clear();
     }
-    result?;
+
+    // Nothing is printed before the upload has succeeded, because scripts take a CID as proof that
+    // it is pinned.
+    let Response { printed, awaited } = response?;
     if let Some(note) = tally.lock().hidden_note() {
         output.note(&note);
     }
-    if let Some(root) = buffered.last().filter(|_| !params.shard && !params.local) {
-        let wanted = params.options.user_allocations.as_deref();
-        peer_names::warn_unallocated(wanted, &root.output.allocations, output);
+    if let Some(root) = printed.last() {
+        warn_about_pin(request, &params, &root.output, output).await;
     }
-    if let Some(root) = buffered
-        .last()
-        .filter(|_| !params.options.expire_at.is_zero())
-    {
-        warn_shared_expiry(request, &root.output, output).await;
-    }
-    let expire_at = params.options.expire_at;
-    let factors = params.options.factors();
-    if let Some(cid) = buffered.last().and_then(|root| root.output.cid)
-        && (!expire_at.is_zero() || factors.0 > 0 || factors.1 > 0)
-        && let Ok(found) = request.client.file(cid).await
-    {
-        pin::warn_overruled(&found.pin, expire_at, factors, output);
-    }
-    if is_buffered {
-        output.list(Some(&buffered[..]))?
+    if flags.bool("no-stream") {
+        output.list(Some(&printed[..]))?;
     } else {
-        buffered.iter().try_for_each(|added| output.show(added))?
-    }
-    if flags.bool("wait") {
-        let timeout = flags.duration("wait-timeout").to_std();
-        let client = &request.client;
-        let requested = params.options.replication_factor_min;
-        let wait_for = |cid| async move {
-            let stored = client.allocation(cid).await;
-            let limit = stored.map_or(requested, |pin| pin.options.replication_factor_min);
-            Wait {
-                cid,
-                target: TrackerStatus::PINNED,
-                limit,
-                every: POLL_INTERVAL,
-                timeout,
-            }
-        };
-        if let [cid] = awaited[..] {
-            return wait(request, output, wait_for(cid).await).await.map(|_| ());
+        for added in &printed {
+            output.show(added)?;
         }
-        let waits = stream::iter(awaited).map(Ok).try_for_each_concurrent(
-            MAX_CONCURRENT_WAITS,
-            |cid| async move {
-                wait::wait_quietly(client, wait_for(cid).await)
-                    .await
-                    .map(|_| ())
-            },
-        );
-        waits.await?;
+    }
+
+    if flags.bool("wait") {
+        wait_until_pinned(request, &params, awaited, output).await?;
     }
     Ok(())
+}
+
+/// Validates the paths and URLs to upload.
+async fn sources(request: &Request<'_>, params: &AddParams) -> Result<Files, Failure> {
+    let options = FileOptions {
+        recursive: params.recursive,
+        hidden: params.hidden,
+        no_copy: params.no_copy,
+    };
+    let name = Some(request.flags.string("stdin-name"))
+        .filter(|name| !name.is_empty())
+        .map(Into::into);
+    let stdin = Stdin {
+        name,
+        reader: Box::new(BufReader::new(tokio::io::stdin())),
+    };
+
+    let files = Files::new(request.args, options, stdin).await;
+    files.map_err(|error| Failure::new("", error))
+}
+
+fn shows_progress(flags: &Values, output: &Output<'_>) -> bool {
+    if flags.is_set("progress") {
+        flags.bool("progress")
+    } else {
+        output.wants_progress() && !flags.bool("quiet") && !flags.bool("quieter")
+    }
+}
+
+/// What the peer has reported about an upload.
+#[derive(Default)]
+struct Response {
+    printed: Vec<Added>,
+    /// What `--wait` waits for: the last root, all roots of a CAR file, or all shards and the
+    /// cluster DAG of a sharded add.
+    awaited: Vec<Cid>,
+}
+
+impl Response {
+    /// Reads the response to its end, and fails with its last error. `car_names` has the file name
+    /// to show for each root of joined CAR files.
+    async fn read(
+        items: &mut client::Items<AddedOutput>,
+        flags: &Values,
+        params: &AddParams,
+        car_names: &HashMap<Cid, String>,
+    ) -> Result<Self, Failure> {
+        let is_car = flags.string("format") == "car";
+        let is_last_only = flags.bool("quieter");
+        let quiet = flags.bool("quiet") || is_last_only;
+
+        let mut response = Self::default();
+        let mut result = Ok(());
+        while let Some(item) = items.next().await {
+            let mut output = match item {
+                Ok(output) => output,
+                Err(error) => {
+                    result = Err(Failure::from(error));
+                    continue;
+                }
+            };
+            let Some(cid) = output.cid else { continue };
+            if let Some(name) = car_names.get(&cid) {
+                output.name.clone_from(name);
+            }
+
+            let is_shard_metadata =
+                params.shard && is_shard_metadata(&output, &params.options.name);
+            if is_shard_metadata || (is_car && !params.shard) {
+                response.awaited.push(cid);
+            } else if !params.shard {
+                response.awaited = vec![cid];
+            }
+
+            let added = Added { output, quiet };
+            if !is_last_only {
+                response.printed.push(added);
+            } else if !is_shard_metadata {
+                // Only the root of the added content is to be printed, so ignore shards, which
+                // the peer may still report after the root.
+                response.printed = vec![added];
+            }
+        }
+        result.map(|()| response)
+    }
+}
+
+/// Warns if the pin of an upload differs from what the flags ask for, or affects other files.
+async fn warn_about_pin(
+    request: &Request<'_>,
+    params: &AddParams,
+    root: &AddedOutput,
+    output: &mut Output<'_>,
+) {
+    if !params.shard && !params.local {
+        let wanted = params.options.user_allocations.as_deref();
+        peer_names::warn_unallocated(wanted, &root.allocations, output);
+    }
+
+    let expire_at = params.options.expire_at;
+    if !expire_at.is_zero() {
+        warn_shared_expiry(request, root, output).await;
+    }
+
+    let (min, max) = params.options.factors();
+    let may_be_overruled = !expire_at.is_zero() || min > 0 || max > 0;
+    if may_be_overruled
+        && let Some(cid) = root.cid
+        && let Ok(found) = request.client.file(cid).await
+    {
+        pin::warn_overruled(&found.pin, expire_at, (min, max), output);
+    }
+}
+
+/// Waits until each of `cids` has its minimum of replicas. Only a single pin gets a progress line.
+async fn wait_until_pinned(
+    request: &Request<'_>,
+    params: &AddParams,
+    cids: Vec<Cid>,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let timeout = request.flags.duration("wait-timeout").to_std();
+    let client = &request.client;
+    let requested = params.options.replication_factor_min;
+    let wait_for = |cid| async move {
+        let stored = client.allocation(cid).await;
+        let limit = stored.map_or(requested, |pin| pin.options.replication_factor_min);
+        Wait {
+            cid,
+            target: TrackerStatus::PINNED,
+            limit,
+            every: POLL_INTERVAL,
+            timeout,
+        }
+    };
+
+    if let [cid] = cids[..] {
+        wait::wait(request, output, wait_for(cid).await).await?;
+        return Ok(());
+    }
+
+    stream::iter(cids)
+        .map(Ok)
+        .try_for_each_concurrent(MAX_CONCURRENT_WAITS, |cid| async move {
+            wait::wait_quietly(client, wait_for(cid).await)
+                .await
+                .map(|_| ())
+        })
+        .await
 }
 
 /// Warns if an upload has given its expiry time to the same content under another name.
@@ -231,11 +289,14 @@ async fn warn_shared_expiry(request: &Request<'_>, root: &AddedOutput, output: &
     let Ok(found) = request.client.file(cid).await else {
         return;
     };
+
     let other = found
         .file
         .names()
         .find(|name| *name != root.name && *name != found.pin.options.name);
-    if let Some(other) = other.filter(|_| !found.pin.options.expire_at.is_zero()) {
+    if let Some(other) = other
+        && !found.pin.options.expire_at.is_zero()
+    {
         output.note(&format!(
             "{other:?} has the same content, so it shares the pin and expires too. To keep it, run \
              \"pin edit --expire-in never {cid}\"."
@@ -267,6 +328,7 @@ pub(crate) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Fa
     } else {
         1
     };
+
     let params = AddParams {
         options: PinOptions {
             replication_factor_min: flags.int("replication-min"),
@@ -292,6 +354,7 @@ pub(crate) fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Fa
         no_copy,
         ..defaults
     };
+
     let mut query = params.to_query();
     query.set("format", flags.string("format"));
     query.set("layout", flags.string("layout"));
@@ -307,6 +370,7 @@ pub(crate) fn progress_bar(total: Option<u64>) -> ProgressBar {
     };
     let style =
         ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner());
+
     let bar = total
         .map_or_else(ProgressBar::no_length, ProgressBar::new)
         .with_style(style);

@@ -59,13 +59,13 @@ impl Upload for CarUpload {
 /// Opens a CAR file, and returns its roots and the reader of its sections.
 pub(crate) async fn open(path: &Path) -> Result<(Vec<Cid>, Sections<'static>), String> {
     // A pipe cannot be read a second time.
-    if !tokio::fs::metadata(path)
+    let metadata = tokio::fs::metadata(path)
         .await
-        .map_err(|cause| cause.to_string())?
-        .is_file()
-    {
+        .map_err(|cause| cause.to_string())?;
+    if !metadata.is_file() {
         return Err("it is not a regular file".to_owned());
     }
+
     let file = tokio::fs::File::open(path)
         .await
         .map_err(|cause| cause.to_string())?;
@@ -77,6 +77,7 @@ pub(crate) async fn open(path: &Path) -> Result<(Vec<Cid>, Sections<'static>), S
             .map_err(|cause| api::Error::internal(cause.to_string()))?;
         Ok::<_, api::Error>((n > 0).then(|| (piece.freeze(), file)))
     });
+
     let mut sections = Sections::new(pieces.boxed(), car::MAX_SECTION_BYTES);
     let mut roots = sections
         .roots()
@@ -96,6 +97,7 @@ pub(crate) async fn join(
     bar: Option<ProgressBar>,
 ) -> Result<(Box<dyn Upload>, HashMap<Cid, String>), String> {
     let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
+
     let mut roots = Vec::new();
     let mut file_names = HashMap::new();
     let mut name = None;
@@ -103,15 +105,14 @@ pub(crate) async fn join(
         let (own, _) = open(path)
             .await
             .map_err(|cause| format!("{}: {cause}", path.display()))?;
-        name = name.or(path.file_name().filter(|_| !own.is_empty()));
+        if name.is_none() && !own.is_empty() {
+            name = path.file_name();
+        }
+
         for root in own {
             if let hash_map::Entry::Vacant(slot) = file_names.entry(root) {
-                slot.insert(
-                    path.file_name()
-                        .unwrap_or_default()
-                        .to_string_lossy()
-                        .into_owned(),
-                );
+                let file_name = path.file_name().unwrap_or_default();
+                slot.insert(file_name.to_string_lossy().into_owned());
                 roots.push(root);
             }
         }
@@ -119,10 +120,13 @@ pub(crate) async fn join(
     let name = name
         .ok_or("none of the CAR files names a root; give all files of the upload")?
         .to_owned();
+
     let sections = stream::iter(paths)
         .flat_map(sections_of)
         .inspect_ok(move |section| {
-            bar.iter().for_each(|bar| bar.inc(section.len() as u64));
+            if let Some(bar) = &bar {
+                bar.inc(section.len() as u64);
+            }
         });
     let upload: Box<dyn Upload> = Box::new(CarUpload::new(
         name.as_encoded_bytes(),

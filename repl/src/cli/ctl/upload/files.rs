@@ -90,13 +90,18 @@ impl Tally {
 
     /// Returns the sentences that name the skipped hidden files, if there are any.
     pub(crate) fn hidden_note(&self) -> Option<String> {
+        if self.n_hidden == 0 {
+            return None;
+        }
+
         let more = match self.n_hidden - self.hidden.len() {
             0 => String::new(),
             n_more => format!(" and {n_more} more"),
         };
         let named = self.hidden.join(", ");
-        (self.n_hidden > 0)
-            .then(|| format!("Skipped hidden files: {named}{more}. --hidden includes them."))
+        Some(format!(
+            "Skipped hidden files: {named}{more}. --hidden includes them."
+        ))
     }
 }
 
@@ -158,6 +163,7 @@ impl Files {
                 _ => local(argument, options)?,
             });
         }
+
         pending.reverse();
         Ok(Self {
             options,
@@ -185,33 +191,31 @@ impl Files {
                 Source::Stdin { name } => entries.push((name.clone(), STDIN.into())),
             }
         }
+
         name_clash::check(entries, self.options.hidden)
     }
 
     /// Returns a warning for each argument that is a symbolic link. Fails for a link that stands
     /// for an open file, such as the shell passes for `<(command)`.
     pub(crate) fn link_warnings(&self) -> Result<Vec<String>, String> {
-        let warn = |path: &Path| {
+        let mut warnings = Vec::new();
+        for (path, _) in self.local_roots().filter(|(path, _)| path.is_symlink()) {
             if DESCRIPTOR_PATHS
                 .into_iter()
                 .any(|start| path.starts_with(start))
             {
-                Err(format!(
+                return Err(format!(
                     "{path:?} is a link to an open file; pass the content on standard input, \
                      with the path -"
-                ))
-            } else {
-                Ok(format!(
-                    "Warning: {path:?} is a symbolic link, so only the link is stored. To store \
-                     the content, give the path that it points to."
-                ))
+                ));
             }
-        };
-        self.local_roots()
-            .map(|(path, _)| path)
-            .filter(|path| path.is_symlink())
-            .map(warn)
-            .collect()
+            warnings.push(format!(
+                "Warning: {path:?} is a symbolic link, so only the link is stored. To store \
+                 the content, give the path that it points to."
+            ));
+        }
+
+        Ok(warnings)
     }
 
     /// Replaces each argument that is a symbolic link by its target. Links inside directories stay
@@ -244,8 +248,6 @@ impl Files {
     /// Returns the total size of the local files. Returns `None` if the upload includes a URL or
     /// standard input, or has too many files to scan in advance.
     pub(crate) fn local_bytes(&self) -> Option<u64> {
-        let mut total = 0;
-        let mut n_seen = 0;
         let mut paths: Vec<PathBuf> = Vec::new();
         for source in &self.pending {
             let Source::Local { path, .. } = source else {
@@ -253,6 +255,10 @@ impl Files {
             };
             paths.push(path.clone());
         }
+
+        let mut total = 0;
+        let mut n_seen = 0;
+
         while let Some(path) = paths.pop() {
             n_seen += 1;
             let file_metadata = std::fs::symlink_metadata(&path).ok()?;
@@ -284,31 +290,37 @@ impl Files {
             self.tally.lock().n_links += 1;
             EntryKind::Symlink(target.as_os_str().as_bytes().to_vec())
         } else if file_metadata.is_dir() {
-            let mut names = list(&path, true).map_err(|error| io_error("open", &path, &error))?;
-            names.sort();
-            for hidden in names.extract_if(.., |entry| !self.options.hidden && is_hidden(entry)) {
-                self.tally
-                    .lock()
-                    .skip(&[&name[..], b"/", hidden.as_bytes()].concat());
-            }
-            self.pending.extend(names.into_iter().rev().map(|entry| {
-                let name = [&name[..], b"/", entry.as_bytes()].concat();
-                Source::Local {
-                    path: path.join(entry),
-                    name,
-                }
-            }));
+            self.queue_children(&path, &name)?;
             EntryKind::Directory
         } else {
             self.current = Content::File(Box::new(LocalFile::open(path).await?));
             self.tally.lock().n_files += 1;
             EntryKind::File
         };
+
         Ok(Entry {
             path: name,
             kind,
             abspath: None,
         })
+    }
+
+    /// Queues the entries of the directory at `path`, which is uploaded as `name`, in sorted order.
+    fn queue_children(&mut self, path: &Path, name: &[u8]) -> api::Result<()> {
+        let mut children = list(path, true).map_err(|error| io_error("open", path, &error))?;
+        children.sort();
+
+        let name_of = |child: &OsStr| [name, b"/", child.as_bytes()].concat();
+        for hidden in children.extract_if(.., |child| !self.options.hidden && is_hidden(child)) {
+            self.tally.lock().skip(&name_of(&hidden));
+        }
+
+        self.pending
+            .extend(children.into_iter().rev().map(|child| Source::Local {
+                path: path.join(&child),
+                name: name_of(&child),
+            }));
+        Ok(())
     }
 }
 
@@ -316,13 +328,15 @@ impl Stdin {
     /// Returns whether `-` selects standard input: no file is named `-`, and the input has a name
     /// or some content.
     async fn is_selected(&mut self) -> bool {
-        std::fs::symlink_metadata(STDIN).is_err()
-            && (self.name.is_some()
-                || self
-                    .reader
-                    .fill_buf()
-                    .await
-                    .is_ok_and(|bytes| !bytes.is_empty()))
+        if std::fs::symlink_metadata(STDIN).is_ok() {
+            return false;
+        }
+        if self.name.is_some() {
+            return true;
+        }
+
+        let start = self.reader.fill_buf().await;
+        start.is_ok_and(|bytes| !bytes.is_empty())
     }
 }
 
@@ -367,6 +381,7 @@ impl Upload for Files {
             let body = fetch(&url).await.map_err(api::Error::internal)?;
             self.current = Content::Body(body);
         }
+
         let chunk = match &mut self.current {
             Content::None | Content::Web { .. } => None,
             Content::File(file) => file.read().await?,
@@ -382,6 +397,7 @@ impl Upload for Files {
                 .transpose()
                 .map_err(api::Error::internal)?,
         };
+
         self.tally.lock().n_bytes += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
         if let (Some(bar), Some(chunk)) = (&self.progress, &chunk) {
             bar.inc(chunk.len() as u64);
@@ -399,12 +415,14 @@ fn local(argument: &OsStr, options: FileOptions) -> Result<Source, String> {
     } else {
         clean(Path::new(argument))
     };
+
     if file_metadata(&path)?.is_dir() && !options.recursive {
         return Err(format!(
             "{} is a directory, but Recursive option is not set",
             path.display()
         ));
     }
+
     let name = match path.components().next_back() {
         Some(Component::Normal(name)) => name.as_bytes().to_vec(),
         Some(other) => other.as_os_str().as_bytes().to_vec(),
@@ -417,6 +435,7 @@ fn local(argument: &OsStr, options: FileOptions) -> Result<Source, String> {
 fn file_metadata(path: &Path) -> Result<Metadata, String> {
     let file_metadata = std::fs::symlink_metadata(path)
         .map_err(|error| format!("lstat {}: {}", path.display(), error_text(&error)))?;
+
     let kind = file_metadata.file_type();
     if kind.is_file() || kind.is_dir() || kind.is_symlink() {
         Ok(file_metadata)
@@ -458,6 +477,7 @@ pub(crate) fn clean(path: &Path) -> PathBuf {
             other => out.push(other),
         }
     }
+
     if out.as_os_str().is_empty() {
         PathBuf::from(".")
     } else {
@@ -485,6 +505,7 @@ fn url_base(url: &str) -> String {
     let after_scheme = url.split_once("://").map_or("", |(_, rest)| rest);
     let path = after_scheme.find('/').map_or("", |at| &after_scheme[at..]);
     let path = path.split(['?', '#']).next().unwrap_or_default();
+
     match path.trim_end_matches('/').rsplit('/').next() {
         _ if path.is_empty() => ".".into(),
         None | Some("") => "/".into(),
@@ -506,6 +527,7 @@ async fn fetch(url: &str) -> Result<BoxStream<'static, Result<Bytes, String>>, S
             response.status().as_u16()
         ));
     }
+
     let encoding = response.headers().get(reqwest::header::CONTENT_ENCODING);
     let is_compressed = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"))
         && response.content_length() != Some(0);
@@ -534,6 +556,7 @@ fn decompress(
             if !chunk.is_empty() {
                 return Ok(Some((chunk, Some((body, inflate)))));
             }
+
             let Some(compressed) = body.next().await else {
                 let rest = inflate.finish()?;
                 return Ok((!rest.is_empty()).then_some((rest, None)));
@@ -557,6 +580,7 @@ fn web_error(url: &str, error: &reqwest::Error) -> String {
         if io.get_ref().is_some() {
             continue;
         }
+
         let parsed = reqwest::Url::parse(url).ok();
         let host = parsed
             .as_ref()

@@ -29,6 +29,7 @@ impl LocalFile {
             .metadata()
             .await
             .map_err(|error| io_error("stat", &path, &error))?;
+
         Ok(Self {
             file,
             path,
@@ -52,11 +53,9 @@ impl LocalFile {
             self.checksum.update(&chunk);
             return Ok(Some(chunk.freeze()));
         }
-        if self
-            .is_consistent()
-            .await
-            .map_err(|error| io_error("read", &self.path, &error))?
-        {
+
+        let is_consistent = self.is_consistent().await;
+        if is_consistent.map_err(|error| io_error("read", &self.path, &error))? {
             return Ok(None);
         }
         Err(api::Error::internal(format!(
@@ -75,18 +74,19 @@ impl LocalFile {
         if self.n_read < self.opened.len() {
             return Ok(false);
         }
+
         self.file.rewind().await?;
         let mut start = (&mut self.file).take(self.n_read);
         let mut buffer = vec![0; READ_BYTES];
         let mut checksum = Hasher::new();
         loop {
             match start.read(&mut buffer).await? {
-                0 => {
-                    return Ok(start.limit() == 0
-                        && checksum.finalize() == self.checksum.clone().finalize());
-                }
+                0 => break,
                 n => checksum.update(&buffer[..n]),
             }
         }
+
+        let has_all_bytes = start.limit() == 0;
+        Ok(has_all_bytes && checksum.finalize() == self.checksum.clone().finalize())
     }
 }

@@ -36,6 +36,7 @@ pub(super) fn check(entries: Vec<NamedOrigin>, hidden: bool) -> Result<(), Strin
             origins.push(origin);
         }
     }
+
     let is_directory =
         |origin: &OsString| std::fs::symlink_metadata(origin).is_ok_and(|found| found.is_dir());
     for (name, origins) in by_name {
@@ -49,6 +50,7 @@ pub(super) fn check(entries: Vec<NamedOrigin>, hidden: bool) -> Result<(), Strin
                 String::from_utf8_lossy(&name)
             ));
         }
+
         let mut merged = Vec::new();
         for origin in &origins {
             merged.extend(entries_of(Path::new(origin), hidden)?);

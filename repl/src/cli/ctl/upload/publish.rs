@@ -16,7 +16,7 @@ use tokio::io::BufReader;
 use tokio::time::{Instant, sleep};
 
 use super::add::{parameters, progress_bar};
-use super::files::{FileOptions, Files, Stdin};
+use super::files::{FileOptions, Files, Stdin, Tally};
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::output::format::{Lines, Text, put_line};
 use crate::cli::ctl::output::{Failure, Output};
@@ -81,10 +81,12 @@ pub(crate) fn publish_command(add: Command) -> Command {
             "Publish even if the build is empty or its _redirects is unusable",
         ),
     ];
+
     flags.extend(wait_flags());
     let is_shared =
         |flag: &Flag| IMPORT_FLAGS.contains(&flag.name()) || PIN_FLAGS.contains(&flag.name());
     flags.extend(add.flags.into_iter().filter(is_shared));
+
     command(
         "publish",
         "<name> <path>",
@@ -115,6 +117,7 @@ superseded (a later request took effect first) or releasing (beyond --keep).
 ",
         vec![],
     );
+
     let rollback = command(
         "rollback",
         "<name> [version]",
@@ -125,6 +128,7 @@ that was current before, and each further rollback goes one version further back
 ",
         wait_flags(),
     );
+
     let rm = command(
         "rm",
         "<name> [version]",
@@ -132,6 +136,7 @@ that was current before, and each further rollback goes one version further back
         "\nThe content is unpinned unless another name or party needs it.\n",
         vec![],
     );
+
     group(
         "names",
         "List, roll back and remove published names",
@@ -149,6 +154,7 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
             "usage: publish NAME PATH, or publish NAME --cid CID",
         ));
     }
+
     let name = name(request)?;
     let (params, mut query) = parameters(&Request {
         client: request.client.clone(),
@@ -158,6 +164,7 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
     if flags.is_set("keep") {
         query.set("keep", flags.int("keep").to_string());
     }
+
     let given_cid = match paths {
         [] => Some(flags.string("cid")),
         [path] => path.to_str().filter(|text| without_scheme(text).is_some()),
@@ -167,6 +174,7 @@ pub(crate) async fn publish(request: &Request<'_>, output: &mut Output<'_>) -> R
         Some(text) => publish_cid(request, output, &name, query, text).await?,
         None => publish_files(request, output, &name, &query, &params, paths).await?,
     };
+
     let version = wait_for_switch(request, output, version).await?;
     if flags.bool("quieter") {
         return output.show(&OnlyCid(version));
@@ -207,6 +215,7 @@ async fn publish_cid(
             format!("--{flag} applies to an upload, not to --cid"),
         ));
     }
+
     let root = without_scheme(text).unwrap_or(text);
     if root.contains('/') {
         return Err(Failure::new(
@@ -215,21 +224,22 @@ async fn publish_cid(
         ));
     }
     let root = cid(root)?;
+
     let checked = check::stored(&request.client, root).await;
     if let Ok((_, fault)) = &checked {
         refuse_unless_forced(request, output, fault.as_deref())?;
     }
+
     query.set("cid", root.to_string());
     let version = request.client.publish_version(name, &query, None).await?;
     if let Err(cause) = &checked {
         output.note(&format!("The content of {root} was not checked: {cause}"));
     }
-    Ok((
-        version,
-        checked
-            .ok()
-            .map(|(n_bytes, _)| format!("Published {}.", size::bytes(n_bytes))),
-    ))
+
+    let summary = checked
+        .ok()
+        .map(|(n_bytes, _)| format!("Published {}.", size::bytes(n_bytes)));
+    Ok((version, summary))
 }
 
 /// Uploads a version. Returns it with a sentence about its files.
@@ -250,6 +260,7 @@ async fn publish_files(
         name: None,
         reader: Box::new(BufReader::new(tokio::io::stdin())),
     };
+
     let mut files = Files::new(paths, options, stdin)
         .await
         .map_err(|error| Failure::new("", error))?;
@@ -259,18 +270,21 @@ async fn publish_files(
     files
         .follow_links()
         .map_err(|error| Failure::new("", error))?;
+
     refuse_unless_forced(
         request,
         output,
         check::upload(&files, params.wrap_with_directory).as_deref(),
     )?;
+
     let tally = Arc::clone(&files.tally);
-    let mut bar = None;
-    if output.wants_progress() && !request.flags.bool("quieter") {
-        let bar = bar.insert(progress_bar(files.local_bytes()));
+    let shows_progress = output.wants_progress() && !request.flags.bool("quieter");
+    let bar = shows_progress.then(|| progress_bar(files.local_bytes()));
+    if let Some(bar) = &bar {
         output.show_progress(bar);
         files = files.with_progress(bar.clone());
     }
+
     let version = request
         .client
         .publish_version(name, query, Some(Box::new(files)))
@@ -279,7 +293,23 @@ async fn publish_files(
         bar.finish_and_clear();
     }
     let version = version?;
+
     let tally = std::mem::take(&mut *tally.lock());
+    note_unpublished(&tally, output);
+
+    let size = size::bytes(tally.n_bytes);
+    let summary = if request.flags.string("format") == "car" {
+        format!("Published a CAR file of {size}, unchecked.")
+    } else if tally.n_files == 1 {
+        format!("Published 1 file, {size}.")
+    } else {
+        format!("Published {} files, {size}.", tally.n_files)
+    };
+    Ok((version, Some(summary)))
+}
+
+/// Says which parts of a build the gateway will not serve: hidden files and symbolic links.
+fn note_unpublished(tally: &Tally, output: &mut Output<'_>) {
     if let Some(note) = tally.hidden_note() {
         output.note(&note);
     }
@@ -290,16 +320,6 @@ async fn publish_files(
             tally.n_links
         ));
     }
-    let n_files = tally.n_files;
-    let size = size::bytes(tally.n_bytes);
-    let summary = match n_files {
-        _ if request.flags.string("format") == "car" => {
-            format!("Published a CAR file of {size}, unchecked.")
-        }
-        1 => format!("Published 1 file, {size}."),
-        _ => format!("Published {n_files} files, {size}."),
-    };
-    Ok((version, Some(summary)))
 }
 
 fn refuse_unless_forced(
@@ -314,6 +334,7 @@ fn refuse_unless_forced(
             format!("{fault}. Nothing was published; --force publishes it anyway"),
         ));
     }
+
     output.note(&format!("Warning: {fault}."));
     Ok(())
 }
@@ -322,13 +343,10 @@ fn refuse_unless_forced(
 pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.args {
         [] => output.list(Some(&request.client.published_names().await?)),
-        [_] => output.list(Some(
-            &request
-                .client
-                .published_name(&name(request)?)
-                .await?
-                .versions,
-        )),
+        [_] => {
+            let published = request.client.published_name(&name(request)?).await?;
+            output.list(Some(&published.versions))
+        }
         _ => Err(Failure::new("", "usage: names ls [NAME]")),
     }
 }
@@ -354,9 +372,9 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         .client
         .remove_name(&name, version.as_deref())
         .await?;
-    removed
-        .iter_mut()
-        .for_each(|version| version.state = VersionState::Releasing);
+    for version in &mut removed {
+        version.state = VersionState::Releasing;
+    }
     output.list(Some(&removed))
 }
 
@@ -389,6 +407,7 @@ async fn wait_for_switch(
     if request.flags.bool("no-wait") {
         return Ok(wanted);
     }
+
     let name = &wanted.name;
     let number = wanted.version;
     let limit = request.flags.duration("wait-timeout");
@@ -406,10 +425,11 @@ async fn wait_for_switch(
                 return Err(error.into());
             }
         };
-        match versions
+
+        let found = versions
             .into_iter()
-            .find(|version| version.is_same(&wanted))
-        {
+            .find(|version| version.is_same(&wanted));
+        match found {
             Some(version)
                 if version.state != VersionState::Pending && version.stamp >= wanted.stamp =>
             {
@@ -429,6 +449,7 @@ async fn wait_for_switch(
                 ));
             }
         }
+
         if limit.0 > 0 && start.elapsed() >= limit.to_std() {
             let cause = format!(
                 "version {number} of {name} lacks its minimum of replicas after {limit}; the \
@@ -439,6 +460,7 @@ async fn wait_for_switch(
                 exit::Failure::new("waiting for the switch", cause).with_code(62),
             ));
         }
+
         sleep((start.elapsed() / 4).clamp(Duration::from_millis(25), MAX_POLL_INTERVAL)).await;
     }
 }
@@ -501,11 +523,13 @@ impl Text for PublishedName {
             .as_ref()
             .map(|current| format!("Version {} | {}", current.version, current.cid));
         let current = current.as_deref().unwrap_or("No current version");
+
         put_line!(
             out,
             "{name} | {current} | Versions: {} | Keep: {keep}",
             versions.len()
         );
+
         let Some(ipns) = &self.ipns else { return };
         let state = match ipns.cid {
             _ if !ipns.error.is_empty() => format!("ERROR: {}", ipns.error),
@@ -532,6 +556,7 @@ impl Text for PublishedName {
             Cell::number(self.versions.len()),
             Cell::number(self.keep),
         ];
+
         Some(Rows::one(
             &["name", "current", "cid", "versions", "keep"],
             cells,

@@ -33,6 +33,7 @@ pub(super) fn upload(files: &Files, is_wrapped: bool) -> Option<String> {
         let is_file = path.symlink_metadata().ok()?.is_file();
         Some((path, is_file))
     };
+
     for name in [INDEX, REDIRECTS] {
         if matches!(at_top(name), Some((_, false))) {
             return Some(not_a_file(name));
@@ -41,6 +42,7 @@ pub(super) fn upload(files: &Files, is_wrapped: bool) -> Option<String> {
     if files.local_bytes() == Some(0) {
         return Some(EMPTY.to_owned());
     }
+
     let (path, _) = at_top(REDIRECTS)?;
     match read_start(&path) {
         Ok(bytes) => rules(&bytes),
@@ -66,15 +68,15 @@ async fn read_stored(
         let is_empty = entry.size == 0 || entry.kind == FileKind::Symlink;
         return Ok((entry.size, is_empty.then(|| EMPTY.to_owned())));
     }
-    if stat(client, &root.join(INDEX.as_bytes()))
-        .await?
-        .is_some_and(|index| index.kind != FileKind::File)
-    {
+
+    let index = stat(client, &root.join(INDEX.as_bytes())).await?;
+    if index.is_some_and(|index| index.kind != FileKind::File) {
         return Ok((entry.size, Some(not_a_file(INDEX))));
     }
     if !has_content(client, root).await? {
         return Ok((0, Some(EMPTY.to_owned())));
     }
+
     let path = root.join(REDIRECTS.as_bytes());
     let fault = match stat(client, &path).await? {
         None => None,
@@ -117,6 +119,7 @@ async fn has_content(client: &RestClient, root: &ContentPath) -> client::Result<
             }
         }
     }
+
     Ok(false)
 }
 
