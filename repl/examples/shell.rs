@@ -4,7 +4,7 @@
 
 use std::process::ExitCode;
 
-use cluster_compat::client::Dialer;
+use cluster_client::Dialer;
 
 fn main() -> ExitCode {
     let env = |name: &str| std::env::var(name).ok();

@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, PeerId, TrackerStatus};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, PeerId, TrackerStatus};
 use indicatif::ProgressBar;
 
 use crate::cli::exit;

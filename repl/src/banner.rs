@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use cluster_compat::client::RestClient;
-use cluster_compat::go::size;
-use cluster_compat::types::{HealthState, HealthSummary, Id, Summary};
+use cluster_client::RestClient;
+use cluster_types::go::size;
+use cluster_types::{HealthState, HealthSummary, Id, Summary};
 
 use crate::escape::clean;
 use crate::shell::health;

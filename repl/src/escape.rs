@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use cluster_compat::text::{escaped, is_control};
+use cluster_types::text::{escaped, is_control};
 
 /// Escapes control and invisible characters, for example as `\u{1b}`, `\n` or `\t`.
 pub(crate) fn clean(text: &str) -> Cow<'_, str> {

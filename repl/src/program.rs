@@ -6,8 +6,8 @@ use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cluster_compat::client::{Dialer, RestClient, without_credentials};
-use cluster_compat::go::time::Time;
+use cluster_client::{Dialer, RestClient, without_credentials};
+use cluster_types::go::time::Time;
 use futures::FutureExt as _;
 use tokio::runtime::{Handle, Runtime};
 

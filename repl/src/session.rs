@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
-use cluster_compat::client::RestClient;
-use cluster_compat::go::time::Time;
+use cluster_client::RestClient;
+use cluster_types::go::time::Time;
 use tokio::task::JoinSet;
 
 use crate::cli::complete;

@@ -14,7 +14,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use cluster_compat::client::Dialer;
+use cluster_client::Dialer;
 
 /// Environment variable that makes the test process act as the shell. Its value is the API address.
 const SHELL_HOST_VAR: &str = "CLUSTER_REPL_TEST_HOST";
@@ -58,7 +58,7 @@ fn serve_request(stream: TcpStream, n_pins: u64) -> std::io::Result<()> {
     }
     let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
     for n in 0..n_pins {
-        let cid = cluster_compat::types::Cid::new_v1(
+        let cid = cluster_types::Cid::new_v1(
             0x55,
             multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap(),
         );

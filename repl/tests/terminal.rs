@@ -15,12 +15,12 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-use cluster_compat::client::Dialer;
-use cluster_compat::config::HttpApi;
-use cluster_compat::http::listen::Listener;
+use cluster_api::testing::cluster::FakeCluster;
+use cluster_client::Dialer;
 use cluster_compat::rest::Rest;
-use cluster_compat::testing::cluster::FakeCluster;
-use cluster_compat::types::{Cid, Metric, Multiaddr, Pin, parse_cid};
+use cluster_config::HttpApi;
+use cluster_http::listen::Listener;
+use cluster_types::{Cid, Metric, Multiaddr, Pin, parse_cid};
 use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -29,7 +29,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 const SHELL_HOST_VAR: &str = "CLUSTER_REPL_TEST_HOST";
 
 /// Timeout for expected output to appear on the screen.
-const TIMEOUT: Duration = cluster_compat::testing::wait::LIMIT;
+const TIMEOUT: Duration = cluster_types::testing::wait::LIMIT;
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
@@ -378,10 +378,7 @@ async fn completing_the_name_of_a_peer_runs_no_program() {
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_escapes_the_errors_of_the_peer() {
     let cluster = cluster_with_pin();
-    cluster.fail(
-        "version",
-        cluster_compat::api::Error::bad_request("one\x1b[2Jtwo"),
-    );
+    cluster.fail("version", cluster_api::Error::bad_request("one\x1b[2Jtwo"));
     let (host, _guard) = serve(&cluster, &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
     terminal.wait_for_prompt("cluster>");

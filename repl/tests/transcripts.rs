@@ -12,14 +12,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cluster_compat::api;
-use cluster_compat::client::RestClient;
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::testing::cluster::{FakeCluster, PEER};
-use cluster_compat::types::{
+use cluster_api as api;
+use cluster_api::testing::cluster::{FakeCluster, PEER};
+use cluster_client::RestClient;
+use cluster_repl::Address;
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{
     Alert, GlobalPinInfo, Id, Metric, Pin, Summary, Why, parse_cid, parse_peer_id,
 };
-use cluster_repl::Address;
 use futures::FutureExt as _;
 use serde_json::json;
 use test_support::replay::{Head, difference, replay};

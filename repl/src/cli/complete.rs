@@ -507,7 +507,7 @@ end
 mod tests {
     use std::process::Command as Process;
 
-    use cluster_compat::testing::skip;
+    use cluster_types::testing::skip;
 
     use super::*;
 

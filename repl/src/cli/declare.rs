@@ -1,7 +1,7 @@
 //! Types that declare programs, commands and flags. The parser and the help pages are driven by
 //! these declarations.
 
-use cluster_compat::go::time::Duration;
+use cluster_types::go::time::Duration;
 
 /// The declaration of a command-line program.
 #[derive(Debug, Clone, Default)]

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use cluster_compat::text::multiline;
+use cluster_types::text::multiline;
 
 use super::table::Done;
 

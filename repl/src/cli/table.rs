@@ -377,7 +377,7 @@ pub(crate) fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> O
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::go::time::Duration;
+    use cluster_types::go::time::Duration;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::go::number::{NumberError, parse_integer};
-use cluster_compat::go::time::Duration;
-use cluster_compat::values::{parse_duration, parse_size};
+use cluster_types::go::number::{NumberError, parse_integer};
+use cluster_types::go::time::Duration;
+use cluster_types::values::{parse_duration, parse_size};
 
 use super::declare::{Flag, Kind};
 

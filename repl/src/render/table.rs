@@ -217,8 +217,8 @@ pub(crate) fn wrap(text: &str, max: usize, indent: &str, out: &mut String) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::go::time::Time;
-    use cluster_compat::types::{TrackerStatus, parse_cid};
+    use cluster_types::go::time::Time;
+    use cluster_types::{TrackerStatus, parse_cid};
 
     use super::*;
     use crate::answer::Rows;

@@ -8,9 +8,9 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{PeerId, TrackerStatus};
-use cluster_compat::values::{format_duration, format_size};
+use cluster_types::go::time::Time;
+use cluster_types::values::{format_duration, format_size};
+use cluster_types::{PeerId, TrackerStatus};
 use crossterm::style::{Color, Stylize as _};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster_compat::client::Options;
-use cluster_compat::testing::cluster::FakeCluster;
+use cluster_api::testing::cluster::FakeCluster;
+use cluster_client::Options;
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;

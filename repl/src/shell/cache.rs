@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster_compat::client::RestClient;
-use cluster_compat::types::PinQuery;
+use cluster_client::RestClient;
+use cluster_types::PinQuery;
 use futures::{Stream, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use cluster_compat::text::is_control;
-use cluster_compat::types::TrackerStatus;
+use cluster_types::TrackerStatus;
+use cluster_types::text::is_control;
 
 use crate::cli::ctl::lookup::arguments::{self, Argument, LOCAL_FLAGS};
 use crate::cli::table::{App, Command, Flag, Kind};

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
-use cluster_compat::go::time::Time;
+use cluster_types::go::time::Time;
 
 use crate::render::view::excerpt;
 use crate::shell::pager::Pager;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cluster_compat::client::RestClient;
+use cluster_client::RestClient;
 use crossterm::style::Stylize as _;
 use parking_lot::Mutex;
 use rustyline::completion::{Completer, Pair};

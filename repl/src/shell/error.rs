@@ -1,6 +1,6 @@
 //! Errors of shell commands, and the conversion of API errors to messages that suggest a next step.
 
-use cluster_compat::client;
+use cluster_client as client;
 
 use crate::answer::essence;
 use crate::cli::ctl::lookup::names::NameError;

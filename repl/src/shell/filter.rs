@@ -8,11 +8,11 @@ mod pushdown;
 
 use std::collections::BTreeMap;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_types::go::time::Time;
+use cluster_types::values::{find_peer, parse_size};
+use cluster_types::{
     Cid, FileInfo, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_span,
 };
-use cluster_compat::values::{find_peer, parse_size};
 use regex::Regex;
 
 use crate::cli::ctl::lookup::labels::every_name;

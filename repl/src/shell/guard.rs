@@ -1,7 +1,7 @@
 //! Checks that precede a command: argument validation and confirmation of risky operations.
 
-use cluster_compat::client::RestClient;
-use cluster_compat::types::{parse_cid, parse_peer_id};
+use cluster_client::RestClient;
+use cluster_types::{parse_cid, parse_peer_id};
 
 use crate::cli::ctl::lookup::labels;
 use crate::cli::table::{App, Run};

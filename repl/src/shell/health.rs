@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_compat::client::RestClient;
-use cluster_compat::types::{HealthProblem, HealthSummary};
+use cluster_client::RestClient;
+use cluster_types::{HealthProblem, HealthSummary};
 
 use crate::escape::clean;
 use crate::shell::error::describe_call_error;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::client::{self, RestClient};
+use cluster_client::{self as client, RestClient};
 use futures::future::BoxFuture;
 
 use super::cache::Cache;

@@ -4,9 +4,9 @@
 use std::ffi::OsStr;
 use std::time::Duration;
 
-use cluster_compat::client::RestClient;
-use cluster_compat::text::is_control;
-use cluster_compat::types::{FileKind, FilePin, PinQuery};
+use cluster_client::RestClient;
+use cluster_types::text::is_control;
+use cluster_types::{FileKind, FilePin, PinQuery};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 
 use crate::answer::{Answer, Sink, Wants};

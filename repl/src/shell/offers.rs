@@ -8,7 +8,7 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use cluster_compat::client::RestClient;
+use cluster_client::RestClient;
 
 use crate::cli::ctl::lookup::arguments::Argument;
 use crate::cli::ctl::{DialerOf, connect};

@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
+use cluster_types::go::time::Time;
 use indicatif::ProgressBar;
 use regex::{Regex, RegexBuilder};
 

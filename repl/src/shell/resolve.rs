@@ -1,7 +1,7 @@
 //! Resolves pin names, peer names and abbreviated IDs (as printed in tables) to full CIDs and peer
 //! IDs.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use crate::cli::ctl::lookup::names::{Lookup, NameError, find_pin};
 use crate::cli::ctl::lookup::peer_names::PeerResolver;
@@ -81,8 +81,9 @@ async fn resolve_pin(
 
 #[cfg(test)]
 mod tests {
+    use cluster_types::{cid_begins, parse_cid};
+
     use crate::render::view::truncate_middle;
-    use cluster_compat::types::{cid_begins, parse_cid};
 
     #[test]
     fn abbreviated_cid_matches_by_prefix_and_suffix() {

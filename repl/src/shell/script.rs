@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::Read as _;
 
-pub(crate) use cluster_compat::go::system::error_text as cause;
+pub(crate) use cluster_types::go::system::error_text as cause;
 
 use crate::render::view::excerpt;
 use crate::shell::parse::MAX_LINE_BYTES;
@@ -28,7 +28,7 @@ pub(crate) fn text(from: impl std::io::Read, name: &str) -> Result<String, Strin
         ));
     }
 
-    let text = String::from_utf8(cluster_compat::text::to_utf8(bytes)).map_err(|error| {
+    let text = String::from_utf8(cluster_types::text::to_utf8(bytes)).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
         format!("{name} is not a text file: the byte at {at} is not UTF-8")
     })?;

@@ -2,8 +2,8 @@
 //!
 //! Names, usage lines and defaults match the Go implementation. The long descriptions differ.
 
-use cluster_compat::go::time::Duration;
-use cluster_compat::types::DEFAULT_SHARD_SIZE;
+use cluster_types::DEFAULT_SHARD_SIZE;
+use cluster_types::go::time::Duration;
 
 use super::cluster::{mfs, tokens};
 use super::pinset::{backup, file_info, query, removed};

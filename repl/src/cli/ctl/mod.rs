@@ -44,9 +44,9 @@ mod upload;
 
 use std::time::Duration;
 
-use cluster_compat::client::{ApiUrl, Dialer, Host, Options, RestClient};
-use cluster_compat::http::tls;
-use cluster_compat::types::{Multiaddr, multiaddr_peer, parse_multiaddr};
+use cluster_client::{ApiUrl, Dialer, Host, Options, RestClient};
+use cluster_http::tls;
+use cluster_types::{Multiaddr, multiaddr_peer, parse_multiaddr};
 
 pub use self::app::app;
 pub(crate) use self::app::script_flags;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
-use cluster_compat::client::{Items, RestClient};
-use cluster_compat::types::{Cid, Page, parse_cid};
+use cluster_client::{Items, RestClient};
+use cluster_types::{Cid, Page, parse_cid};
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 

@@ -7,16 +7,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cluster_compat::api;
-use cluster_compat::client::Dialer;
-use cluster_compat::config::HttpApi;
-use cluster_compat::http::listen::Listener;
+use cluster_api as api;
+use cluster_api::testing::cluster::{FakeCluster, PEER};
+use cluster_client::Dialer;
 use cluster_compat::rest::Rest;
-use cluster_compat::testing::cluster::{FakeCluster, PEER};
-use cluster_compat::text::is_control;
-use cluster_compat::types::{
-    Event, EventKind, Id, Metric, Orphan, Pin, PinAtRisk, PinMove, parse_cid,
-};
+use cluster_config::HttpApi;
+use cluster_http::listen::Listener;
+use cluster_types::text::is_control;
+use cluster_types::{Event, EventKind, Id, Metric, Orphan, Pin, PinAtRisk, PinMove, parse_cid};
 use tokio_util::sync::CancellationToken;
 
 use super::output::{Failure, Output};
@@ -225,7 +223,7 @@ async fn quieter_sharded_add_prints_only_the_content_root() {
     assert_eq!(code, 1);
     let output = |name: &str, cid: &str| {
         super::upload::add::is_shard_metadata(
-            &cluster_compat::types::AddedOutput {
+            &cluster_types::AddedOutput {
                 name: name.into(),
                 cid: parse_cid(cid).ok(),
                 ..Default::default()

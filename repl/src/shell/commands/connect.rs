@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_compat::client::without_credentials;
-use cluster_compat::types::parse_multiaddr;
+use cluster_client::without_credentials;
+use cluster_types::parse_multiaddr;
 use percent_encoding::percent_decode_str;
 
 use crate::render::view::excerpt;

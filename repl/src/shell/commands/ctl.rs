@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use cluster_compat::client::RestClient;
-use cluster_compat::types::{TrackerStatus, parse_cid};
+use cluster_client::RestClient;
+use cluster_types::{TrackerStatus, parse_cid};
 
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::run_command;

@@ -1,7 +1,7 @@
 //! The `diff` command: lists the pins whose status differs between two peers.
 
-use cluster_compat::text::one_line;
-use cluster_compat::types::{GlobalPinInfo, parse_peer_id};
+use cluster_types::text::one_line;
+use cluster_types::{GlobalPinInfo, parse_peer_id};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
@@ -53,7 +53,7 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
             format!("{}\n", one_line(&cells.join(" | ")))
         });
         let text = text.collect();
-        let json = cluster_compat::go::json::to_string(&info);
+        let json = cluster_types::go::json::to_string(&info);
         if !pipe.take(Answer {
             rows: Some(rows),
             text,

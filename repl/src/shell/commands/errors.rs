@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use cluster_compat::client::{RestClient, status_filter};
-use cluster_compat::text::one_line;
-use cluster_compat::types::{Cid, HealthState, TrackerStatus};
+use cluster_client::{RestClient, status_filter};
+use cluster_types::text::one_line;
+use cluster_types::{Cid, HealthState, TrackerStatus};
 use futures::{StreamExt as _, stream};
 use regex::Regex;
 

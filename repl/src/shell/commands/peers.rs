@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_compat::types::{Drain, HealthPeer, Id, PeerId};
+use cluster_types::{Drain, HealthPeer, Id, PeerId};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};

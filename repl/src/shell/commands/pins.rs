@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use cluster_compat::api::ClusterApi;
-use cluster_compat::client::{Items, RestClient, status_filter};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, FilePin, Metric, Pin, PinEdit, PinQuery, WhyPeer, parse_cid};
+use cluster_api::ClusterApi;
+use cluster_client::{Items, RestClient, status_filter};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, FilePin, Metric, Pin, PinEdit, PinQuery, WhyPeer, parse_cid};
 use futures::{Stream, StreamExt as _, stream};
 
 use crate::answer::{Answer, Sink as _};
@@ -210,7 +210,7 @@ async fn print_by_status(
         if found.is_none() && (shows_pins || filter.needs_pin()) {
             return Ok(None);
         }
-        Ok::<_, cluster_compat::client::Error>(Some((info, found)))
+        Ok::<_, cluster_client::Error>(Some((info, found)))
     });
 
     let mut items = Box::pin(with_pins.buffered(MAX_CONCURRENT_READS));
@@ -295,7 +295,7 @@ pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> C
         given.text = Lines::of(std::slice::from_ref(answer), pipe.view().now);
     }
     if wants.json {
-        given.json = cluster_compat::go::json::to_string(answer);
+        given.json = cluster_types::go::json::to_string(answer);
     }
 
     if pipe.take(given) {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_compat::client::{Items, RestClient};
-use cluster_compat::types::{Event, EventFilter, EventKind};
+use cluster_client::{Items, RestClient};
+use cluster_types::{Event, EventFilter, EventKind};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::Instant;
 

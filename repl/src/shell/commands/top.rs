@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use cluster_compat::client::{RestClient, status_filter};
-use cluster_compat::go::size;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_client::{RestClient, status_filter};
+use cluster_types::go::size;
+use cluster_types::go::time::Time;
+use cluster_types::{
     Alert, HealthPeer, HealthProblem, HealthState, HealthSummary, Metric, PeerId, Summary,
     TrackerStatus,
 };
@@ -98,7 +98,7 @@ struct Sample {
 }
 
 /// Polls the cluster once. Only a failure to get the pings fails the poll.
-async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::Error> {
+async fn sample(client: &RestClient) -> Result<Sample, cluster_client::Error> {
     let now = Time::now();
     let pings = client.metrics("ping").await?.unwrap_or_default();
     let (free, queues, alerts, summary, traffic, report) = tokio::join!(

@@ -7,9 +7,9 @@ use std::ops::ControlFlow;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use cluster_compat::client::RestClient;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::TrackerStatus;
+use cluster_client::RestClient;
+use cluster_types::TrackerStatus;
+use cluster_types::go::time::Time;
 use crossterm::terminal::{
     Clear, ClearType, DisableLineWrap, EnableLineWrap, EnterAlternateScreen, LeaveAlternateScreen,
 };
@@ -61,7 +61,7 @@ impl Drop for AlternateScreen {
 }
 
 fn parse_duration(name: &str, text: &str) -> Result<Duration, CommandError> {
-    match cluster_compat::values::parse_duration(text) {
+    match cluster_types::values::parse_duration(text) {
         Ok(span) => Ok(span.to_std()),
         Err(_) => Err(CommandError::Usage(format!(
             "watch: \"{}\" is not a duration; --{name} takes values such as 500ms, 2s or 1m",

@@ -1,8 +1,8 @@
 //! The shell's `why` command, which prints ctl's report for several CIDs, in colour and fitted to
 //! the terminal.
 
-use cluster_compat::api::ClusterApi;
-use cluster_compat::types::parse_cid;
+use cluster_api::ClusterApi;
+use cluster_types::parse_cid;
 
 use super::pins::show;
 use crate::cli::ctl::lookup::labels;

@@ -1,8 +1,8 @@
 //! Predicate pushdown: converts a filter to queries on the peer's index, so that the shell need not
 //! read every pin.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::PinQuery;
+use cluster_types::PinQuery;
+use cluster_types::go::time::Time;
 
 use super::{Comparison, Field, Filter, Node, Op, Value};
 use crate::render::view::Names;
@@ -59,7 +59,7 @@ impl Filter {
                 field: Field::Peer,
                 op: Op::Is,
                 value: Value::Text(text),
-            }) => cluster_compat::values::find_peer(text, names).ok(),
+            }) => cluster_types::values::find_peer(text, names).ok(),
             _ => None,
         });
         let Some(peer) = peer else {

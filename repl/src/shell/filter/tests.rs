@@ -1,6 +1,6 @@
 //! Tests for the parsing and evaluation of `where` expressions.
 
-use cluster_compat::types::{PinOptions, parse_cid};
+use cluster_types::{PinOptions, parse_cid};
 
 use super::*;
 use crate::shell::parse::statements;

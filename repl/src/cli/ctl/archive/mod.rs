@@ -4,7 +4,7 @@ pub(super) mod interrupt;
 mod reporter;
 pub(super) mod run;
 
-use cluster_compat::go::time::Duration;
+use cluster_types::go::time::Duration;
 
 use crate::cli::declare::{command, group};
 use crate::cli::table::{Command, Flag};

@@ -3,9 +3,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use cluster_compat::text::one_line;
-use cluster_compat::types::Pin;
-use cluster_compat::values::format_size;
+use cluster_types::Pin;
+use cluster_types::text::one_line;
+use cluster_types::values::format_size;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use archive::{
     Archive, Context, CreateOptions, Env, Error, Progress as _, PruneOptions, RestoreOptions,
 };
-use cluster_compat::client::RestClient;
-use cluster_compat::values::format_size;
+use cluster_client::RestClient;
+use cluster_types::values::format_size;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;

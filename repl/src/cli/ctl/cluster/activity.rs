@@ -1,9 +1,9 @@
 //! The `activity` command: what each member's IPFS daemon is fetching, and how many operations are
 //! queued.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Activity, Waiting};
-use cluster_compat::values::format_duration;
+use cluster_types::go::time::Time;
+use cluster_types::values::format_duration;
+use cluster_types::{Activity, Waiting};
 
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::lookup::peer_names;

@@ -1,7 +1,7 @@
 //! The `events` command: streams cluster events as they occur.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Event, EventFilter, EventKind, PeerId};
+use cluster_types::go::time::Time;
+use cluster_types::{Event, EventFilter, EventKind, PeerId};
 use futures::{StreamExt as _, future};
 
 use crate::answer::{Cell, Rows};

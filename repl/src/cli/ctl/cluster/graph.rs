@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use cluster_compat::text::one_line;
-use cluster_compat::types::ConnectGraph;
+use cluster_types::ConnectGraph;
+use cluster_types::text::one_line;
 
 /// The colour and shape of one kind of graph node.
 struct NodeStyle {

@@ -3,8 +3,8 @@
 
 use std::io::Write as _;
 
-use cluster_compat::go::system::error_text;
-use cluster_compat::types::GlobalRepoGc;
+use cluster_types::GlobalRepoGc;
+use cluster_types::go::system::error_text;
 
 use super::graph::dot;
 use crate::cli::ctl::output::{Failure, Output};

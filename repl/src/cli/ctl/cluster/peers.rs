@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use cluster_compat::client;
-use cluster_compat::text::one_line;
-use cluster_compat::types::{Cid, PeerId, parse_peer_id};
-use cluster_compat::values::PeerError;
+use cluster_client as client;
+use cluster_types::text::one_line;
+use cluster_types::values::PeerError;
+use cluster_types::{Cid, PeerId, parse_peer_id};
 use futures::TryStreamExt as _;
 
 use crate::cli::ctl::lookup::peer_names::{PeerResolver, Unresolved};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use cluster_compat::client::RestClient;
-use cluster_compat::go::size;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{HealthReport, HealthState, HealthSummary, ProblemKind};
-use cluster_compat::values::format_duration;
+use cluster_client::RestClient;
+use cluster_types::go::size;
+use cluster_types::go::time::Time;
+use cluster_types::values::format_duration;
+use cluster_types::{HealthReport, HealthState, HealthSummary, ProblemKind};
 use tokio::time::{sleep, timeout};
 
 use crate::cli::ctl::output::format::{Lines, Text, put, put_line};

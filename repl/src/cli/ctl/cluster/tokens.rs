@@ -3,10 +3,9 @@
 
 use std::io::Read as _;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::text;
-use cluster_compat::types::{
-    CreatedToken, ListedToken, TOKEN_PREFIX, Token, TokenRequest, token_id_of,
+use cluster_types::go::time::Time;
+use cluster_types::{
+    CreatedToken, ListedToken, TOKEN_PREFIX, Token, TokenRequest, text, token_id_of,
 };
 
 use crate::answer::{Cell, Rows};
@@ -95,7 +94,7 @@ pub(crate) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
         ));
     }
 
-    let is_own = flag("scope") == cluster_compat::types::OWN_SCOPE;
+    let is_own = flag("scope") == cluster_types::OWN_SCOPE;
     let scope = if names.is_empty() && !is_own {
         flag("scope")
     } else {
@@ -255,7 +254,7 @@ fn cells(token: &Token, scope: &str) -> Vec<Cell> {
 
 fn scope(token: &ListedToken) -> String {
     match &token.publish[..] {
-        [] if token.own => cluster_compat::types::OWN_SCOPE.to_owned(),
+        [] if token.own => cluster_types::OWN_SCOPE.to_owned(),
         [] => token.details.scope.to_string(),
         names => format!("publish {}", names.join(",")),
     }

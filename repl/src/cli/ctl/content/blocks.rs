@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_compat::client::{self, Items, RestClient};
-use cluster_compat::types::{Block, Cid, ContentFormat, ContentPath};
-use cluster_compat::{api, byte_text};
+use cluster_api as api;
+use cluster_client::{self as client, Items, RestClient};
+use cluster_types::{Block, Cid, ContentFormat, ContentPath, byte_text};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::car::{self, MAX_SECTION_BYTES, Sections};
 use ipld::read::path::{self, Namespace, Path};

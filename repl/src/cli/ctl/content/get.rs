@@ -9,10 +9,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use cluster_compat::go::system::error_text;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::FileKind;
-use cluster_compat::values::format_size;
+use cluster_types::FileKind;
+use cluster_types::go::system::error_text;
+use cluster_types::go::time::Time;
+use cluster_types::values::format_size;
 use indicatif::ProgressBar;
 use ipld::read::tree::{Step, Tree};
 use ipld::read::unixfs::EntryKind;

@@ -15,7 +15,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Read as _, Write as _};
 
 use bytes::Bytes;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use ipld::car::MAX_SECTION_BYTES;
 use ipld::read::tree::Part;
 

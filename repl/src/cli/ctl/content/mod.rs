@@ -8,10 +8,10 @@ mod staging;
 mod transfer;
 mod tree;
 
-use cluster_compat::client;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{ContentEntry, ContentPath, FileKind};
-use cluster_compat::values::format_size;
+use cluster_client as client;
+use cluster_types::go::time::Time;
+use cluster_types::values::format_size;
+use cluster_types::{ContentEntry, ContentPath, FileKind};
 use futures::{StreamExt as _, TryStreamExt as _};
 
 pub(super) use self::get::get;
@@ -109,7 +109,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     let with_path = |Node { names, entry }| {
         let segments: Vec<String> = names
             .iter()
-            .map(|name| cluster_compat::go::query::path_escape_raw(name))
+            .map(|name| cluster_types::go::query::path_escape_raw(name))
             .collect();
         let name = String::from_utf8_lossy(&names.join(&b'/')).into_owned();
         ContentEntry {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_compat::backoff::Policy;
-use cluster_compat::client::{self, Items, RestClient};
-use cluster_compat::types::{ContentFormat, ContentPath};
+use cluster_client::{self as client, Items, RestClient};
+use cluster_types::backoff::Policy;
+use cluster_types::{ContentFormat, ContentPath};
 use futures::TryStreamExt as _;
 use tokio::time::{sleep, timeout};
 

@@ -1,7 +1,7 @@
 //! Lists a stored directory with all its subdirectories.
 
-use cluster_compat::client::{self, Items, RestClient};
-use cluster_compat::types::{ContentEntry, ContentPath, FileKind};
+use cluster_client::{self as client, Items, RestClient};
+use cluster_types::{ContentEntry, ContentPath, FileKind};
 use futures::{Stream, TryStreamExt as _, stream};
 
 use super::transfer::Retries;

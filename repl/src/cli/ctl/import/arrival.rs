@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use cluster_compat::client::RestClient;
-use cluster_compat::types::{Pin, Purpose, ReplicaCount, Threshold, TrackerStatus};
+use cluster_client::RestClient;
+use cluster_types::{Pin, Purpose, ReplicaCount, Threshold, TrackerStatus};
 
 use super::Report;
 use super::listing::Entry;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 use futures::{StreamExt as _, stream};
 use ipld::car;
 

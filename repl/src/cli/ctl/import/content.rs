@@ -7,9 +7,9 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use cluster_compat::api;
-use cluster_compat::client::{self, RestClient};
-use cluster_compat::types::{AddParams, Cid, Format, PeerId, PinMode, PinOptions};
+use cluster_api as api;
+use cluster_client::{self as client, RestClient};
+use cluster_types::{AddParams, Cid, Format, PeerId, PinMode, PinOptions};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::adder::Completeness;
 use ipld::car::{self, Sections};

@@ -7,8 +7,8 @@
 use std::collections::{BTreeSet, HashSet};
 use std::ffi::OsStr;
 
-use cluster_compat::text::to_utf8;
-use cluster_compat::types::{Cid, PinMode};
+use cluster_types::text::to_utf8;
+use cluster_types::{Cid, PinMode};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use super::labels::{Fault, Labels};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
-use cluster_compat::types::{Multiaddr, PinMode, parse_cid};
+use cluster_types::{Multiaddr, PinMode, parse_cid};
 use reqwest::Method;
 use serde::Deserialize;
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
-use cluster_compat::types::{Cid, PinMode};
+use cluster_types::{Cid, PinMode};
 
 use super::listing::FAILED;
 use super::scan;

@@ -4,7 +4,7 @@
 //! A line without a CID is an error, unless it is empty, a comment, a header or a title above the
 //! header.
 
-use cluster_compat::types::Cid;
+use cluster_types::Cid;
 
 use super::labels::{
     CID_HEADINGS, Fault, Labels, NAME_HEADINGS, PEER_ID, REQUEST_ID, heading, names_peers,

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Multiaddr, PinMode, multiaddr_peer, parse_multiaddr};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Multiaddr, PinMode, multiaddr_peer, parse_multiaddr};
 use serde::{Serialize, Serializer};
 
 use crate::cli::ctl::output::format::{Lines, Text, put_line};

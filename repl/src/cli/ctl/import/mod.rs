@@ -27,8 +27,8 @@ mod submit;
 #[cfg(test)]
 mod tests;
 
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{PinOptions, parse_multiaddr};
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{PinOptions, parse_multiaddr};
 use serde::Serialize;
 
 use self::content::Content;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use cluster_compat::backoff::Policy;
+use cluster_types::backoff::Policy;
 use percent_encoding::percent_decode_str;
 use reqwest::header::{ACCEPT, RETRY_AFTER};
 use reqwest::{Client, Method, Response, Url};
@@ -228,7 +228,7 @@ impl Remote {
             .client
             .request(method, url.clone())
             .header(ACCEPT, accept);
-        let request = request.header("Prefer", cluster_compat::pinsvc::PREFERS_SHARDED);
+        let request = request.header("Prefer", cluster_types::headers::PREFERS_SHARDED);
         let request = match &self.basic {
             Some((name, password)) => request.basic_auth(name, Some(password)),
             None if self.token.is_empty() => request,

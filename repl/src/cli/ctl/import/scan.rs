@@ -1,7 +1,7 @@
 //! Finds every CID in a text, whatever its format. It knows only that a CID is a run of letters and
 //! digits.
 
-use cluster_compat::types::{Cid, parse_cid};
+use cluster_types::{Cid, parse_cid};
 
 /// Length of a CIDv0.
 const V0_LEN: usize = 46;

@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::parse_cid;
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::parse_cid;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use cluster_compat::backoff::Policy;
-use cluster_compat::client::{self, RestClient};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType};
+use cluster_client::{self as client, RestClient};
+use cluster_types::backoff::Policy;
+use cluster_types::go::time::Time;
+use cluster_types::{PartyKind, Pin, PinEdit, PinMode, PinOptions, PinType};
 use futures::{StreamExt as _, stream};
 
 use super::Report;

@@ -6,10 +6,10 @@
 
 use std::time::Instant;
 
-use cluster_compat::go::query::Query;
-use cluster_compat::go::time::Time;
-use cluster_compat::testing::cluster::{FakeCluster, PEER};
-use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, PinType, parse_cid};
+use cluster_api::testing::cluster::{FakeCluster, PEER};
+use cluster_types::go::query::Query;
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Pin, PinMode, PinOptions, PinType, parse_cid};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 

@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use cluster_compat::client::{self, Items, RestClient};
-use cluster_compat::types::{
+use cluster_client::{self as client, Items, RestClient};
+use cluster_types::{
     Cid, FileInfo, FilePin, FileQuery, GlobalPinInfo, Pin, PinMove, PinQuery, RemovedPin,
     RestoredPin, Why,
 };

@@ -4,12 +4,10 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
-use cluster_compat::api::ClusterApi;
-use cluster_compat::client::{self, RestClient, parse_path};
-use cluster_compat::types::{
-    Cid, Claim, ContentPath, FilePin, FileQuery, PinQuery, cid_begins, parse_cid,
-};
-use cluster_compat::values::format_size;
+use cluster_api::ClusterApi;
+use cluster_client::{self as client, RestClient, parse_path};
+use cluster_types::values::format_size;
+use cluster_types::{Cid, Claim, ContentPath, FilePin, FileQuery, PinQuery, cid_begins, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
 use super::arguments::{self, Argument};
@@ -251,7 +249,7 @@ async fn published(client: &RestClient, name: &str) -> Result<Option<Cid>, Failu
 
     match names.current(name).await {
         // A token with the scope `own` has no published names.
-        Err(cause) if cause.kind == cluster_compat::api::ErrorKind::Unauthorized => Ok(None),
+        Err(cause) if cause.kind == cluster_api::ErrorKind::Unauthorized => Ok(None),
         current => current.map_err(|cause| Failure::new(ERROR_CONTEXT, cause)),
     }
 }

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::time::Duration;
 
-use cluster_compat::client::{self, RestClient};
-use cluster_compat::types::{Metric, PeerId, parse_peer_id};
-use cluster_compat::values::{PeerError, find_peer, names_in_pings};
+use cluster_client::{self as client, RestClient};
+use cluster_types::values::{PeerError, find_peer, names_in_pings};
+use cluster_types::{Metric, PeerId, parse_peer_id};
 
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::table::Run;

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use cluster_compat::go::size;
-use cluster_compat::go::time::Time;
-use cluster_compat::text::one_line;
-use cluster_compat::types::{
+use cluster_types::go::size;
+use cluster_types::go::time::Time;
+use cluster_types::text::one_line;
+use cluster_types::{
     AddedOutput, Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, Multiaddr, PeerId, Pin,
     PinMode, RaftHealth, Version,
 };

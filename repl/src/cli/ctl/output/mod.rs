@@ -9,11 +9,11 @@ pub(super) mod rows;
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
-use cluster_compat::api::{is_no_space, split_reason};
-use cluster_compat::client::{self, WaitError};
-use cluster_compat::go::json;
-use cluster_compat::go::time::Time;
-use cluster_compat::text::{multiline, one_line};
+use cluster_api::{is_no_space, split_reason};
+use cluster_client::{self as client, WaitError};
+use cluster_types::go::json;
+use cluster_types::go::time::Time;
+use cluster_types::text::{multiline, one_line};
 use futures::{Stream, StreamExt};
 use indicatif::ProgressBar;
 use serde::Serialize;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_types::go::time::Time;
+use cluster_types::{
     AddedOutput, Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, Multiaddr, Pin,
     PinMode, PinType, RaftHealth, RaftMember, TrackerStatus, parse_peer_id,
 };
@@ -220,7 +220,7 @@ pub(crate) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
 }
 
 /// Returns the name that a status response gives for a peer, or else the peer's ID.
-pub(crate) fn name_in(info: &GlobalPinInfo, peer: &cluster_compat::types::PeerId) -> String {
+pub(crate) fn name_in(info: &GlobalPinInfo, peer: &cluster_types::PeerId) -> String {
     let named = info
         .peer_map
         .get(&peer.to_string())

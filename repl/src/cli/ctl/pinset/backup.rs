@@ -3,9 +3,9 @@
 use std::io::Write as _;
 use std::path::Path;
 
-use cluster_compat::backup::{Verifier, may_hold_pins};
-use cluster_compat::file::AtomicFile;
-use cluster_compat::go::system::error_text;
+use cluster_types::backup::{Verifier, may_hold_pins};
+use cluster_types::file::AtomicFile;
+use cluster_types::go::system::error_text;
 use futures::StreamExt as _;
 
 use crate::cli::ctl::output::{Failure, Output};
@@ -94,7 +94,7 @@ pub(crate) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
     if !summary.warning.is_empty() {
         output.note(&format!(
             "Warning: {}",
-            cluster_compat::text::one_line(&summary.warning)
+            cluster_types::text::one_line(&summary.warning)
         ));
     }
     output.note(NO_CONTENT);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::types::Id;
+use cluster_types::Id;
 use futures::{StreamExt as _, stream};
 
 use crate::answer::essence;

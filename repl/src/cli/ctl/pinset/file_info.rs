@@ -1,11 +1,9 @@
 //! The sizes, kinds and file names in `pin ls` and `pin edit`, and the `health capacity` command.
 
-use cluster_compat::go::query::Query;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
-    Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinQuery, PinTypes,
-};
-use cluster_compat::values::format_size;
+use cluster_types::go::query::Query;
+use cluster_types::go::time::Time;
+use cluster_types::values::format_size;
+use cluster_types::{Capacity, FileInfo, FilePin, FileQuery, Page, Pin, PinQuery, PinTypes};
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::query;

@@ -2,12 +2,10 @@
 
 use std::time::Duration as StdDuration;
 
-use cluster_compat::client::{Wait, parse_path};
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
-    Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, parse_cid,
-};
-use cluster_compat::values::parse_duration;
+use cluster_client::{Wait, parse_path};
+use cluster_types::go::time::Time;
+use cluster_types::values::parse_duration;
+use cluster_types::{Pin, PinEdit, PinMode, PinOptions, PinTypes, TrackerStatus, parse_cid};
 
 use super::query;
 use crate::cli::ctl::lookup::peer_names;

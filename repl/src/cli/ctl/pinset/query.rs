@@ -1,7 +1,7 @@
 //! The search, sort and pagination flags of `pin ls` and `status`.
 
-use cluster_compat::go::query::Query;
-use cluster_compat::types::{Page, PinQuery, PinTypes};
+use cluster_types::go::query::Query;
+use cluster_types::{Page, PinQuery, PinTypes};
 use futures::stream;
 use serde::Serialize;
 

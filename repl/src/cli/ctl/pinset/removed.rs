@@ -1,9 +1,9 @@
 //! The commands `pin removed`, `pin restore` and `pin forget`, which work on the pins that peers
 //! remember after their removal.
 
-use cluster_compat::client;
-use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{Cid, ContentState, FilePin, Pin, RemovedPin, RestoredPin, cid_begins};
+use cluster_client as client;
+use cluster_types::go::time::{Duration, Time};
+use cluster_types::{Cid, ContentState, FilePin, Pin, RemovedPin, RestoredPin, cid_begins};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::file_info::all_names;
@@ -225,7 +225,7 @@ fn since(request: &Request<'_>) -> Result<Option<Duration>, Failure> {
         return Ok(None);
     }
     let text = request.flags.string("since");
-    match cluster_compat::types::parse_span(text) {
+    match cluster_types::parse_span(text) {
         Some(span) if span.0 > 0 => Ok(Some(span)),
         _ => Err(Failure::new(
             "parsing since",
@@ -413,7 +413,7 @@ impl Text for RestoredPin {
 
 #[cfg(test)]
 mod tests {
-    use cluster_compat::types::{FileInfo, parse_cid};
+    use cluster_types::{FileInfo, parse_cid};
 
     use super::*;
 

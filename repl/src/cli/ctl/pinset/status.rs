@@ -1,8 +1,8 @@
 //! The `status`, `recover` and `sync` commands, which show the state of pins on each peer and retry
 //! failed pins.
 
-use cluster_compat::client::status_filter;
-use cluster_compat::types::{PinTypes, TrackerStatus};
+use cluster_client::status_filter;
+use cluster_types::{PinTypes, TrackerStatus};
 use futures::StreamExt;
 
 use super::{empty_list, query};

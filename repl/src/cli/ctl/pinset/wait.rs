@@ -4,9 +4,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use cluster_compat::api::{is_no_space, no_space_message};
-use cluster_compat::client::{RestClient, Wait, WaitError};
-use cluster_compat::types::{FetchPercentage, GlobalPinInfo, TrackerStatus};
+use cluster_api::{is_no_space, no_space_message};
+use cluster_client::{RestClient, Wait, WaitError};
+use cluster_types::{FetchPercentage, GlobalPinInfo, TrackerStatus};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::answer::essence;

@@ -6,15 +6,14 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use cluster_compat::api::{ClusterApi, SpaceRemedy, is_no_space};
-use cluster_compat::client::RestClient;
-use cluster_compat::go::size;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{
+use cluster_api::{ClusterApi, SpaceRemedy, is_no_space};
+use cluster_client::RestClient;
+use cluster_types::go::size;
+use cluster_types::go::time::Time;
+use cluster_types::values::{format_duration, format_size};
+use cluster_types::{
     Claim, FetchPercentage, Metric, PeerId, Pin, PinType, Replica, TrackerStatus, Why, WhyPeer,
 };
-use cluster_compat::values::format_duration;
-use cluster_compat::values::format_size;
 use serde::{Serialize, Serializer};
 
 use crate::answer::{Cell, Rows, essence};

@@ -1,7 +1,7 @@
 //! The `audit` command: lists pins that have too few or too many replicas.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{AuditPeer, AuditRow, PeerId};
+use cluster_types::go::time::Time;
+use cluster_types::{AuditPeer, AuditRow, PeerId};
 use futures::StreamExt as _;
 
 use crate::answer::{Cell, Rows};

@@ -1,7 +1,7 @@
 //! Commands for planned downtime: `peers maintenance` and `peers safe-to-stop`.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Maintenance, PinAtRisk};
+use cluster_types::go::time::Time;
+use cluster_types::{Maintenance, PinAtRisk};
 use futures::{TryStreamExt as _, future};
 
 use super::moves::peer;

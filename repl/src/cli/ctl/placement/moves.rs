@@ -3,9 +3,9 @@
 
 use std::fmt::Write as _;
 
-use cluster_compat::go::size;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Drain, MoveProgress, PinMove};
+use cluster_types::go::size;
+use cluster_types::go::time::Time;
+use cluster_types::{Drain, MoveProgress, PinMove};
 
 use crate::answer::{Cell, Rows};
 use crate::cli::ctl::lookup::labels;

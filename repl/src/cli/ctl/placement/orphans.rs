@@ -1,8 +1,8 @@
 //! The `orphans` commands: list and remove pins that an IPFS daemon holds although the pinset does
 //! not assign them.
 
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Orphan};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Orphan};
 use futures::{StreamExt as _, stream};
 
 use crate::answer::{Cell, Rows};

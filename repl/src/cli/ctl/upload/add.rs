@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use cluster_compat::api::Upload;
-use cluster_compat::client::{self, Wait};
-use cluster_compat::go::query::Query;
-use cluster_compat::go::time::Time;
-use cluster_compat::types::{AddParams, AddedOutput, Cid, PinOptions, TrackerStatus};
+use cluster_api::Upload;
+use cluster_client::{self as client, Wait};
+use cluster_types::go::query::Query;
+use cluster_types::go::time::Time;
+use cluster_types::{AddParams, AddedOutput, Cid, PinOptions, TrackerStatus};
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Serialize, Serializer};

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
-use cluster_compat::api::{self, Entry, EntryKind, Upload};
-use cluster_compat::types::Cid;
+use cluster_api::{self as api, Entry, EntryKind, Upload};
+use cluster_types::Cid;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use indicatif::ProgressBar;

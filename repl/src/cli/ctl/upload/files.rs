@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
-use cluster_compat::api::{self, Entry, EntryKind, Upload};
-use cluster_compat::go::system::error_text;
-use cluster_compat::http::inflate::Inflate;
+use cluster_api::{self as api, Entry, EntryKind, Upload};
+use cluster_http::inflate::Inflate;
+use cluster_types::go::system::error_text;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use indicatif::{ProgressBar, ProgressStyle};

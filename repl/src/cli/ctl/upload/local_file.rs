@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 use bytes::{Bytes, BytesMut};
-use cluster_compat::api;
+use cluster_api as api;
 use crc32fast::Hasher;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};

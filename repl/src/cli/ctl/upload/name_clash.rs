@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use cluster_compat::go::system::error_text;
+use cluster_types::go::system::error_text;
 
 use super::files::{clean, list};
 

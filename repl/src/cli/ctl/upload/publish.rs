@@ -6,12 +6,10 @@ use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::go::query::Query;
-use cluster_compat::go::size;
-use cluster_compat::go::time::{self, Time};
-use cluster_compat::types::{
-    AddParams, NameVersion, PublishedName, VersionState, check_published_name,
-};
+use cluster_types::go::query::Query;
+use cluster_types::go::size;
+use cluster_types::go::time::{self, Time};
+use cluster_types::{AddParams, NameVersion, PublishedName, VersionState, check_published_name};
 use tokio::io::BufReader;
 use tokio::time::{Instant, sleep};
 

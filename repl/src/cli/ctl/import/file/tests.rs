@@ -1,6 +1,6 @@
 //! Tests of the forms in which people save lists of CIDs.
 
-use cluster_compat::testing::chance::Chance;
+use cluster_types::testing::chance::Chance;
 
 use super::super::listing::Account;
 use super::*;

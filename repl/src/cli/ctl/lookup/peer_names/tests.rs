@@ -1,7 +1,7 @@
 //! Gives peers by name to ctl and to the REST API of an in-memory cluster.
 
-use cluster_compat::testing::cluster::FakeCluster;
-use cluster_compat::types::Metric;
+use cluster_api::testing::cluster::FakeCluster;
+use cluster_types::Metric;
 
 use crate::cli::ctl::tests::{ctl, serve};
 

@@ -1,6 +1,6 @@
 //! Tests for the `why` report on healthy, pending, failed, lost and unknown pins.
 
-use cluster_compat::types::{Party, PinOptions};
+use cluster_types::{Party, PinOptions};
 
 use super::*;
 

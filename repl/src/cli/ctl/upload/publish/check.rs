@@ -5,8 +5,8 @@ use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::Duration;
 
-use cluster_compat::client::{self, RestClient};
-use cluster_compat::types::{Cid, ContentEntry, ContentFormat, ContentPath, FileKind};
+use cluster_client::{self as client, RestClient};
+use cluster_types::{Cid, ContentEntry, ContentFormat, ContentPath, FileKind};
 use futures::TryStreamExt as _;
 use ipld::read::redirects;
 
