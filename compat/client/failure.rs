@@ -14,6 +14,8 @@ pub enum TransportFailure<'a> {
         /// The address and the reason: `127.0.0.1:9094: connect: connection refused`.
         cause: &'a str,
     },
+    /// The peer could not be reached over libp2p.
+    Libp2pDial,
     /// The client speaks TLS, but the port serves plain HTTP.
     PlainPort,
 }
@@ -27,6 +29,10 @@ impl<'a> TransportFailure<'a> {
                 .or_else(|| dialled.strip_prefix("unix "))
                 .unwrap_or(dialled);
             return Some(Self::Dial { cause });
+        }
+
+        if message.contains("failed to dial ") {
+            return Some(Self::Libp2pDial);
         }
 
         message.ends_with(PLAIN_PORT).then_some(Self::PlainPort)

@@ -1,6 +1,6 @@
 //! Errors of shell commands, and the conversion of API errors to messages that suggest a next step.
 
-use cluster_client as client;
+use cluster_client::{self as client, TransportFailure};
 
 use crate::answer::essence;
 use crate::cli::ctl::lookup::names::NameError;
@@ -76,10 +76,14 @@ pub(crate) type CommandResult = Result<(), CommandError>;
 
 /// Formats the error of a failed API call, with a suggestion for what to try next.
 pub(crate) fn describe_call_error(error: &client::Error) -> String {
+    let is_dial = matches!(
+        TransportFailure::of(&error.message),
+        Some(TransportFailure::Dial { .. })
+    );
     match error.code {
         401 => "the peer requires valid credentials; use --basic-auth USER:PASSWORD or --token"
             .to_owned(),
-        0 if !error.message.contains("\": dial ") => {
+        0 if !is_dial => {
             format!(
                 "the peer cannot be reached: {}; is it running?",
                 essence(&error.message)
@@ -91,13 +95,7 @@ pub(crate) fn describe_call_error(error: &client::Error) -> String {
 
 /// Appends a suggestion for what to try next to a recognized error message.
 pub(crate) fn with_suggestion(message: &str) -> String {
-    // Recognize connection errors such as `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094:
-    // connect: connection refused`.
-    if let Some((_, cause)) = message.split_once("\": dial ") {
-        let cause = cause
-            .strip_prefix("tcp ")
-            .or(cause.strip_prefix("unix "))
-            .unwrap_or(cause);
+    if let Some(TransportFailure::Dial { cause }) = TransportFailure::of(message) {
         let cause = cause.replace(": connect: ", ": ");
         return format!("the peer cannot be reached at {cause}; is it running?");
     }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::task::Tasks;
+use cluster_types::api::phrases::NEVER_SYNCED;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use store::Storage;

@@ -2,6 +2,7 @@
 //! the terminal.
 
 use cluster_api::ClusterApi;
+use cluster_client::TransportFailure;
 use cluster_types::parse_cid;
 
 use super::pins::show;
@@ -35,7 +36,14 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
 
     let client = host.client.clone();
     let why = ClusterApi::why(&client, cid).await;
-    host.is_reachable = !matches!(&why, Err(error) if error.message.contains("dial "));
+    let failure = why
+        .as_ref()
+        .err()
+        .and_then(|error| TransportFailure::of(&error.message));
+    host.is_reachable = !matches!(
+        failure,
+        Some(TransportFailure::Dial { .. } | TransportFailure::Libp2pDial)
+    );
     let why = why.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
 
     let why = if pipe.format() == Format::Json {

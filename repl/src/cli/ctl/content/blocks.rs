@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_api as api;
 use cluster_client::{self as client, Items, RestClient};
+use cluster_types::api::phrases::UNKNOWN_FORMAT;
 use cluster_types::{Block, Cid, ContentFormat, ContentPath, byte_text};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::car::{self, MAX_SECTION_BYTES, Sections};
@@ -13,9 +14,6 @@ use ipld::read::path::{self, Namespace, Path};
 use ipld::read::{self, BlockSource, Source};
 
 use super::transfer::{Retries, next_piece};
-
-/// The start of the error of a peer whose release lacks `format=tree`.
-const UNKNOWN_FORMAT: &str = "the format must be";
 
 /// Resolves a path with verified blocks, so that the peer cannot choose its result. Returns its CID
 /// and the source.
@@ -132,6 +130,7 @@ impl BlockStream {
         let Peer { client, path } = &self.peer;
         if self.response.is_none() && !self.is_peer_old {
             let response = match client.content_tree(path, position).await {
+                // An older release lacks `format=tree`.
                 Err(error) if error.code == 400 && error.message.starts_with(UNKNOWN_FORMAT) => {
                     self.is_peer_old = true;
                     match position {

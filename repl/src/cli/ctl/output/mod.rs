@@ -10,6 +10,7 @@ use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
 use cluster_api::{is_no_space, split_reason};
+use cluster_client::TransportFailure;
 use cluster_client::{self as client, WaitError};
 use cluster_types::go::json;
 use cluster_types::go::time::Time;
@@ -83,10 +84,7 @@ enum Destination<'a> {
     Sink(&'a mut dyn Sink),
 }
 
-/// The end of the error message for a TLS handshake with a port that speaks plain HTTP.
-const PLAIN_PORT_ERROR: &str = "server gave HTTP response to HTTPS client";
-
-/// The advice that follows [`PLAIN_PORT_ERROR`].
+/// The advice after a TLS handshake with a port that speaks plain HTTP.
 const PLAIN_PORT_ADVICE: &str = "This port does not use TLS. Credentials imply --https; add \
     --force-http to send them unencrypted. Also remove --https or https:// if you gave them.";
 
@@ -409,7 +407,7 @@ impl<'a> Output<'a> {
         if !reason.is_empty() {
             print_error_line(&essence(reason));
         }
-        if message.ends_with(PLAIN_PORT_ERROR) {
+        if TransportFailure::of(message) == Some(TransportFailure::PlainPort) {
             print_error_line(PLAIN_PORT_ADVICE);
         }
         if message == NO_REMOVAL_ERROR {
