@@ -123,13 +123,14 @@ impl History {
         let end = Instant::now() + Duration::from_secs(rng.random_range(1..25));
         match rng.random_range(0..8) {
             0 | 1 => {
-                state.quota =
-                    Some(state.n_bytes() + rng.random_range(0..2) * rng.random_range(0..6000_usize))
+                state.quota = Some(
+                    state.n_bytes() + rng.random_range(0..2) * rng.random_range(0..6000_usize),
+                );
             }
             2 | 3 => state.is_append_only = true,
             4 => {
-                (state.is_locked, state.latency) =
-                    (true, Duration::from_millis(rng.random_range(0..3000)))
+                state.is_locked = true;
+                state.latency = Duration::from_millis(rng.random_range(0..3000));
             }
             5 => state.absent_until = Some(end),
             6 => state.throttled_until = Some((end, rng.random_range(0..30))),

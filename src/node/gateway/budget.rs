@@ -1,4 +1,4 @@
-//! The memory budget of the gateway's responses, on top of [`admission`].
+//! The memory budget of the gateway's responses, on top of [`cluster_http::admission`].
 //!
 //! - A response reserves its memory before it reads content, but after the root of the content has
 //!   been found. Requests for absent content therefore hold none.
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_config::Limits;
-use cluster_http::admission::{self, Admission, Pool, Share};
+use cluster_http::admission::{Admission, Pool, Share};
 use cluster_http::conn::{Handler, PeerAddr, Request};
 use cluster_http::respond::{Body, Response};
 use futures::stream;
@@ -202,7 +202,7 @@ impl Reservation {
 
 /// Wraps a handler so that the pools know the client of each request.
 pub(super) fn layer(handler: Handler) -> Handler {
-    let handler = admission::layer(
+    let handler = cluster_api::admission::layer(
         handler,
         Some(Arc::new(Admission::new(None, Limits::default()))),
         text_response,

@@ -37,6 +37,6 @@ fn every_endpoint_declares_a_permission() {
         .collect();
     assert!(
         undeclared.is_empty(),
-        "add these to compat/src/http/access/commands.rs: {undeclared:?}"
+        "add these to compat/api/access/commands.rs: {undeclared:?}"
     );
 }

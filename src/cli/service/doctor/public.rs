@@ -51,11 +51,10 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
         // The configured addresses can be tried without the DHT.
         Err(cause) => {
             report.add([no_dht(cause)]);
-            let filtered = config
-                .network
-                .filtered_ranges()
+            let filtered = config.network.filtered_ranges().map_err(no_dht)?;
+            let visitor = Visitor::alone(filtered)
+                .await
                 .map_err(|cause| no_dht(cause.to_string()))?;
-            let visitor = Visitor::alone(filtered).await.map_err(no_dht)?;
             (visitor, Sighting::default())
         }
     };

@@ -36,15 +36,15 @@ T02 T20: tests/it/uploads/add.rs known_inputs_yield_known_cids_through_both_apis
 T03: src/ipld/adder/tests/kubo.rs go_test_cases_produce_the_same_events_as_kubo
 T07 T08 T09 T11: tests/it/uploads/add.rs add_fails_if_its_only_destination_fails
 T10: tests/it/uploads/add.rs add_survives_one_failed_destination_which_pins_later
-T12: compat/src/types/add.rs first_invalid_parameter_gets_go_message
+T12: compat/types/model/add.rs first_invalid_parameter_gets_go_message
 T13: src/ipld/adder/chunker.rs invalid_chunkers_fail_with_go_error_messages
-T14 T43: compat/src/types/add.rs parameter_defaults_match_go
+T14 T43: compat/types/model/add.rs parameter_defaults_match_go
 T15: src/ipld/cids.rs unknown_version_is_reported_before_unknown_hash
 T16: src/ipld/cids.rs cid_v0_is_upgraded_for_hashes_other_than_sha256
 T17 T18: src/ipld/adder/tests/behaviour.rs files_are_reported_in_order_and_directories_last
 T19: src/ipld/adder/tests/behaviour.rs progress_events_match_go
 T21 T24 T25: tests/it/uploads/add_pins.rs file_attributes_do_not_change_the_cid
-T22: compat/src/http/multipart/tests.rs names_are_unescaped_and_cleaned
+T22: compat/http/multipart/tests.rs names_are_unescaped_and_cleaned
 T23: src/ipld/adder/paths.rs directories_may_be_explicit_or_implied
 T27: src/ipld/adder/tests/cars.rs car_imports_match_go
 T28: tests/it/uploads/add_pins.rs car_uploaded_in_two_parts_is_pinned_by_the_second

@@ -75,9 +75,9 @@ pub(super) fn claim(
 
     let factors = pin.options.factors();
     let mut claims = before.clone();
-    claims
-        .iter_mut()
-        .for_each(|claim| claim.supersedes.retain(|superseded| superseded != party));
+    for claim in &mut claims {
+        claim.supersedes.retain(|superseded| superseded != party);
+    }
 
     let mut new = new_claim(party, pin.options.clone(), facts);
     // A token that shares a pin keeps its own time, because the pin's time belongs to another party
