@@ -65,8 +65,7 @@ fn manifest_keys(package: &str, table: &str) -> BTreeSet<String> {
 /// cycles.
 #[test]
 fn crates_keep_to_their_layers() {
-    let forbidden: [(&str, &[&str]); 7] = [
-        ("compat", &["base", "net", "libp2p", "heed", "openraft"]),
+    let forbidden: [(&str, &[&str]); 6] = [
         ("repl", &["base", "store", "wire", "net", "libp2p"]),
         ("src/peer", &["crdt", "raft", "node", "blockstore"]),
         ("src/tracker", &["net", "crdt", "raft", "node"]),
@@ -87,6 +86,95 @@ fn crates_keep_to_their_layers() {
             );
         }
     }
+}
+
+/// The facade and the crates behind it.
+const COMPAT_CRATES: [&str; 7] = [
+    "compat",
+    "compat/types",
+    "compat/config",
+    "compat/http",
+    "compat/api",
+    "compat/rest",
+    "compat/client",
+];
+
+#[test]
+fn compat_crates_know_no_swarm_and_no_database() {
+    let mut forbidden = vec![
+        "libp2p".to_owned(),
+        "heed".to_owned(),
+        "openraft".to_owned(),
+    ];
+    forbidden.extend(internal_crates());
+
+    for package in COMPAT_CRATES {
+        let dependencies = manifest_keys(package, "[dependencies]");
+        assert!(
+            !dependencies.is_empty(),
+            "the dependencies of {package} cannot be read"
+        );
+        for name in &forbidden {
+            assert!(
+                !dependencies.contains(name),
+                "{package} must not depend on {name}"
+            );
+        }
+    }
+}
+
+/// Returns the names of the crates under `src/`.
+fn internal_crates() -> Vec<String> {
+    let names: Vec<String> = fs::read_dir(root().join("src"))
+        .unwrap()
+        .map(Result::unwrap)
+        .filter(|entry| entry.path().join("Cargo.toml").exists())
+        .map(|entry| entry.file_name().into_string().unwrap())
+        .collect();
+    assert!(
+        names.contains(&"raft".to_owned()),
+        "the crates under src cannot be listed"
+    );
+    names
+}
+
+/// An edit to the web UI or to the proxy must recompile only the facade and the root crate.
+#[test]
+fn only_the_root_crate_depends_on_the_facade() {
+    let mut packages = vec!["repl".to_owned()];
+    packages.extend(internal_crates().iter().map(|name| format!("src/{name}")));
+
+    for package in packages {
+        let dependencies = manifest_keys(&package, "[dependencies]");
+        assert!(
+            !dependencies.contains("cluster_compat"),
+            "{package} must depend on the crates under compat/, not on cluster_compat"
+        );
+    }
+}
+
+#[test]
+fn internal_crates_are_not_published() {
+    for name in internal_crates() {
+        let manifest = fs::read_to_string(root().join(format!("src/{name}/Cargo.toml"))).unwrap();
+        assert!(manifest.contains("\npublish = false\n"), "src/{name}");
+    }
+}
+
+/// These modules decide about writes and replicas, so their errors must keep their causes.
+#[test]
+fn consensus_and_placement_have_no_errors_as_text() {
+    let text_error = Regex::new(r"Result<[^;{=]*,\s*String,?\s*>").unwrap();
+    let directories = ["src/raft", "src/crdt", "src/peer/placement"].map(|name| root().join(name));
+    // The simulation's errors are only printed by a failed test.
+    let simulation = root().join("src/raft/sim");
+
+    let mut found = all_rust_files();
+    found.retain(|path| directories.iter().any(|dir| path.starts_with(dir)));
+    found.retain(|path| !path.starts_with(&simulation));
+    found.retain(|path| text_error.is_match(&fs::read_to_string(path).unwrap()));
+
+    assert!(found.is_empty(), "use an error type in {found:#?}");
 }
 
 #[test]

@@ -27,6 +27,8 @@ jobs:
           rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
           rustup default 1.95.0
       - run: .ci/run
+      - name: Check the client without the servers
+        run: cargo check --locked -p cluster_compat --no-default-features
       # Network namespaces need root, so .ci/run has skipped these tests. The profile settings reuse its build.
       - name: Run the multi-host tests and the examples of the manual as root
         shell: bash
