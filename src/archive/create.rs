@@ -76,7 +76,12 @@ pub(crate) async fn create_from(
             .await
     };
     let full = match attempt().await {
-        Err(full) if options.prune_if_full.is_some() && full.is_full_storage() => full,
+        Err(full)
+            if options.prune_if_full.is_some()
+                && full.is_full_storage(context.archive.location()) =>
+        {
+            full
+        }
         run => return run,
     };
 

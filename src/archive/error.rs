@@ -56,12 +56,39 @@ const FULL: [&str; 6] = [
 ];
 
 impl Error {
-    /// Returns whether the storage has refused a write for lack of space.
-    pub(crate) fn is_full_storage(&self) -> bool {
+    /// Returns whether the storage at `location` has refused a write for lack of space.
+    pub(crate) fn is_full_storage(&self, location: &str) -> bool {
         let (Self::Storage(cause) | Self::Outage(cause)) = self else {
             return false;
         };
-        let cause = cause.to_lowercase().replace(' ', "");
-        FULL.iter().any(|sign| cause.contains(sign))
+
+        // Messages quote the path or the bucket, whose name says nothing about its space.
+        let mut cause = folded(cause);
+        for name in folded(location).split('/').filter(|name| says_full(name)) {
+            cause = cause.replace(name, "");
+        }
+        says_full(&cause)
+    }
+}
+
+fn folded(text: &str) -> String {
+    text.to_lowercase().replace(' ', "")
+}
+
+fn says_full(folded: &str) -> bool {
+    FULL.iter().any(|sign| folded.contains(sign))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_directory_does_not_make_it_full() {
+        let location = "/mnt/storagefull/archive";
+        let error = |cause| Error::Storage(format!("cannot write runs/a in {location}: {cause}"));
+
+        assert!(!error("Permission denied").is_full_storage(location));
+        assert!(error("No space left on device").is_full_storage(location));
     }
 }

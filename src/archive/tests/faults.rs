@@ -209,7 +209,7 @@ async fn run_on_full_storage_prunes_by_the_present_time_and_tries_again() {
         create(Duration::from_secs(3600))
             .await
             .unwrap_err()
-            .is_full_storage()
+            .is_full_storage(archive.location())
     );
     assert_eq!(bucket.keys("runs").len(), 9);
     // No run is this much older than the newest, but all will be this old. Their IDs have the real
