@@ -462,7 +462,7 @@ impl Exporter {
             // The backoff grows with each attempt, even if the collector names the pause.
             let own_pause = backoff.next_delay();
             let pause = requested.unwrap_or(own_pause);
-            if began.elapsed() + pause > MAX_RETRY_TIME {
+            if began.elapsed().saturating_add(pause) > MAX_RETRY_TIME {
                 return response.error_for_status();
             }
 
