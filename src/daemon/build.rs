@@ -451,7 +451,7 @@ impl RunningPeer {
 
         self.addresses.log();
         notify_ready("The peer is ready");
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 
     /// Describes what a peer that is not ready is waiting for, and what the user can do.

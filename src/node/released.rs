@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use cluster_types::Cid;
+use cluster_types::rpc::Failure;
 
 use crate::error;
 
@@ -94,6 +95,12 @@ impl From<store::Error> for Error {
 impl From<blockstore::Error> for Error {
     fn from(cause: blockstore::Error) -> Self {
         error::Error::from(cause).into()
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(cause: Error) -> Self {
+        Self::new(cause.to_string())
     }
 }
 
