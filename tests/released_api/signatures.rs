@@ -6447,47 +6447,58 @@ fn ipfs_cluster__wire__why__Known() {
 
 // What this file cannot check:
 //
-// an impl of ipfs_cluster::store::KvRead: not checked, because cluster_store::Rows has no released path
-// cluster_repl::cli::ctl::output::Output::list: not checked, because cluster_repl::cli::ctl::format::Text has no released path
-// cluster_repl::cli::ctl::output::Output::show: not checked, because cluster_repl::cli::ctl::format::Text has no released path
-// cluster_repl::cli::ctl::output::Output::stream: not checked, because cluster_repl::cli::ctl::format::Text has no released path
-// ipfs_cluster::adder::Error::Cids.0: any type passes for cluster_ipld::cids::Error
-// ipfs_cluster::adder::Error::Hamt.0: any type passes for cluster_ipld::hamt::TooDeep
-// ipfs_cluster::cluster::Cluster::published_names: any type passes for cluster_peer::cluster::names::handle::PublishedNames
-// ipfs_cluster::cluster::Cluster::set_embedded_content: any type passes for cluster_ipld::read::source::BlockSource
-// ipfs_cluster::cluster::Cluster::set_embedded_content: any type passes for cluster_ipld::read::source::Filter
-// ipfs_cluster::cluster::Cluster::set_store_report: not checked, because cluster_wire::health::StoreReport has no released path
+// an impl of ipfs_cluster::store::KvRead: not checked, because cluster_store::Rows has no released
+// path cluster_repl::cli::ctl::output::Output::list: not checked, because
+// cluster_repl::cli::ctl::format::Text has no released path
+// cluster_repl::cli::ctl::output::Output::show: not checked, because
+// cluster_repl::cli::ctl::format::Text has no released path
+// cluster_repl::cli::ctl::output::Output::stream: not checked, because
+// cluster_repl::cli::ctl::format::Text has no released path ipfs_cluster::adder::Error::Cids.0: any
+// type passes for cluster_ipld::cids::Error ipfs_cluster::adder::Error::Hamt.0: any type passes for
+// cluster_ipld::hamt::TooDeep ipfs_cluster::cluster::Cluster::published_names: any type passes for
+// cluster_peer::cluster::names::handle::PublishedNames
+// ipfs_cluster::cluster::Cluster::set_embedded_content: any type passes for
+// cluster_ipld::read::source::BlockSource ipfs_cluster::cluster::Cluster::set_embedded_content: any
+// type passes for cluster_ipld::read::source::Filter
+// ipfs_cluster::cluster::Cluster::set_store_report: not checked, because
+// cluster_wire::health::StoreReport has no released path
 // ipfs_cluster::cluster::Cluster::set_tokens: any type passes for cluster_peer::tokens::Tokens
-// ipfs_cluster::cluster::Cluster::start_with: not checked, because cluster_net::rpc::client::RpcStream has no released path
-// ipfs_cluster::consensus::Consensus::pin_version: not checked, because cluster_wire::edit::PinVersion has no released path
-// ipfs_cluster::consensus::crdt::core::Event::Prune.0: any type passes for cluster_crdt::core::prune::Plan
-// ipfs_cluster::consensus::raft::Raft::launch: any type passes for cluster_raft::startup::Startup
-// ipfs_cluster::ipfs::Client::assign_temp_pins: any type passes for cluster_kubo::temp_pin::AwaitedPins
-// ipfs_cluster::ipfs::Client::in_process: any type passes for cluster_kubo::in_process::InProcessDaemon
-// ipfs_cluster::ipfs::Client::pin_after_lookup: any type passes for cluster_kubo::local::LocalContent
-// ipfs_cluster::ipfs::Client::pin_local: any type passes for cluster_kubo::local::LocalContent
-// ipfs_cluster::ipfs::Client::run: any type passes for cluster_kubo::command::Output
-// ipfs_cluster::ipfs::Hold::pin_temporarily_for: any type passes for cluster_kubo::temp_pin::AwaitedPins
-// ipfs_cluster::monitor::Monitor::start_on: any type passes for cluster_net::cluster_network::ClusterNetwork
-// ipfs_cluster::net::Network::add_provider: any type passes for cluster_net::dht::Scope
-// ipfs_cluster::net::Network::closest_servers: any type passes for cluster_net::dht::Scope
-// ipfs_cluster::net::Network::start_open_with: any type passes for cluster_net::plan::OpenOptions
-// ipfs_cluster::node::Node::connectivity: any type passes for cluster_node::network::connectivity::status::ConnectivityMonitor
+// ipfs_cluster::cluster::Cluster::start_with: not checked, because
+// cluster_net::rpc::client::RpcStream has no released path
+// ipfs_cluster::consensus::Consensus::pin_version: not checked, because
+// cluster_wire::edit::PinVersion has no released path
+// ipfs_cluster::consensus::crdt::core::Event::Prune.0: any type passes for
+// cluster_crdt::core::prune::Plan ipfs_cluster::consensus::raft::Raft::launch: any type passes for
+// cluster_raft::startup::Startup ipfs_cluster::ipfs::Client::assign_temp_pins: any type passes for
+// cluster_kubo::temp_pin::AwaitedPins ipfs_cluster::ipfs::Client::in_process: any type passes for
+// cluster_kubo::in_process::InProcessDaemon ipfs_cluster::ipfs::Client::pin_after_lookup: any type
+// passes for cluster_kubo::local::LocalContent ipfs_cluster::ipfs::Client::pin_local: any type
+// passes for cluster_kubo::local::LocalContent ipfs_cluster::ipfs::Client::run: any type passes for
+// cluster_kubo::command::Output ipfs_cluster::ipfs::Hold::pin_temporarily_for: any type passes for
+// cluster_kubo::temp_pin::AwaitedPins ipfs_cluster::monitor::Monitor::start_on: any type passes for
+// cluster_net::cluster_network::ClusterNetwork ipfs_cluster::net::Network::add_provider: any type
+// passes for cluster_net::dht::Scope ipfs_cluster::net::Network::closest_servers: any type passes
+// for cluster_net::dht::Scope ipfs_cluster::net::Network::start_open_with: any type passes for
+// cluster_net::plan::OpenOptions ipfs_cluster::node::Node::connectivity: any type passes for
+// cluster_node::network::connectivity::status::ConnectivityMonitor
 // ipfs_cluster::node::Node::denylist: any type passes for cluster_ipld::read::source::Filter
 // ipfs_cluster::node::Node::set_cluster: any type passes for cluster_node::cluster::ClusterView
-// ipfs_cluster::node::Node::set_versions: not checked, because cluster_node::names::published::CurrentVersions has no released path
+// ipfs_cluster::node::Node::set_versions: not checked, because
+// cluster_node::names::published::CurrentVersions has no released path
 // ipfs_cluster::node::Node::start_with: any type passes for cluster_node::NodeOptions
 // ipfs_cluster::node::Node::store: any type passes for cluster_node::content::monitor::StoreMonitor
-// ipfs_cluster::node::Node::stored_blocks: any type passes for cluster_ipld::read::source::BlockSource
-// ipfs_cluster::rpc::Client::on: any type passes for cluster_net::cluster_network::ClusterNetwork
-// ipfs_cluster::rpc::Error::Broken.0: any type passes for cluster_net::rpc::codec::Error
-// ipfs_cluster::rpc::Server::run_on: not checked, because cluster_net::rpc::client::RpcStream has no released path
-// ipfs_cluster::state::Pinset::snapshot: any type passes for cluster_state::pinset::Snapshot
-// ipfs_cluster::store::Db::stage_replacement: any type passes for cluster_store::disk::staged::Staged
-// ipfs_cluster::task::Tasks::panic_guard: any type passes for cluster_base::task::PanicGuard
-// ipfs_cluster::tracker::Tracker::confirm_replicas_with: any type passes for cluster_tracker::handover::ReplicaCheck
-// ipfs_cluster::tracker::Tracker::protect: any type passes for cluster_kubo::local::LocalContent
-// ipfs_cluster::tracker::Tracker::replicas: any type passes for cluster_wire::replicas::Evidence
-// ipfs_cluster::tracker::Tracker::unconfirmed: any type passes for cluster_tracker::replicas::UnconfirmedPins
-// ipfs_cluster::wire::raft::Batch::conditions: any type passes for cluster_raft::protocol::Condition
-// ipfs_cluster::wire::raft::EncodedChange::on: any type passes for cluster_raft::protocol::Condition
+// ipfs_cluster::node::Node::stored_blocks: any type passes for
+// cluster_ipld::read::source::BlockSource ipfs_cluster::rpc::Client::on: any type passes for
+// cluster_net::cluster_network::ClusterNetwork ipfs_cluster::rpc::Error::Broken.0: any type passes
+// for cluster_net::rpc::codec::Error ipfs_cluster::rpc::Server::run_on: not checked, because
+// cluster_net::rpc::client::RpcStream has no released path ipfs_cluster::state::Pinset::snapshot:
+// any type passes for cluster_state::pinset::Snapshot ipfs_cluster::store::Db::stage_replacement:
+// any type passes for cluster_store::disk::staged::Staged ipfs_cluster::task::Tasks::panic_guard:
+// any type passes for cluster_base::task::PanicGuard
+// ipfs_cluster::tracker::Tracker::confirm_replicas_with: any type passes for
+// cluster_tracker::handover::ReplicaCheck ipfs_cluster::tracker::Tracker::protect: any type passes
+// for cluster_kubo::local::LocalContent ipfs_cluster::tracker::Tracker::replicas: any type passes
+// for cluster_wire::replicas::Evidence ipfs_cluster::tracker::Tracker::unconfirmed: any type passes
+// for cluster_tracker::replicas::UnconfirmedPins ipfs_cluster::wire::raft::Batch::conditions: any
+// type passes for cluster_raft::protocol::Condition ipfs_cluster::wire::raft::EncodedChange::on:
+// any type passes for cluster_raft::protocol::Condition
