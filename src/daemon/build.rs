@@ -5,15 +5,11 @@ use std::time::Duration;
 
 use base::observe::trace;
 use base::task::Tasks;
-use cluster_compat::api::ClusterApi;
-use cluster_compat::config::{Config, HttpApi, Section, go_error, peerstore};
+use cluster_compat::config::{Config, go_error, peerstore};
 use cluster_compat::http::admission::Admission;
 use cluster_compat::http::conn::Layer;
 use cluster_compat::http::listen::Listener;
-use cluster_compat::pinsvc::PinSvc;
-use cluster_compat::proxy::{self, Proxy};
-use cluster_compat::rest::Rest;
-use cluster_compat::types::Multiaddr;
+use cluster_compat::proxy;
 use net::{Network, NetworkArgs, rpc};
 use node::Node;
 use peer::cluster::{Cluster, Contacts, DaemonSeen, PeerArgs, Stage};
@@ -29,10 +25,10 @@ use tracing::{info, warn};
 use tracker::{Tracker, TrackerArgs};
 
 use super::addresses::Addresses;
+use super::apis::{ApiSockets, bind};
 use super::consensus::{self, ConsensusDeps, StartedConsensus};
 use super::peerstore::PeerstoreWriter;
 use super::takeover::{self, GoDatastore};
-use super::tunnel::Tunnel;
 use super::{Error, RunArgs, data, metrics, notify, ports, usage};
 
 /// The pin tracker's queues may use `memory_limit` divided by this number. The rest is for the
@@ -103,10 +99,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         ports::take_free("the follower", &mut args.config.cluster.listen_multiaddress);
     }
     let RunArgs {
-        config,
-        identity,
-        folder,
-        ..
+        config, identity, ..
     } = &args;
 
     let network_tasks = Tasks::new();
@@ -135,31 +128,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         .accept(&[wire::tokens::PROTOCOL], TOKEN_STREAMS)
         .map_err(Error::step("setting up API tokens"))?;
 
-    let rest_addrs = config
-        .restapi
-        .present
-        .then_some(&config.restapi.http_listen_multiaddress);
-    let rest_listeners = bind(rest_addrs, "creating REST API component").await?;
-    let rest_tunnels = Tunnel::for_rest(config, &network, &network_tasks).await;
-    let rest_tunnels = rest_tunnels.map_err(Error::step("creating REST API component"))?;
-
-    let pinsvc_addrs = config
-        .pinsvcapi
-        .present
-        .then_some(&config.pinsvcapi.http_listen_multiaddress);
-    let pinsvc_listeners = bind(pinsvc_addrs, "creating Pinning Service API component").await?;
-    let pinsvc_tunnel = tunnel(
-        &config.pinsvcapi,
-        "creating Pinning Service API component",
-        &network_tasks,
-    )
-    .await?;
-
-    let proxy_addrs = config
-        .ipfsproxy
-        .present
-        .then_some(&config.ipfsproxy.listen_multiaddress);
-    let proxy_listeners = bind(proxy_addrs, "creating IPFS Proxy component").await?;
+    let sockets = ApiSockets::bind(config, &network, &network_tasks).await?;
 
     let ipfs = kubo::Client::new(&config.ipfshttp)
         .map_err(Error::step("creating IPFS Connector component"))?;
@@ -185,13 +154,14 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     } = consensus::start(deps, startup).await?;
 
     let tracker_tasks = Tasks::new();
+    let queue_bytes = config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR;
     let daemon_seen = DaemonSeen::default();
     let seen = daemon_seen.clone();
     let tracker = Tracker::start(TrackerArgs {
         config: config.stateless.value.clone(),
         verify: config.verify.value.clone(),
         max_retry_pause: config.cluster.pin_recover_interval,
-        memory_bytes: config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR,
+        memory_bytes: queue_bytes,
         peer: identity.id,
         peername: config.cluster.peername.clone(),
         ipfs: ipfs.clone(),
@@ -216,7 +186,6 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         bootstrap: args.bootstrap.clone(),
         rebroadcast_interval: config.crdt.rebroadcast_interval.to_std(),
     };
-    let queue_bytes = config.cluster.memory_limit / QUEUE_MEMORY_DIVISOR;
     let memory = Memory::new(config.cluster.memory_limit - queue_bytes);
     let admission = Admission::new(memory.pool(), config.limits.value.clone());
     let peer_args = PeerArgs {
@@ -255,11 +224,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         kv: Arc::new(db.clone()),
         network: network.clone(),
         consensus: Arc::clone(&consensus),
-        cluster: if consensus.kind() == "raft" {
-            "raft".into()
-        } else {
-            format!("crdt/{}", config.crdt.cluster_name)
-        },
+        cluster: token_domain(config, &*consensus),
         knows_peers: args.knows_peers(),
         streams: token_streams,
         tasks: &jobs,
@@ -275,56 +240,10 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
 
     super::embedded::report_denylists(config, &cluster, node.as_ref());
     super::names::start(config, &cluster, node.as_ref());
-    let addresses = browser_addresses(&args, &rest_listeners, node.as_ref());
+    let addresses = browser_addresses(&args, &sockets.rest, node.as_ref());
 
     let apis = Tasks::new();
-    let api: Arc<dyn ClusterApi> = Arc::new(cluster.clone());
-    if config.restapi.present {
-        let rest = Rest::new(&config.restapi, folder, Arc::clone(&api));
-        let rest = rest
-            .map_err(Error::step("creating REST API component"))?
-            .layered(layer);
-        for tunnel in rest_tunnels {
-            apis.spawn(
-                "rest api over libp2p",
-                tunnel.serve(rest.server().clone(), apis.token()),
-            );
-        }
-        apis.spawn("rest api", rest.serve(rest_listeners, apis.token()));
-    }
-
-    if config.pinsvcapi.present {
-        let pinsvc = PinSvc::new(&config.pinsvcapi, folder, Arc::clone(&api));
-        let pinsvc = pinsvc
-            .map_err(Error::step("creating Pinning Service API component"))?
-            .layered(layer);
-        if let Some(tunnel) = pinsvc_tunnel {
-            apis.spawn(
-                "pinning service api over libp2p",
-                tunnel.serve(pinsvc.server().clone(), apis.token()),
-            );
-        }
-        apis.spawn(
-            "pinning service api",
-            pinsvc.serve(pinsvc_listeners, apis.token()),
-        );
-    }
-
-    if config.ipfsproxy.present {
-        if config.ipfsproxy.is_kubo_mode() {
-            cluster.replicate_mfs();
-        }
-        let proxy = Proxy::with_daemon(&config.ipfsproxy, folder, api, &daemon_rules);
-        let proxy = proxy
-            .map_err(Error::step("creating IPFS Proxy component"))?
-            .layered(layer);
-        apis.spawn_until_stopped(
-            "asking the daemon for its access rules",
-            proxy.clone().learn_daemon_rules(),
-        );
-        apis.spawn("ipfs proxy", proxy.serve(proxy_listeners, apis.token()));
-    }
-
+    sockets.serve(&args, &cluster, layer, &daemon_rules, &apis)?;
     for listener in metrics_listeners {
         apis.spawn(
             "metrics",
@@ -356,6 +275,15 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         node,
         addresses,
     })
+}
+
+/// Names the cluster for the exchange of API tokens.
+fn token_domain(config: &Config, consensus: &dyn Consensus) -> String {
+    if consensus.kind() == "raft" {
+        "raft".into()
+    } else {
+        format!("crdt/{}", config.crdt.cluster_name)
+    }
 }
 
 /// Gives the peer and its embedded IPFS node access to each other.
@@ -533,28 +461,4 @@ async fn open_store(config: &Config) -> Result<Db, Error> {
         .await
         .map_err(Error::step("opening datastore"))?
         .map_err(Error::step("opening datastore"))
-}
-
-async fn bind(addrs: Option<&Vec<Multiaddr>>, step: &'static str) -> Result<Vec<Listener>, Error> {
-    let mut listeners = Vec::new();
-    for addr in addrs.into_iter().flatten() {
-        listeners.push(Listener::bind(addr).await.map_err(Error::step(step))?);
-    }
-    Ok(listeners)
-}
-
-/// Starts a dedicated libp2p host for an API if the API's configuration section asks for one.
-async fn tunnel(
-    section: &Section<HttpApi>,
-    step: &'static str,
-    tasks: &Tasks,
-) -> Result<Option<Tunnel>, Error> {
-    let listen = if section.present {
-        section.libp2p_listen_multiaddress.clone()
-    } else {
-        Vec::new()
-    };
-    Tunnel::open(section, listen, tasks)
-        .await
-        .map_err(Error::step(step))
 }

@@ -14,6 +14,7 @@
 //!   membership.
 
 mod addresses;
+mod apis;
 mod build;
 mod consensus;
 mod data;
