@@ -66,7 +66,9 @@ impl Policy {
     pub fn delay(self, n_earlier: u32) -> Duration {
         let mut backoff = self.start();
         for _ in 0..n_earlier.min(MAX_STEPS) {
-            backoff.next_delay();
+            if backoff.next_delay() == self.max {
+                return self.max;
+            }
         }
         backoff.next_delay()
     }

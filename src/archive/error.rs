@@ -63,9 +63,10 @@ impl Error {
         };
 
         // Messages quote the path or the bucket, whose name says nothing about its space.
-        let mut cause = folded(cause);
-        for name in folded(location).split('/').filter(|name| says_full(name)) {
-            cause = cause.replace(name, "");
+        let location = folded(location);
+        let mut cause = folded(cause).replacen(&format!("in{location}:"), "", 1);
+        for name in location.split('/').filter(|name| says_full(name)) {
+            cause = cause.replace(&format!("/{name}"), "");
         }
         says_full(&cause)
     }
@@ -90,5 +91,6 @@ mod tests {
 
         assert!(!error("Permission denied").is_full_storage(location));
         assert!(error("No space left on device").is_full_storage(location));
+        assert!(error("<Code>StorageFull</Code>").is_full_storage(location));
     }
 }

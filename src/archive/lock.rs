@@ -117,7 +117,8 @@ impl Context<'_> {
         };
 
         let run = async {
-            if let Some(cause) = lock.acquire(self.lock_timeout, access).await? {
+            let not_written = lock.acquire(self.lock_timeout, access).await?;
+            if let Some(cause) = not_written {
                 match access {
                     Access::Read => self.progress.warn(&format!(
                         "continuing without a lock, so do not prune meanwhile: {cause}"

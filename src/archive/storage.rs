@@ -28,21 +28,45 @@ const SALVAGED_PIECES: u64 = 32;
 
 /// A kind of file: its directory and the end of its name.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Kind(&'static str, &'static str);
+pub(crate) struct Kind {
+    directory: &'static str,
+    suffix: &'static str,
+}
 
-pub(crate) const CAR: Kind = Kind("cars", ".car");
-pub(crate) const INDEX: Kind = Kind("index", ".index");
-pub(crate) const MANIFEST: Kind = Kind("runs", ".jsonl");
-pub(crate) const MANIFEST_COPY: Kind = Kind("copies", ".jsonl");
+pub(crate) const CAR: Kind = Kind {
+    directory: "cars",
+    suffix: ".car",
+};
+pub(crate) const INDEX: Kind = Kind {
+    directory: "index",
+    suffix: ".index",
+};
+pub(crate) const MANIFEST: Kind = Kind {
+    directory: "runs",
+    suffix: ".jsonl",
+};
+pub(crate) const MANIFEST_COPY: Kind = Kind {
+    directory: "copies",
+    suffix: ".jsonl",
+};
 /// An empty file with the name of a pack or a run in which damage was found.
-pub(crate) const DAMAGE_MARK: Kind = Kind("damaged", "");
+pub(crate) const DAMAGE_MARK: Kind = Kind {
+    directory: "damaged",
+    suffix: "",
+};
 /// The names of the packs that a prune is about to delete, one in each line.
-pub(crate) const DELETION_LIST: Kind = Kind("deleting", ".txt");
-pub(crate) const LOCK: Kind = Kind("locks", "");
+pub(crate) const DELETION_LIST: Kind = Kind {
+    directory: "deleting",
+    suffix: ".txt",
+};
+pub(crate) const LOCK: Kind = Kind {
+    directory: "locks",
+    suffix: "",
+};
 
 impl Kind {
     pub(crate) fn file(self, name: &str) -> String {
-        format!("{}/{name}{}", self.0, self.1)
+        format!("{}/{name}{}", self.directory, self.suffix)
     }
 
     fn path(self, name: &str) -> Path {
@@ -201,13 +225,13 @@ impl Archive {
         is_valid: fn(&str) -> bool,
     ) -> Result<BTreeMap<String, Listed>> {
         let listing = self.requests.run(None, async |_| {
-            let mut files = self.requests.store.list(Some(&Path::from(kind.0)));
+            let mut files = self.requests.store.list(Some(&Path::from(kind.directory)));
             let mut found = BTreeMap::new();
             while let Some(file) = files.try_next().await? {
                 let name = file
                     .location
                     .filename()
-                    .and_then(|name| name.strip_suffix(kind.1));
+                    .and_then(|name| name.strip_suffix(kind.suffix));
                 if let Some(name) = name
                     && is_valid(name)
                     && kind.path(name) == file.location
@@ -224,7 +248,7 @@ impl Archive {
 
         let found = listing
             .await
-            .map_err(|failure| self.failed("list", kind.0, failure))?;
+            .map_err(|failure| self.failed("list", kind.directory, failure))?;
 
         if let Some((name, _)) = found.iter().rfind(|(_, file)| file.n_bytes > 0) {
             self.requests.add_probe(kind.path(name));
@@ -392,7 +416,11 @@ impl Archive {
     pub(crate) fn delete_unfinished(&self) -> Result<()> {
         let Some(dir) = &self.dir else { return Ok(()) };
 
-        for Kind(subdir, suffix) in [CAR, INDEX, MANIFEST, MANIFEST_COPY, DELETION_LIST] {
+        for Kind {
+            directory: subdir,
+            suffix,
+        } in [CAR, INDEX, MANIFEST, MANIFEST_COPY, DELETION_LIST]
+        {
             let Ok(files) = std::fs::read_dir(dir.join(subdir)) else {
                 continue;
             };

@@ -253,10 +253,13 @@ impl Shared {
 
             let due = self.lock().retained.take_due(now);
             for cid in due {
-                if self.is_remote_pin(&cid) && !matches!(self.outbox.get(&cid), Ok(None)) {
-                    self.sync(&cid, None);
-                } else {
+                // A row that cannot be read counts as pending.
+                let is_settled =
+                    !self.is_remote_pin(&cid) || matches!(self.outbox.get(&cid), Ok(None));
+                if is_settled {
                     self.lock().retained.remove(&cid);
+                } else {
+                    self.sync(&cid, None);
                 }
             }
         }

@@ -88,7 +88,6 @@ pub struct Level {
     /// The command names that lead to this level, separated by spaces.
     path: String,
     /// The name and description of each subcommand.
-    /// The name and description of each subcommand.
     commands: Vec<(String, String)>,
     flags: Vec<FlagCandidate>,
     /// A shell command that prints user-defined names as further candidates, one per line. If it is

@@ -206,8 +206,8 @@ pub(super) fn on_element(
     let adds = live(key, view)?;
     let hides_edit = latest_edit(&adds, base, generation).is_some();
     let plain_adds = adds.iter().filter(|add| add.stands_for.is_none());
-    let hides_write = best(plain_adds).is_some_and(|add| add.id() != base);
-    if hides_edit || adds::is_dead(key, base, view)? || hides_write {
+    let hides_write = || best(plain_adds).is_some_and(|add| add.id() != base);
+    if hides_edit || adds::is_dead(key, base, view)? || hides_write() {
         flag_conflict(key, effects);
     }
     Ok(())

@@ -104,6 +104,8 @@ pub fn parse_arg(text: &str) -> Result<Path, Error> {
     parse(&from_uri(text))
 }
 
+/// Parses a path that begins with its namespace, such as `/ipfs/`. A root that is too long for a
+/// `Cid` is kept in `inlined`.
 fn strict(text: &str) -> Result<Path, Error> {
     let path = ContentPath::parse(text, |root| match parse_cid(root) {
         Ok(root) => Ok((root, None)),

@@ -143,6 +143,7 @@ impl MetricPublisher {
                 while subscribers.changed().await.is_ok() {
                     tokio::time::sleep(GREETING_DELAY).await;
                     let n_subscribers = *subscribers.borrow_and_update();
+                    // The same number after a change means that one peer has left and one has come.
                     let has_new_subscriber = n_subscribers >= n_before.max(1);
                     n_before = n_subscribers;
                     if !has_new_subscriber {
