@@ -12,6 +12,7 @@ VOLATILE = [
     (r"ipfs-cluster-rs/[\w.+-]+( \([\w-]+\))?", "<build>"),
     (r"(?!0001)\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z| UTC|[+-]\d\d:?\d\d)?", "<time>"),
     (r"\d{8}-\d{6}[\w.-]*", "<run>"),
+    (r'(?<=\.line = ")[0-9a-f]{8}', "<line>"),
     (r"(?<=\t)[\w/]+\.rs:\d+", "<source>"),
     (r"\b(?=\d*[a-f])[0-9a-f]{12,}\b|\b1\d{9,18}\b|\b\d{16}\b", "<id>"),
     (r"\b(\d+ ?(s|ms|seconds?|minutes?) (ago|from now)|now)\b", "<when>"),
