@@ -167,6 +167,7 @@ impl Endpoint {
     }
 
     /// Returns the endpoint of an in-process peer that is reached through `dialer`.
+    #[cfg(feature = "in-process")]
     pub(super) fn in_process(dialer: Dialer) -> Self {
         Self::new(
             "cluster",
