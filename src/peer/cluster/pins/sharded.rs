@@ -246,16 +246,20 @@ impl ShardedPins {
 
     /// Returns the block from whichever daemon has it first. The error is the local daemon's.
     async fn read_from_any(&self, node: Cid) -> Result<Vec<u8>, String> {
-        let local = self
-            .ipfs
-            .block_get(&node)
-            .map(|read| read.map(|block| block.to_vec()));
+        let local = async {
+            let block = self
+                .ipfs
+                .block_get(&node)
+                .await
+                .map_err(|cause| cause.to_string())?;
+            verified(&node, block.to_vec())
+        };
         let remote = self.read_from_others(node);
 
         match future::select(pin!(local), pin!(remote)).await {
             Either::Left((Ok(block), _)) | Either::Right((Some(block), _)) => Ok(block),
-            Either::Left((Err(cause), remote)) => remote.await.ok_or_else(|| cause.to_string()),
-            Either::Right((None, local)) => local.await.map_err(|cause| cause.to_string()),
+            Either::Left((Err(cause), remote)) => remote.await.ok_or(cause),
+            Either::Right((None, local)) => local.await,
         }
     }
 
@@ -287,9 +291,20 @@ impl ShardedPins {
             }
             match next {
                 Some(chunk) => block.extend_from_slice(&chunk),
-                None => return Some(block),
+                None => return verified(&node, block).ok(),
             }
         }
+    }
+}
+
+/// Rejects a corrupt index node, whose links would name the wrong shards. Kubo does not verify what
+/// it reads from its disk.
+fn verified(node: &Cid, block: Vec<u8>) -> Result<Vec<u8>, String> {
+    match ipld::hash::verify(node, &block) {
+        Err(Some(actual)) => Err(format!(
+            "the block {node} is corrupt: its data has the CID {actual}"
+        )),
+        Ok(()) | Err(None) => Ok(block),
     }
 }
 
@@ -303,4 +318,19 @@ fn remember<K: std::hash::Hash + Eq, V>(cache: &Mutex<HashMap<K, V>>, key: K, va
         cache.clear();
     }
     cache.insert(key, value);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_index_node_with_a_changed_bit_is_rejected() {
+        let empty_map = vec![0xa0];
+        let hash = *wire::crdt_pb::node_cid(&empty_map).hash();
+        let node = Cid::new_v1(ipld::DAG_CBOR, hash);
+
+        assert_eq!(verified(&node, empty_map.clone()), Ok(empty_map));
+        assert!(verified(&node, vec![0xa1]).is_err());
+    }
 }
