@@ -421,6 +421,7 @@ async fn orphans_commands_default_to_pins_made_by_the_cluster() {
         from_cluster: true,
         error: "the replica is retained".into(),
     });
+    assert_eq!(ctl(&host, &["orphans", "ls"]).await.0, 2);
     assert_eq!(ctl(&host, &["orphans", "rm"]).await.0, 2);
     let (code, text) = ctl(&host, &["activity"]).await;
     let idle = "peer0 | Fetching: 0 | Waiting: 0 new, 0 retries, 0 unpins | Failed: 0\n";

@@ -1,6 +1,7 @@
 //! The `orphans` commands: list and remove pins that an IPFS daemon holds although the pinset does
 //! not assign them.
 
+use cluster_client::Items;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Orphan};
 use futures::{StreamExt as _, stream};
@@ -16,7 +17,7 @@ use crate::cli::exit;
 use crate::cli::table::{Command, Flag};
 
 /// The exit code if a peer has kept a pin, or could not be asked.
-const NOT_REMOVED: u8 = 2;
+const INCOMPLETE: u8 = 2;
 
 /// Declares the subcommands of `orphans`.
 pub(crate) fn commands() -> Vec<Command> {
@@ -61,7 +62,27 @@ pub(crate) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
             })
             .boxed();
     }
-    output.stream(orphans).await
+
+    let n_errors = print_rows(orphans, output).await?;
+    if n_errors == 0 {
+        return Ok(());
+    }
+
+    let cause = format!("the list is incomplete; the errors are in {n_errors} of the rows above");
+    Err(Failure::Line(
+        exit::Failure::new("listing orphans", cause).with_code(INCOMPLETE),
+    ))
+}
+
+/// Prints the rows, and returns how many of them have an error.
+async fn print_rows(rows: Items<Orphan>, output: &mut Output<'_>) -> Result<u64, Failure> {
+    let mut n_errors = 0;
+    let counted = rows.inspect(|row| {
+        n_errors += u64::from(row.as_ref().is_ok_and(|orphan| !orphan.error.is_empty()));
+    });
+
+    output.stream(counted.boxed()).await?;
+    Ok(n_errors)
 }
 
 /// Runs the `orphans rm` command.
@@ -75,20 +96,15 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         cids.into_iter().map(Some).collect()
     };
 
-    let mut n_errors = 0_u64;
-    let rows = stream::iter(selected)
-        .flat_map(move |cid| client.remove_orphans(cid, local))
-        .inspect(|row| {
-            n_errors += u64::from(row.as_ref().is_ok_and(|orphan| !orphan.error.is_empty()));
-        });
-    output.stream(rows.boxed()).await?;
+    let rows = stream::iter(selected).flat_map(move |cid| client.remove_orphans(cid, local));
 
+    let n_errors = print_rows(rows.boxed(), output).await?;
     if n_errors == 0 {
         return Ok(());
     }
     let cause = format!("some pins may remain; the errors are in {n_errors} of the rows above");
     Err(Failure::Line(
-        exit::Failure::new("removing orphans", cause).with_code(NOT_REMOVED),
+        exit::Failure::new("removing orphans", cause).with_code(INCOMPLETE),
     ))
 }
 
