@@ -1,4 +1,4 @@
-//! Commands that show and manage the cluster as a whole: its members, health and API tokens.
+//! Commands that show and manage the members, the health and the API tokens of a cluster.
 //!
 //! | module | commands |
 //! | --- | --- |
