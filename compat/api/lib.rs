@@ -46,7 +46,7 @@ use cluster_types::{
     TrackerStatus, Version, Why,
 };
 use futures::future::{self, BoxFuture};
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 
 pub use self::allocations::resolve_allocations;
 pub use self::archive::ArchiveApi;
@@ -498,6 +498,19 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// name or ID stopped now.
     fn safe_to_stop(&self, _peer: String) -> Items<PinAtRisk> {
         not_offered("checking whether a peer can stop")
+    }
+
+    /// Lists the pins that may be lost if the peer with the given name or ID is removed. Unlike
+    /// [`ClusterApi::safe_to_stop`], this may have the other peers read their replicas.
+    fn last_replicas(&self, peer: String) -> Items<PinAtRisk> {
+        let pins = self.safe_to_stop(peer);
+        Box::pin(pins.try_filter(|pin| future::ready(pin.remaining == 0)))
+    }
+
+    /// Returns an ID that is the same on all members, so that an upper cluster counts this one only
+    /// once. `None` if it is unknown.
+    fn cluster_id(&self) -> Option<PeerId> {
+        None
     }
 
     /// Streams a [backup](cluster_types::backup), which is a point-in-time snapshot of the pinset.

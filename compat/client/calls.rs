@@ -8,6 +8,7 @@ use cluster_types::{
     PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Revocation, Summary, Token,
     TokenRequest, Version, Why,
 };
+use futures::TryStreamExt as _;
 use http::Method;
 use serde_json::json;
 
@@ -453,6 +454,19 @@ impl RestClient {
             format!("/peers/{}/safe-to-stop", path_escape(peer)),
             Payload::None,
         )
+    }
+
+    /// Lists the pins that may be lost if `peer` is removed (`GET
+    /// /peers/{peer}/safe-to-stop?last-replicas=true`).
+    pub fn last_replicas(&self, peer: &str) -> Items<PinAtRisk> {
+        let path = format!(
+            "/peers/{}/safe-to-stop?last-replicas=true",
+            path_escape(peer)
+        );
+        let pins: Items<PinAtRisk> = self.stream(Method::GET, path, Payload::None);
+
+        // Older peers ignore the parameter.
+        Box::pin(pins.try_filter(|pin| std::future::ready(pin.remaining == 0)))
     }
 
     /// Streams a backup of the pinset (`GET /backup`). Check it with a

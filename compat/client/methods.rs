@@ -299,6 +299,10 @@ impl ClusterApi for RestClient {
         items(RestClient::safe_to_stop(self, &peer))
     }
 
+    fn last_replicas(&self, peer: String) -> Items<PinAtRisk> {
+        items(RestClient::last_replicas(self, &peer))
+    }
+
     fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
         items(RestClient::rebalance(self, is_dry_run, max_bytes))
     }

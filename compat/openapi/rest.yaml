@@ -1054,6 +1054,12 @@ paths:
           in: query
           description: Whether to leave out the pins that keep at least one replica and lack only one to their minimum
           schema: { type: string, enum: ["true", "false"] }
+        - name: last-replicas
+          in: query
+          description: >-
+            Whether to list only the pins that may be lost if the peer is removed. The other peers read their replicas for that, unless a
+            drain has finished. Fails for a running peer in CRDT mode, which cannot be removed.
+          schema: { type: string, enum: ["true", "false"] }
       responses:
         "200":
           description: One document for each pin. It is not safe to stop the peer.

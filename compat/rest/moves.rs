@@ -98,11 +98,16 @@ pub(super) async fn maintenance(call: Call) -> Answer {
 }
 
 /// Handles `GET /peers/{peer}/safe-to-stop`: lists the pins that would have too few replicas if the
-/// peer stopped.
+/// peer stopped. With `last-replicas`, lists those that may be lost if it is removed.
 pub(super) async fn safe_to_stop(call: Call) -> Answer {
     let allows_shortfall = call.flag("allow-shortfall")?;
+    let peer = call.params.get("peer").to_owned();
 
-    let pins = call.api.safe_to_stop(call.params.get("peer").to_owned());
+    let pins = if call.flag("last-replicas")? {
+        call.api.last_replicas(peer)
+    } else {
+        call.api.safe_to_stop(peer)
+    };
     let pins = pins
         .try_filter(move |pin| future::ready(!(allows_shortfall && pin.is_tolerable_shortfall())));
     Ok(respond::stream(pins.boxed(), document).await)

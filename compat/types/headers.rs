@@ -10,6 +10,10 @@ pub const FROM_CLUSTER: HeaderName = HeaderName::from_static("x-from-cluster");
 /// records it as an owner of the pin and does not reset the options of an existing pin.
 pub const MERGES_PINS: HeaderName = HeaderName::from_static("x-cluster-merges-pins");
 
+/// Another response header of `pin/ls?cluster-status=true`. Its value is the same on all peers of a
+/// cluster, so that an upper cluster counts it once.
+pub const CLUSTER_ID: HeaderName = HeaderName::from_static("x-cluster-id");
+
 /// The end of the multipart boundary with which a peer of ipfs-cluster-rs imports and pins the
 /// roots of an upload.
 pub const ROOTS_BOUNDARY: &str = "ipfs-cluster-roots";

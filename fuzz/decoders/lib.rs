@@ -461,6 +461,8 @@ fn all_calls(data: &[u8]) {
         wire::replicas::decode_request(data),
         wire::replicas::decode_position(data),
     );
+    let _ = wire::statements::decode(data);
+    let _ = wire::custody::Query::parse(&String::from_utf8_lossy(data));
     let _ = (
         moves::decode_request(data),
         moves::decode_progress(data, from),

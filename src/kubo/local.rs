@@ -208,7 +208,7 @@ impl Client {
 
         match stat {
             Ok(_) => Ok(true),
-            Err(Error::Daemon { status: 500, .. }) => Ok(false),
+            Err(cause @ Error::Daemon { status: 500, .. }) if !cause.is_overload() => Ok(false),
             Err(cause) => Err(cause),
         }
     }

@@ -138,6 +138,11 @@ impl Client {
         self.is_cluster() && !self.merges_pins()
     }
 
+    /// Returns the ID by which a lower Rust cluster names itself. Older releases give none.
+    pub fn lower_cluster_id(&self) -> Option<PeerId> {
+        *self.inner.daemon.cluster_id.lock()
+    }
+
     /// Returns whether the operator relies on the list of pins of a lower Go cluster.
     pub fn trusts_go_cluster(&self) -> bool {
         self.inner.go_cluster.is_trusted.load(Ordering::Relaxed)
@@ -248,12 +253,17 @@ impl Client {
         }
 
         for peer in pin.allocations.as_deref().unwrap_or_default() {
-            let marker = marker_of(peer)?;
-            if self.pin_ls_cid(&marker, -1).await? != IpfsPinStatus::Unpinned {
+            if self.has_marker_of(peer).await? {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Returns whether the lower cluster has the marker of an upper peer, which therefore uses it.
+    pub async fn has_marker_of(&self, peer: &PeerId) -> Result<bool, Error> {
+        let status = self.pin_ls_cid(&marker_of(peer)?, -1).await?;
+        Ok(status != IpfsPinStatus::Unpinned)
     }
 
     /// Records pins of a lower Go cluster as this peer's.

@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use cluster_config::ApiAuth;
 use cluster_http::client::{self, Client};
 use cluster_http::dial::Endpoint;
-use cluster_types::headers::{FROM_CLUSTER, MERGES_PINS};
+use cluster_types::headers::{CLUSTER_ID, FROM_CLUSTER, MERGES_PINS};
 use futures::future::BoxFuture;
 use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, LOCATION,
@@ -106,6 +106,8 @@ pub(super) struct Daemon {
     pub(super) kind_changed: tokio::sync::Notify,
     /// Whether that proxy keeps the options of an existing pin if it is pinned again.
     pub(super) merges_pins: AtomicBool,
+    /// The ID by which that proxy names its cluster. The lock is held only to copy it.
+    pub(super) cluster_id: parking_lot::Mutex<Option<cluster_types::PeerId>>,
     /// Whether a `pin/ls` response has shown that the daemon is not such a proxy.
     is_kubo: AtomicBool,
     /// The ID of this peer, by which a lower cluster tells its claims from those of others.
@@ -197,6 +199,7 @@ impl Daemon {
             throttle: Throttle::new(PAUSE),
             is_cluster: AtomicBool::new(false),
             is_kind_known: AtomicBool::new(false),
+            cluster_id: parking_lot::Mutex::default(),
             kind_changed: tokio::sync::Notify::new(),
             merges_pins: AtomicBool::new(false),
             is_kubo: AtomicBool::new(false),
@@ -372,6 +375,8 @@ impl Daemon {
         if is_known {
             self.merges_pins
                 .store(headers.contains_key(MERGES_PINS), Ordering::Relaxed);
+            let id = headers.get(CLUSTER_ID).and_then(|id| id.to_str().ok());
+            *self.cluster_id.lock() = id.and_then(|id| id.parse().ok());
         }
 
         self.is_kubo

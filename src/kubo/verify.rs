@@ -19,16 +19,14 @@ use super::{Client, Error, IpfsPinStatus, UNOBSERVED};
 /// Timeout for checking one pin. A large DAG on a slow disk takes hours.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// Messages that say nothing about a pin's blocks: the daemon is stopping or overloaded, or cannot
-/// walk this kind of DAG at all. Every other error of a check counts as damage.
-const TRANSIENT_ERRORS: [&str; 7] = [
+/// The messages of a daemon that is stopping or overloaded. They say nothing about its blocks.
+const TRANSIENT_ERRORS: [&str; 6] = [
     "context canceled",
     "context deadline exceeded",
     "datastore closed",
     "leveldb: closed",
     "too many open files",
     "cannot allocate memory",
-    NO_DECODER,
 ];
 
 /// The error of `dag/stat` for a codec that the daemon does not know.
@@ -57,6 +55,14 @@ json::object! {
 }
 
 impl Error {
+    /// Returns whether the daemon has failed because it is stopping or overloaded.
+    pub(super) fn is_overload(&self) -> bool {
+        let Self::Daemon { message, .. } = self else {
+            return false;
+        };
+        TRANSIENT_ERRORS.iter().any(|text| message.contains(text))
+    }
+
     /// Returns whether a check has failed because the daemon cannot check this pin at all, and
     /// never will.
     pub fn is_unverifiable(&self) -> bool {
@@ -116,8 +122,7 @@ fn judge_failed_read(root: &Cid, failure: Error) -> Result<Verified, Error> {
 
     // A status other than 200 or 500 rejects the request and says nothing about the blocks.
     let is_rejected = !matches!(status, 200 | 500);
-    let is_transient = TRANSIENT_ERRORS.iter().any(|text| message.contains(text));
-    if is_rejected || is_transient {
+    if is_rejected || failure.is_overload() || message.contains(NO_DECODER) {
         return Err(failure);
     }
 

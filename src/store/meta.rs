@@ -30,6 +30,10 @@ pub const MOVE_PREFIX: &[u8] = b"move/";
 /// or maintenance) and a peer id. Value: the instruction in its wire format.
 pub const DIRECTIVE_PREFIX: &[u8] = b"directive/";
 
+/// [`crate::move_requests`]: key prefix, followed by a peer id. Value: the statement about that
+/// peer (its clearance, and whether it has an MFS) in its wire format.
+pub const STATEMENT_PREFIX: &[u8] = b"statement/";
+
 /// [`crate::move_requests`], older releases only: key prefix, followed by the id of a drained peer.
 /// Value: when the drain started (`i64`), then the id of the peer that receives the pins, if one
 /// was chosen.

@@ -229,6 +229,26 @@ pub fn replace_directives(
     Ok(())
 }
 
+/// Returns the encoded statements about the peers.
+pub fn statements(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
+    let mut rows = Vec::new();
+    view.scan(Table::Meta, meta::STATEMENT_PREFIX, None, &mut |_, row| {
+        rows.push(row.to_vec());
+        ControlFlow::Continue(())
+    })?;
+    Ok(rows)
+}
+
+/// Inserts or overwrites the encoded statement about a peer.
+pub fn put_statement(
+    transaction: &mut dyn KvWrite,
+    peer: &PeerId,
+    row: &[u8],
+) -> Result<(), Error> {
+    let key = [meta::STATEMENT_PREFIX, &peer.to_bytes()].concat();
+    transaction.put(Table::Meta, &key, row)
+}
+
 /// Deletes all move, drain and maintenance requests. The peer may join another cluster next, which
 /// must not inherit them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
@@ -238,6 +258,7 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
             meta::DIRECTIVE_PREFIX,
             meta::DRAIN_PREFIX,
             meta::MOVE_PREFIX,
+            meta::STATEMENT_PREFIX,
             meta::DRAIN_SURPLUS_PREFIX,
             meta::DRAIN_END_PREFIX,
         ],

@@ -1,10 +1,9 @@
-//! The handover rule: a peer keeps its replica of a pin until enough allocated peers report
-//! `pinned`.
+//! The handover: a peer keeps its replica of a pin that is allocated to other peers until the
+//! release rule permits its removal.
 //!
-//! Every removal of a daemon pin that is still in the pinset goes through [`Shared::retention_of`].
-//! A retained replica keeps its row in the outbox ([`store::outbox`]), so it is checked again after
-//! a restart. `docs/design/placement.md` explains why two peers cannot release their replicas
-//! because of each other.
+//! [`Shared::release`] takes a [`Permit`]. A retained replica keeps its row in the outbox
+//! ([`store::outbox`]), so it is checked again after a restart. `docs/design/placement.md` explains
+//! why two peers cannot release their replicas because of each other.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -12,7 +11,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster_types::backoff::Policy;
-use cluster_types::{Cid, PeerId, Pin, Retention, TrackerStatus};
+use cluster_types::{Cid, Pin, Retention, TrackerStatus};
+use custody::{Intent, Need, Permit, Possession, Verdict, Witness};
 use tokio::time::Instant;
 
 use super::{Shared, Tracker};
@@ -34,12 +34,47 @@ const MAX_TRACKED: usize = 100_000;
 /// memory.
 const RESCAN_EVERY: Duration = Duration::from_secs(600);
 
-/// Tells the tracker which other peers have a pin's content.
+/// Applies the release rule to this peer's copies.
 #[async_trait]
 pub trait ReplicaCheck: Send + Sync + 'static {
-    /// Returns those of `peers` that currently report the CID as `pinned` and count as a
-    /// replacement for the local replica.
-    async fn confirm(&self, cid: &Cid, peers: &[PeerId]) -> Vec<PeerId>;
+    /// Decides what becomes of the local copy of a pin that is allocated to other peers.
+    async fn judge(&self, pin: &Pin) -> Handover;
+}
+
+/// What becomes of the local copy of a pin that is allocated to other peers.
+#[derive(Debug)]
+pub enum Handover {
+    /// The copy is still needed.
+    Retain(Retention),
+    /// The copy may go.
+    Release(Permit),
+    /// The pin is safe, but an allocated peer uses the same daemon, whose pin is its replica.
+    Share,
+}
+
+impl Handover {
+    /// Retains a copy about whose replacement nothing is known.
+    pub fn unconfirmed(pin: &Pin) -> Self {
+        Self::Retain(unconfirmed_retention(pin))
+    }
+}
+
+/// Describes a replica for which no confirmation is known.
+pub(super) fn unconfirmed_retention(pin: &Pin) -> Retention {
+    Retention {
+        needed: Need::minimum(pin).n_replicas() as u64,
+        confirmed: 0,
+        waiting_for: pin.allocations.clone().unwrap_or_default(),
+    }
+}
+
+/// The outcome of [`Shared::release`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Released {
+    /// The daemon has no pin of the CID, or is removing it.
+    Unpinned,
+    /// The pin has changed since the permit was given, so the daemon keeps its pin.
+    Outdated,
 }
 
 /// The replicas that this peer keeps until their allocated peers have the content, and when each is
@@ -127,8 +162,8 @@ impl RetainedReplicas {
 }
 
 impl Tracker {
-    /// Installs the callback that asks other peers whether they have a pin. Until then, no replica
-    /// of a pin in the pinset is removed. Later calls have no effect.
+    /// Installs the callback that applies the release rule. Until then, no replica of a pin in the
+    /// pinset is removed. Later calls have no effect.
     pub fn confirm_replicas_with(&self, check: Arc<dyn ReplicaCheck>) {
         let _ = self.shared.replica_check.set(check);
     }
@@ -136,7 +171,10 @@ impl Tracker {
     /// For a pin that is allocated to other peers, checks whether enough of them have the content.
     /// Returns the missing confirmations, or `None` if the local replica may be removed.
     pub async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
-        self.shared.retention_of(pin).await
+        match self.shared.handover_of(pin).await {
+            Handover::Retain(retention) => Some(retention),
+            Handover::Release(_) | Handover::Share => None,
+        }
     }
 
     /// Returns the confirmations that other peers still have to give before the local replica of
@@ -175,47 +213,53 @@ impl Tracker {
 }
 
 impl Shared {
-    /// Returns the missing confirmations if too few allocated peers report `pinned`, and otherwise
-    /// `None`.
-    pub(super) async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
-        let allocated = pin.allocations.as_deref().unwrap_or_default();
-        let min = usize::try_from(pin.options.replication_factor_min).unwrap_or(1);
-        let needed = min.min(allocated.len()).max(1);
-
-        let confirmed = match self.replica_check.get() {
-            Some(check) => check.confirm(&pin.cid, allocated).await,
-            None => Vec::new(),
-        };
-
-        (confirmed.len() < needed).then(|| Retention {
-            needed: needed as u64,
-            confirmed: confirmed.len() as u64,
-            waiting_for: allocated
-                .iter()
-                .filter(|peer| !confirmed.contains(peer))
-                .copied()
-                .collect(),
-        })
+    /// Decides what becomes of the local copy of a pin that is allocated to other peers.
+    pub(super) async fn handover_of(&self, pin: &Pin) -> Handover {
+        match self.replica_check.get() {
+            Some(check) => check.judge(pin).await,
+            None => Handover::unconfirmed(pin),
+        }
     }
 
-    /// Unpins a local replica that is no longer needed, if `is_current` returns true. Callers never
-    /// abort this request, and a new pin of the CID waits for it. Otherwise this peer could report
-    /// `pinned` just before the unpin takes effect.
+    /// Unpins a local replica if `permit` is still valid, and `is_current` returns true. Callers
+    /// never abort this request, and a new pin of the CID waits for it. Otherwise this peer could
+    /// report `pinned` just before the unpin takes effect.
     pub(super) async fn release(
         &self,
-        cid: &Cid,
+        permit: &Permit,
         is_current: impl FnOnce(&super::State) -> bool,
-    ) -> Result<(), kubo::Error> {
+    ) -> Result<Released, kubo::Error> {
+        let cid = permit.cid();
         {
+            // The pin is read under the lock, so that nobody is told `pinned` between the two.
             let mut state = self.lock();
-            if !is_current(&state) || !state.releasing.insert(*cid) {
-                return Ok(());
+            let pin = self.pinset.get(cid);
+            let is_valid = pin.is_ok_and(|pin| permit.covers(&self.peer, pin.as_ref()));
+            if !is_valid || !is_current(&state) {
+                return Ok(Released::Outdated);
+            }
+            if !state.releasing.insert(*cid) {
+                return Ok(Released::Unpinned);
             }
             state.lookups.remove(cid);
         }
 
         let _releasing = Releasing { shared: self, cid };
-        self.ipfs.unpin(cid).await
+        self.ipfs.unpin(cid).await?;
+        Ok(Released::Unpinned)
+    }
+
+    /// Unpins content that nobody needs, as long as the pinset has `current` for its CID.
+    pub(super) async fn release_unneeded(
+        &self,
+        cid: &Cid,
+        current: Option<&Pin>,
+    ) -> Result<Released, kubo::Error> {
+        let own = Witness::new(self.peer, None, Possession::Pinned);
+        match custody::may_release(Intent::Discard, &Need::none(*cid, current), &[own], &[]) {
+            Verdict::Allowed(permit) => self.release(&permit, |_| true).await,
+            Verdict::Needed(_) | Verdict::Unknown(_) => Ok(Released::Outdated),
+        }
     }
 
     /// Waits until the daemon has finished any running unpin of this CID's surplus replica.

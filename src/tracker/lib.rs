@@ -24,7 +24,8 @@
 //!   exponential backoff.
 //! - `spill` and `remotes`: backpressure. Work that does not fit into the table waits in the
 //!   outbox.
-//! - `handover`: the rule for removing a replica of a pin that is allocated to other peers.
+//! - `handover`: keeps the replica of a pin that is allocated to other peers until it may go.
+//! - `ledger` and `vouch`: what this peer possesses, and whether a replica can be read.
 //! - `replicas` and `daemon_watch`: which replicas this peer confirms, and when it withdraws its
 //!   confirmations.
 //! - `reconcile` and `scrub`: background searches for pins that the daemon has lost, and for
@@ -41,6 +42,7 @@ mod failing;
 mod fingerprints;
 mod handover;
 mod index;
+mod ledger;
 mod lower;
 mod merge_join;
 mod operation;
@@ -81,8 +83,8 @@ use wire::pin_pb;
 
 use self::daemon_watch::DaemonWatch;
 pub use self::failing::{Failing, FailureCursor};
-pub use self::handover::ReplicaCheck;
 use self::handover::RetainedReplicas;
+pub use self::handover::{Handover, ReplicaCheck};
 use self::operation::{Kind, OpId, Operation, Resumed};
 use self::ops::{Change, Lane, Limits, Ops, Outcome};
 use self::outbox::Outbox;

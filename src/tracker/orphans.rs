@@ -14,15 +14,18 @@ use tracing::{info, warn};
 use wire::orphan::Wanted;
 use wire::{key, pin_pb};
 
+use super::handover::{Handover, Released};
 use super::operation::Kind;
 use super::status::LISTED_TYPES;
 use super::{Error, Shared, Tracker};
 
 /// The error for a request to remove a daemon pin that the cluster did not create.
 const NOT_FROM_CLUSTER: &str = "the cluster did not pin it, so it stays: `ipfs pin rm` removes it";
-/// The error for a request to remove a pin of a lower Go cluster that is the replica of another
-/// peer.
-const SHARED: &str = "it is allocated to a peer that uses the same lower Go cluster, so it stays";
+/// The error for a request to remove a daemon pin that is the replica of another peer.
+const SHARED: &str =
+    "it is allocated to a peer that uses the same IPFS daemon or lower Go cluster, so it stays";
+/// The error for a request to remove a daemon pin whose cluster pin was written meanwhile.
+const CHANGED: &str = "its pin has just changed, so it stays";
 
 impl Tracker {
     /// Lists orphans (daemon pins that the pinset does not allocate to this peer). With
@@ -117,50 +120,33 @@ impl Shared {
             return Ok(orphan);
         };
 
-        let read = self.pinset.get(&cid)?;
-        if let Some(pin) = &read
-            && let Some(retention) = self.retention_of(pin).await
-        {
-            let error = format!(
-                "the replica is retained: {}",
-                retention.describe(ToString::to_string)
-            );
-            return Ok(Orphan { error, ..orphan });
-        }
-
-        if let Some(pin) = &read {
-            match self.ipfs.is_shared_pin(pin).await {
-                Ok(false) => {}
-                Ok(true) => {
-                    return Ok(Orphan {
-                        error: SHARED.into(),
-                        ..orphan
-                    });
+        let released = match self.pinset.get(&cid)? {
+            None => self.release_unneeded(&cid, None).await,
+            Some(pin) if !pin.is_remote(&self.peer) => Ok(Released::Outdated),
+            Some(pin) => match self.handover_of(&pin).await {
+                Handover::Release(permit) => self.release(&permit, |_| true).await,
+                Handover::Share => return Ok(kept(orphan, SHARED)),
+                Handover::Retain(retention) => {
+                    let waits_for = retention.describe(ToString::to_string);
+                    return Ok(kept(
+                        orphan,
+                        format!("the replica is retained: {waits_for}"),
+                    ));
                 }
-                Err(cause) => {
-                    return Ok(Orphan {
-                        error: cause.to_string(),
-                        ..orphan
-                    });
-                }
-            }
-        }
-
-        let is_unwanted = |_: &_| {
-            self.pinset
-                .get(&cid)
-                .is_ok_and(|now| now.is_none() || read.is_some() && self.is_remote_pin(&cid))
+            },
         };
-        if let Err(cause) = self.release(&cid, is_unwanted).await {
-            warn!(
-                target: "pintracker",
-                %cid,
-                "removing a pin that the pinset does not have: {cause}"
-            );
-            return Ok(Orphan {
-                error: cause.to_string(),
-                ..orphan
-            });
+
+        match released {
+            Ok(Released::Unpinned) => {}
+            Ok(Released::Outdated) => return Ok(kept(orphan, CHANGED)),
+            Err(cause) => {
+                warn!(
+                    target: "pintracker",
+                    %cid,
+                    "removing a pin that the pinset does not have: {cause}"
+                );
+                return Ok(kept(orphan, cause));
+            }
         }
 
         info!(target: "pintracker", "removed the pin of {cid}, which the pinset does not have");
@@ -176,5 +162,13 @@ impl Shared {
             self.submit(Kind::Pin, pin, None, |_| ())?;
         }
         Ok(orphan)
+    }
+}
+
+/// Returns the row of an orphan that was not removed.
+fn kept(orphan: Orphan, cause: impl ToString) -> Orphan {
+    Orphan {
+        error: cause.to_string(),
+        ..orphan
     }
 }

@@ -12,6 +12,7 @@ use kubo::LocalContent;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
+use super::handover::Released;
 use super::operation::{Kind, Phase};
 use super::{Shared, Tracker};
 
@@ -193,22 +194,19 @@ impl Tracker {
     /// `was_direct`, the daemon had a direct pin before, and gets it back.
     pub async fn unprotect(&self, cid: &Cid, was_direct: bool) {
         let shared = &self.shared;
-        let is_unneeded = || {
-            shared.pinset.get(cid).is_ok_and(|pin| {
-                pin.is_none_or(|pin| {
-                    pin.pin_type == PinType::Meta || was_direct && pin.max_depth == 0
-                })
-            })
+        let is_unneeded = |pin: &Option<Pin>| {
+            pin.as_ref()
+                .is_none_or(|pin| pin.pin_type == PinType::Meta || was_direct && pin.max_depth == 0)
+        };
+        let Some(current) = shared.pinset.get(cid).ok().filter(is_unneeded) else {
+            return self.resync(*cid).await;
         };
 
-        if !is_unneeded() {
-            return self.resync(*cid).await;
-        }
-
-        let mut restored = shared.release(cid, |_| is_unneeded()).await;
-        if was_direct && restored.is_ok() {
-            restored = shared.ipfs.pin_offline(cid, 0).await;
-        }
+        let restored = match shared.release_unneeded(cid, current.as_ref()).await {
+            Ok(Released::Outdated) => return self.resync(*cid).await,
+            Ok(Released::Unpinned) if was_direct => shared.ipfs.pin_offline(cid, 0).await,
+            released => released.map(drop),
+        };
         if let Err(cause) = restored {
             warn!(
                 target: "pintracker",

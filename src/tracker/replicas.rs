@@ -116,6 +116,7 @@ impl Lookup {
                 is_stalled: progress.is_stalled,
                 error: progress.error,
                 reason: progress.reason,
+                daemon: None,
             },
             None => Evidence::new(replica, TrackerStatus::PIN_QUEUED),
         };
@@ -229,7 +230,23 @@ impl Tracker {
                     .unwrap_or_else(Evidence::unknown)
             }
         });
-        replicas.buffered(MAX_CONCURRENT_QUERIES).collect().await
+        let mut replicas: Vec<Evidence> = replicas.buffered(MAX_CONCURRENT_QUERIES).collect().await;
+
+        if replicas.iter().any(|evidence| evidence.replica.counts()) {
+            let daemon = self.daemon_id().await;
+            for evidence in &mut replicas {
+                evidence.daemon = daemon;
+            }
+        }
+        replicas
+    }
+
+    /// Returns the last known ID of the daemon. The daemon is asked only if none is known.
+    pub async fn daemon_id(&self) -> Option<PeerId> {
+        match (self.shared.ipfs_id)() {
+            (Some(id), _) => Some(id),
+            (None, _) => self.shared.ipfs.id().await.ok()?.id,
+        }
     }
 
     /// Lists the allocated pins that this peer has not confirmed. It first checks that the daemon

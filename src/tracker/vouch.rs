@@ -2,26 +2,28 @@
 //! until a block is read.
 //!
 //! A large replica takes longer to read than the other peer waits. The check then continues in the
-//! background, and the other peer gets the result when it asks again.
+//! background, and its result is kept until somebody has collected it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster_types::{Cid, Replica};
+use cluster_types::{Cid, Pin, Replica};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
-use tracing::warn;
+use wire::custody::Verification;
 
-use super::Tracker;
+use super::{Shared, Tracker};
 
 /// How long a question waits for the check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time after which a result is forgotten if nobody has asked for it. A peer that retains a replica
-/// asks every 10 s.
-const FORGET_AFTER: Duration = Duration::from_secs(30);
+/// How long a result waits to be collected. Whoever wanted it has given up by then.
+const COLLECT_WITHIN: Duration = Duration::from_hours(1);
+/// How long a success is reused after it was last collected, in addition to the time that the check
+/// took. The peer that releases its replica asks soon after the one that changed the allocations.
+const REUSE_FOR: Duration = Duration::from_secs(30);
 /// Maximum number of replicas that are read at a time.
 const MAX_RUNNING: usize = 4;
 /// Maximum number of results that are kept.
@@ -36,9 +38,35 @@ pub(super) struct Checks {
     by_cid: Mutex<HashMap<Cid, Check>>,
 }
 
+/// The result of a check, once it has ended.
+type Outcome = watch::Receiver<Option<Ended>>;
+
+struct Ended {
+    verification: Verification,
+    at: Instant,
+    took: Duration,
+}
+
 struct Check {
-    is_whole: watch::Receiver<Option<bool>>,
-    asked_at: Instant,
+    outcome: Outcome,
+    collected_at: Option<Instant>,
+}
+
+impl Check {
+    /// Returns whether the check is running, or its result may still be given out.
+    fn is_current(&self) -> bool {
+        let outcome = self.outcome.borrow();
+        let Some(ended) = outcome.as_ref() else {
+            return true;
+        };
+
+        match self.collected_at {
+            None => ended.at.elapsed() < COLLECT_WITHIN,
+            Some(at) => {
+                ended.verification == Verification::Whole && at.elapsed() < REUSE_FOR + ended.took
+            }
+        }
+    }
 }
 
 impl Checks {
@@ -50,35 +78,41 @@ impl Checks {
         }
     }
 
-    /// Returns a check that is running or has recently succeeded.
-    fn current(&self, cid: &Cid) -> Option<watch::Receiver<Option<bool>>> {
-        let mut by_cid = self.by_cid.lock();
-        let check = by_cid.get_mut(cid)?;
-        let is_current = check
-            .is_whole
-            .borrow()
-            .is_none_or(|is_whole| is_whole && check.asked_at.elapsed() < FORGET_AFTER);
-        if !is_current {
-            return None;
-        }
-
-        check.asked_at = Instant::now();
-        Some(check.is_whole.clone())
+    fn current(&self, cid: &Cid) -> Option<Outcome> {
+        let by_cid = self.by_cid.lock();
+        let check = by_cid.get(cid).filter(|check| check.is_current())?;
+        Some(check.outcome.clone())
     }
 
-    fn insert(&self, cid: Cid, is_whole: watch::Receiver<Option<bool>>) {
+    fn insert(&self, cid: Cid, outcome: Outcome) {
         let mut by_cid = self.by_cid.lock();
         if by_cid.len() >= MAX_KEPT {
-            by_cid.retain(|_, check| check.is_whole.borrow().is_none());
+            by_cid.retain(|_, check| check.collected_at.is_none() && check.is_current());
+        }
+        if by_cid.len() >= MAX_KEPT {
+            by_cid.retain(|_, check| check.outcome.borrow().is_none());
         }
 
-        by_cid.insert(
-            cid,
-            Check {
-                is_whole,
-                asked_at: Instant::now(),
-            },
-        );
+        let check = Check {
+            outcome,
+            collected_at: None,
+        };
+        by_cid.insert(cid, check);
+    }
+
+    fn on_collected(&self, cid: &Cid) {
+        if let Some(check) = self.by_cid.lock().get_mut(cid) {
+            check.collected_at = Some(Instant::now());
+        }
+    }
+
+    /// Forgets the result for a replica that is no longer confirmed.
+    fn forget_result(&self, cid: &Cid) {
+        let mut by_cid = self.by_cid.lock();
+        let has_ended = |check: &Check| check.outcome.borrow().is_some();
+        if by_cid.get(cid).is_some_and(has_ended) {
+            by_cid.remove(cid);
+        }
     }
 }
 
@@ -88,65 +122,107 @@ impl Tracker {
         self.shared.checks.hashes_reads.load(Ordering::Relaxed)
     }
 
-    /// Returns whether another peer may rely on this peer's replica. The daemon first reads all of
-    /// its blocks. The embedded IPFS node finds changed blocks that way, Kubo only missing ones,
-    /// and a lower cluster asks its own daemons.
+    /// Returns whether [`Tracker::verify_replica`] has found the replica whole.
     pub async fn vouches_for(&self, cid: &Cid) -> bool {
-        if !Replica::of(&self.status(cid).await.short).counts() {
-            return false;
-        }
-
-        let is_whole = timeout(RESPONSE_TIMEOUT, self.check_replica(cid)).await;
-        is_whole == Ok(Some(true))
+        self.verify_replica(cid).await == Verification::Whole
     }
 
-    /// Waits for a check of the replica, and returns whether it is whole. Returns `None` if no
-    /// check could run.
-    async fn check_replica(&self, cid: &Cid) -> Option<bool> {
+    /// Makes the daemon read all blocks of a replica, so that another peer may rely on it. The
+    /// embedded IPFS node finds changed blocks that way, Kubo only missing ones, and a lower
+    /// cluster asks its own daemons.
+    pub async fn verify_replica(&self, cid: &Cid) -> Verification {
+        match Replica::of(&self.status(cid).await.short) {
+            Replica::Confirmed => {}
+            Replica::Lost => {
+                self.shared.checks.forget_result(cid);
+                return Verification::NotStored;
+            }
+            _ => return Verification::NotStored,
+        }
+
+        // Reading a large replica outlasts the question, so the check runs in the background.
+        match timeout(RESPONSE_TIMEOUT, self.check_replica(cid)).await {
+            Ok(verification) => verification,
+            Err(_elapsed) => Verification::StillReading,
+        }
+    }
+
+    /// Waits for a check of the replica, and collects its result.
+    async fn check_replica(&self, cid: &Cid) -> Verification {
         match self.shared.ipfs.ensure_marker(&self.shared.peer).await {
             Ok(true) => {}
-            Ok(false) => return None,
-            Err(cause) => {
-                warn!(
-                    target: "pintracker",
-                    "pinning this peer's marker in the lower cluster: {cause}"
+            Ok(false) => {
+                return Verification::waiting(
+                    "it waits for its marker to appear in its lower Go cluster, which must accept \
+                     pins",
                 );
-                return None;
+            }
+            Err(cause) => {
+                return Verification::failed(format!(
+                    "its lower Go cluster refuses its marker, so make that cluster accept pins: \
+                     {cause}"
+                ));
             }
         }
 
-        let mut result = match self.shared.checks.current(cid) {
-            Some(result) => result,
-            None => self.start_check(cid).await?,
+        let Some(mut outcome) = self.join_or_start(cid).await else {
+            return Verification::NotStored;
         };
-        *result.wait_for(Option::is_some).await.ok()?
+        let ended = outcome.wait_for(Option::is_some).await;
+        let verification = ended
+            .ok()
+            .and_then(|ended| Some(ended.as_ref()?.verification.clone()));
+
+        self.shared.checks.on_collected(cid);
+        verification.unwrap_or_else(|| Verification::failed("the peer is stopping"))
     }
 
-    /// Starts to read a replica in the background, as soon as a slot is free. Returns `None` if its
-    /// pin cannot be read from the pinset.
-    async fn start_check(&self, cid: &Cid) -> Option<watch::Receiver<Option<bool>>> {
+    /// Returns the current check of a replica, or starts one as soon as a slot is free. Returns
+    /// `None` if its pin cannot be read from the pinset.
+    async fn join_or_start(&self, cid: &Cid) -> Option<Outcome> {
         let checks = &self.shared.checks;
-        let pin = self.shared.pinset.get(cid).ok()??;
-        let slot = Arc::clone(&checks.slots).acquire_owned().await.ok()?;
+        if let Some(outcome) = checks.current(cid) {
+            return Some(outcome);
+        }
 
-        let (done, result) = watch::channel(None);
-        checks.insert(*cid, result.clone());
+        let slot = Arc::clone(&checks.slots).acquire_owned().await.ok()?;
+        // Another question may have started the check while this one waited.
+        if let Some(outcome) = checks.current(cid) {
+            return Some(outcome);
+        }
+
+        let pin = self.shared.pinset.get(cid).ok()??;
+        let (done, outcome) = watch::channel(None);
+        checks.insert(*cid, outcome.clone());
 
         let shared = Arc::clone(&self.shared);
         let check = async move {
-            let is_whole = match shared.verify(&pin).await {
-                Ok(is_whole) => is_whole,
-                // The list of a Go cluster is no evidence, even if its proxy refuses to read the
-                // DAG.
-                Err(cause) => cause.is_unverifiable() && !shared.ipfs.is_cluster(),
-            };
-            done.send_replace(Some(is_whole));
+            let began = Instant::now();
+            let verification = shared.read_replica(&pin).await;
+            done.send_replace(Some(Ended {
+                verification,
+                at: Instant::now(),
+                took: began.elapsed(),
+            }));
             drop(slot);
         };
         self.shared
             .tasks
             .spawn_until_stopped("tracker replica check", check);
 
-        Some(result)
+        Some(outcome)
+    }
+}
+
+impl Shared {
+    async fn read_replica(&self, pin: &Pin) -> Verification {
+        match self.verify(pin).await {
+            Ok(true) => Verification::Whole,
+            Ok(false) => Verification::NotStored,
+            Err(cause) if self.ipfs.merges_pins() => Verification::waiting(cause),
+            // The list of a Go cluster is no evidence, even if its proxy refuses to read the DAG.
+            Err(cause) if cause.is_unverifiable() && !self.ipfs.is_cluster() => Verification::Whole,
+            Err(cause) => Verification::failed(cause),
+        }
     }
 }

@@ -7,10 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use base::task::Tasks;
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{Pin, Retention, TrackerStatus};
+use custody::Permit;
 use store::outbox::Row;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
+use super::handover::{Handover, Released, unconfirmed_retention};
 use super::operation::Kind;
 use super::ops::{Finished, Job, Lane};
 use super::retry::{Cause, Failure};
@@ -120,7 +122,7 @@ enum WorkResult {
     /// The daemon keeps a replica of a pin that is allocated to other peers.
     Retained(Retention),
     /// Enough allocated peers have the content, so the local replica can be released.
-    HandedOver,
+    HandedOver(Box<Permit>),
     /// The IPFS node reports the pin as damaged, and is fetching the missing blocks itself.
     Damaged,
 }
@@ -150,13 +152,8 @@ impl Worker {
             () = self.blocks_others(run), if job.kind == Kind::Pin => return self.on_yield(job),
         };
 
-        if matches!(result, Ok(WorkResult::HandedOver)) {
-            let released = Box::pin(
-                self.shared
-                    .release(cid, |state| state.ops.id(cid) == Some(job.id)),
-            )
-            .await;
-            result = released.map(|()| WorkResult::Done);
+        if let Ok(WorkResult::HandedOver(permit)) = result {
+            result = Box::pin(self.release(job, &permit)).await;
         }
 
         match result {
@@ -166,6 +163,15 @@ impl Worker {
             }
             result => self.on_done(job, result.err().map(Failure::from), run),
         }
+    }
+
+    /// Unpins a replica that has been handed over. It is checked again if its pin has changed.
+    async fn release(&self, job: &Job, permit: &Permit) -> Result<WorkResult, kubo::Error> {
+        let is_current = |state: &State| state.ops.id(&job.pin.cid) == Some(job.id);
+        Ok(match self.shared.release(permit, is_current).await? {
+            Released::Unpinned => WorkResult::Done,
+            Released::Outdated => WorkResult::Retained(unconfirmed_retention(&job.pin)),
+        })
     }
 
     async fn next_job(&self) -> (Job, Running) {
@@ -239,16 +245,14 @@ impl Worker {
             return Ok(WorkResult::Done);
         }
 
-        if let Some(retention) = shared.retention_of(pin).await {
-            return Ok(WorkResult::Retained(retention));
+        match shared.handover_of(pin).await {
+            Handover::Retain(retention) => Ok(WorkResult::Retained(retention)),
+            Handover::Release(permit) => Ok(WorkResult::HandedOver(Box::new(permit))),
+            Handover::Share => {
+                shared.ipfs.on_unpinned(&pin.cid);
+                Ok(WorkResult::Done)
+            }
         }
-
-        // This comes after the confirmations, because a peer pins its marker before it confirms.
-        if shared.ipfs.is_shared_pin(pin).await? {
-            shared.ipfs.on_unpinned(&pin.cid);
-            return Ok(WorkResult::Done);
-        }
-        Ok(WorkResult::HandedOver)
     }
 
     /// Waits until the job's pin is stalled while another request waits for the GC lock. Kubo holds

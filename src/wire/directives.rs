@@ -5,9 +5,10 @@ use cluster_types::PeerId;
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
+use super::statements::{self, Statement};
 
 const KEYS: [&str; 8] = ["p", "k", "v", "a", "t", "u", "m", "s"];
-const EXCHANGE_KEYS: [&str; 2] = ["d", "w"];
+const EXCHANGE_KEYS: [&str; 3] = ["d", "w", "s"];
 
 /// The kind of an operator's instruction about a peer: drain or maintenance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +48,8 @@ pub struct Exchange {
     pub directives: Vec<Directive>,
     /// Whether the sender may change the pinset.
     pub can_write: bool,
+    /// All statements that the sender knows. Older peers send none.
+    pub statements: Vec<Statement>,
 }
 
 /// Encodes one drain or maintenance instruction.
@@ -69,6 +72,12 @@ pub fn encode_exchange(exchange: &Exchange) -> Vec<u8> {
             write(list, directive);
         }
         record.bool("w", exchange.can_write);
+
+        let list = record.field("s");
+        list.list(exchange.statements.len());
+        for statement in &exchange.statements {
+            statements::write(list, statement);
+        }
         record.end();
     })
 }
@@ -79,7 +88,8 @@ pub fn decode_exchange(data: &[u8]) -> Result<Exchange, Error> {
     Reader::new(data).record(&EXCHANGE_KEYS, |r, index| {
         match EXCHANGE_KEYS[index] {
             "d" => exchange.directives = r.list(read)?.unwrap_or_default(),
-            _ => exchange.can_write = r.bool()?,
+            "w" => exchange.can_write = r.bool()?,
+            _ => exchange.statements = r.list(statements::read)?.unwrap_or_default(),
         }
         Ok(())
     })?;
@@ -167,6 +177,12 @@ mod tests {
         let exchange = Exchange {
             directives,
             can_write: true,
+            statements: vec![Statement {
+                peer: PeerId::random(),
+                version: 1,
+                has_mfs: true,
+                clearance: None,
+            }],
         };
         let bytes = encode_exchange(&exchange);
         assert_eq!(decode_exchange(&bytes).unwrap(), exchange);

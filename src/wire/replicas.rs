@@ -23,11 +23,12 @@ const REPLICAS: [Replica; 7] = [
 ];
 
 /// The reasons, by their number on the wire. New reasons go last.
-const REASONS: [Reason; 4] = [
+const REASONS: [Reason; 5] = [
     Reason::Other,
     Reason::LostBelow,
     Reason::Unobserved,
     Reason::BeingFetched,
+    Reason::NotAuthorized,
 ];
 
 // The messages by which released peers give a reason. These must never change.
@@ -48,6 +49,8 @@ pub enum Reason {
     Unobserved,
     /// The peer's embedded IPFS node lacks blocks of the pin, and is fetching them again.
     BeingFetched,
+    /// The peer does not trust the one that asks, and tells it only whether it holds a pin.
+    NotAuthorized,
 }
 
 impl Reason {
@@ -90,6 +93,8 @@ pub struct Evidence {
     pub error: String,
     /// The class of `error`. Decisions read this field, and never the message.
     pub reason: Reason,
+    /// The ID of the peer's IPFS daemon. Older Rust peers omit it.
+    pub daemon: Option<PeerId>,
 }
 
 impl Evidence {
@@ -101,6 +106,7 @@ impl Evidence {
             is_stalled: false,
             error: String::new(),
             reason: Reason::Other,
+            daemon: None,
         }
     }
 
@@ -121,6 +127,7 @@ impl From<PinInfoShort> for Evidence {
             n_attempts: short.attempt_count,
             reason: Reason::from_message(&short.error),
             error: short.error,
+            daemon: short.ipfs_peer_id,
             ..evidence
         }
     }
@@ -210,11 +217,12 @@ fn write_evidence(out: &mut Writer, evidence: &Evidence) {
     if !error.is_empty() || evidence.reason != Reason::Other {
         record.field("c").uint(evidence.reason.number());
     }
+    record.peer("d", evidence.daemon.as_ref());
     record.end();
 }
 
 fn read_evidence(reader: &mut Reader<'_>) -> Result<Evidence, Error> {
-    const KEYS: [&str; 6] = ["r", "s", "a", "x", "e", "c"];
+    const KEYS: [&str; 7] = ["r", "s", "a", "x", "e", "c", "d"];
 
     let mut evidence = Evidence::new(Replica::Unknown, TrackerStatus::UNDEFINED);
     let mut reason = None;
@@ -225,7 +233,8 @@ fn read_evidence(reader: &mut Reader<'_>) -> Result<Evidence, Error> {
             "a" => evidence.n_attempts = r.uint()?,
             "x" => evidence.is_stalled = r.bool()?,
             "e" => evidence.error = r.text()?,
-            _ => reason = Some(Reason::read(r)?),
+            "c" => reason = Some(Reason::read(r)?),
+            _ => evidence.daemon = r.peer()?,
         }
         Ok(())
     })?;
@@ -290,6 +299,7 @@ mod tests {
             n_attempts: 2,
             is_stalled: true,
             error: "no".into(),
+            daemon: Some(PeerId::random()),
             ..Evidence::new(replica, TrackerStatus::PIN_ERROR)
         };
         let replicas = REPLICAS.map(evidence);

@@ -21,7 +21,7 @@ impl Members {
         let mut daemons = Vec::new();
         let mut peers = Vec::new();
         for n in 0..n {
-            let daemon = FakeKubo::start().await.unwrap();
+            let daemon = FakeKubo::start_distinct().await.unwrap();
             let peer = make(n, &daemon);
             peer.reconfigure(|config| {
                 config["cluster"]["listen_multiaddress"] =

@@ -232,6 +232,14 @@ impl FakeKubo {
         Self::listen("/ip4/127.0.0.1/tcp/0").await
     }
 
+    /// Like [`FakeKubo::start`], with an ID of its own instead of [`PEER_ID`]. A cluster counts the
+    /// daemons that have the same ID as one.
+    pub async fn start_distinct() -> io::Result<Self> {
+        let daemon = Self::start().await?;
+        daemon.shared.state.lock().id = Some(cluster_types::PeerId::random().to_string());
+        Ok(daemon)
+    }
+
     /// Starts the daemon on a Unix socket.
     pub async fn start_unix(path: &Path) -> io::Result<Self> {
         Self::listen(&format!("/unix{}", path.display())).await

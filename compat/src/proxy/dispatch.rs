@@ -13,7 +13,7 @@ use cluster_http::mux::{self, Found, Mux, Route};
 use cluster_http::respond::Response;
 use cluster_types::go::path::ContentPath;
 use cluster_types::go::query::Query;
-use cluster_types::headers::MERGES_PINS;
+use cluster_types::headers::{CLUSTER_ID, MERGES_PINS};
 use cluster_types::parse_cid;
 use cluster_types::rpc::Failure;
 use cluster_types::rpc::encoder::Encoder;
@@ -365,6 +365,11 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
         permit
             .headers
             .insert(MERGES_PINS, HeaderValue::from_static("true"));
+        if let Some(id) = shared.api.cluster_id()
+            && let Ok(id) = HeaderValue::try_from(id.to_string())
+        {
+            permit.headers.insert(CLUSTER_ID, id);
+        }
     }
 
     let is_anonymous_upper = shared.anonymous_upper.observe(request.headers());

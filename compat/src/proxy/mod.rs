@@ -54,7 +54,7 @@ use cluster_http::listen::{self, Listener};
 use cluster_http::log::{AccessLog, Facility};
 use cluster_http::respond::Response;
 use cluster_http::tls;
-pub use cluster_types::headers::{FROM_CLUSTER, MERGES_PINS, ROOTS_BOUNDARY};
+pub use cluster_types::headers::{CLUSTER_ID, FROM_CLUSTER, MERGES_PINS, ROOTS_BOUNDARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

@@ -600,6 +600,14 @@ impl ClusterApi for Cluster {
         self.list(move |cluster| cluster.inner.auditor.safe_to_stop(peer))
     }
 
+    fn last_replicas(&self, peer: String) -> Items<PinAtRisk> {
+        self.list(move |cluster| cluster.inner.removal.last_replicas(peer))
+    }
+
+    fn cluster_id(&self) -> Option<PeerId> {
+        self.inner.placement.cluster_id()
+    }
+
     fn backup(&self) -> Items<cluster_types::backup::Line> {
         self.inner.backups.backup()
     }

@@ -215,7 +215,7 @@ impl Components {
 
         let repos = Repos::new(&handles, &members);
         let directory = PeerDirectory::new(&handles, &members);
-        let removal = PeerRemoval::new(&handles, &members, &auditor);
+        let removal = PeerRemoval::new(&handles, &members);
         let expiry = Expiry::new(&handles, &reader, &writer);
         let pinset_watch = PinsetWatch::new(&handles, &expiry);
         let diagnostics = Diagnostics::new(&handles, &members, &reader, &allocator, &pinset_watch);

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tracker::Tracker;
+use wire::custody::{Query, Verification};
 use wire::directives::DirectiveKind;
 use wire::replicas::Evidence;
 
@@ -25,7 +26,8 @@ use super::membership::Membership;
 use super::moves::Moves;
 use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
 use super::reports::Reports;
-use super::sizes::SizeError;
+use super::sizes::{Failure, SizeError, query_json};
+use super::statements::Statements;
 use super::view::{ClusterView, PeerView};
 use crate::allocator::Zone;
 use crate::pinset_sync::PinsetSync;
@@ -57,8 +59,9 @@ pub(super) struct Context {
     pub(super) ipfs: kubo::Client,
     pub(super) tracker: Tracker,
     pub(super) membership: Arc<Membership>,
-    pub(super) probe: Arc<Probe>,
+    pub(super) probe: Probe,
     pub(super) directives: Directives,
+    pub(super) statements: Statements,
     pub(super) reports: Reports,
     pub(super) moves: Moves,
     /// Members that this peer is removing from the cluster. Each stays in the set only while its
@@ -72,6 +75,9 @@ pub(super) struct Context {
     /// An MFS root with unavailable entries, and the root without them that is replicated in its
     /// place.
     pub(super) pruned_mfs_root: Mutex<Option<(Cid, Cid)>>,
+    /// The lowest member whose marker is in this peer's lower Go cluster, which identifies that
+    /// cluster.
+    pub(super) lower_go_cluster: Mutex<Option<PeerId>>,
     pub(super) last_view: Mutex<Option<Arc<ClusterView>>>,
 }
 
@@ -145,18 +151,30 @@ impl Context {
             let free_space = self.monitor.latest_of(FREE_SPACE, &peer);
             let lacks_space = free_space.is_some_and(|metric| metric.is_discarded_at(Time::now()));
 
+            let ping = self.membership.last_ping(&peer).unwrap_or_default();
+            let is_trusted = peer == self.peer
+                || counts_untrusted(&self.config)
+                || self.consensus.is_trusted(&peer);
+            if is_trusted && let Some((id, cluster)) = ping.daemon_id().zip(ping.lower_cluster()) {
+                view.lower_clusters.entry(id).or_insert(cluster);
+            }
+
             let peer_view = PeerView {
                 repair_at,
                 is_leaving,
                 successor: leaving.get(&peer).copied().flatten(),
                 in_maintenance: maintained.contains(&peer),
-                is_trusted: counts_untrusted(&self.config) || self.consensus.is_trusted(&peer),
+                is_trusted,
                 is_eligible: self.is_eligible(&peer),
                 is_full: lacks_space && repair_at.is_none() && !is_leaving,
                 zone: self.zone_of(&peer),
+                daemon_id: ping.daemon_id(),
             };
             view.peers.insert(peer, peer_view);
         }
+
+        let peers: Vec<PeerId> = view.peers.keys().copied().collect();
+        view.has_twins = view.n_daemons(&peers) < peers.len();
 
         let view = Arc::new(view);
         *self.last_view.lock() = Some(Arc::clone(&view));
@@ -258,14 +276,45 @@ impl Context {
         replicas
     }
 
-    /// Returns whether a peer's daemon has read its replica of a CID, as far as it can. A large
-    /// replica takes several calls.
-    pub(super) fn verifies<'a>(&'a self, peer: PeerId, cid: &'a Cid) -> BoxFuture<'a, bool> {
+    /// Has a peer's daemon read its replica of a CID. A large replica takes several calls.
+    pub(super) fn verify<'a>(&'a self, peer: PeerId, cid: &'a Cid) -> BoxFuture<'a, Verification> {
         if peer == self.peer {
-            Box::pin(self.tracker.vouches_for(cid))
+            Box::pin(self.tracker.verify_replica(cid))
         } else {
-            Box::pin(self.probe.confirms(peer, cid))
+            Box::pin(self.request_verification(peer, cid))
         }
+    }
+
+    async fn request_verification(&self, peer: PeerId, cid: &Cid) -> Verification {
+        let command = Query::Verify(*cid).to_command();
+        match tokio::time::timeout(STATUS_TIMEOUT, query_json(self, peer, &command)).await {
+            Ok(Ok(verification)) => verification,
+            Ok(Err(Failure::Unsupported)) => self.probe.holds(peer, cid).await,
+            Ok(Err(cause)) => Verification::failed(cause),
+            Err(_elapsed) => Verification::failed(rpc::Error::Deadline(STATUS_TIMEOUT)),
+        }
+    }
+
+    /// Identifies this peer's lower Go cluster by the markers that members have pinned there.
+    pub(super) async fn identify_lower_go_cluster(&self) {
+        if let Ok(lowest) = self.lowest_marker().await {
+            *self.lower_go_cluster.lock() = lowest;
+        }
+    }
+
+    async fn lowest_marker(&self) -> Result<Option<PeerId>, kubo::Error> {
+        let mut members = self.membership.members();
+        if members.len() < 2 || !self.ipfs.is_go_cluster() {
+            return Ok(None);
+        }
+
+        members.sort_unstable();
+        for member in members {
+            if self.ipfs.has_marker_of(&member).await? {
+                return Ok(Some(member));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the time on the slowest clock among the members. Only a pin that has expired by then

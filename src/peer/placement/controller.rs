@@ -11,9 +11,8 @@ use base::observe::metrics;
 use base::task::Tasks;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, PeerId, Pin, Replica, TrackerStatus};
+use custody::Need;
 use parking_lot::Mutex;
-use state::Stored;
-use state::consensus::Replacement;
 use store::move_requests::Move;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
@@ -22,9 +21,12 @@ use wire::replicas::{Evidence, Reason};
 
 use super::context::Context;
 use super::failed_targets::{AVOIDED_FOR, FailedTargets, LAST_RESORT_AFTER};
+use super::permits::{Judged, Observed, Permits, ReallocationError, reallocation};
 use super::plan::{Health, Obstacle, Replication, Situation, Step, without};
 use super::rate_limit::RateLimit;
+use super::verification::POLL_BACKOFF;
 use super::view::{ClusterView, PeerView};
+use super::waits::{Entry as WaitEntry, Waits};
 use super::writer::Writer;
 
 /// Maximum number of pins that are being worked on for each [`Lane`]. Pins that wait for a download
@@ -45,6 +47,9 @@ const MAX_PROBES: usize = 32;
 /// Shortest and longest pause between two checks of a pin that is being fetched.
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+/// How long a pin of a drained peer waits before the drain says why.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// Number of failed pin attempts after which a peer is no longer expected to get the content.
 pub(super) const MAX_ATTEMPTS: u64 = 3;
@@ -74,14 +79,11 @@ pub(super) enum Lane {
 /// Why a pin keeps its allocations for now.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReconcileError {
+    /// The pin is blocked. The text names the obstacle and a way out.
     #[error("{0}")]
-    Blocked(Obstacle),
-    /// The pin is blocked, and `failure` says why a peer did not get its content.
-    #[error("{obstacle}; {failure}")]
-    BlockedAfterFailure { obstacle: Obstacle, failure: String },
-    /// With the new allocations, the pin would be too large to replicate.
+    Blocked(String),
     #[error("{0}")]
-    TooLarge(String),
+    Reallocation(#[from] ReallocationError),
     /// The pin's move could not be read or removed.
     #[error("{0}")]
     Moves(#[from] store::Error),
@@ -118,6 +120,8 @@ pub(super) struct Controller {
     rate_limit: RateLimit,
     failed_targets: FailedTargets,
     probes: Semaphore,
+    permits: Permits,
+    pub(super) waits: Waits,
     windows: [Arc<Semaphore>; 4],
     waiting: Arc<Semaphore>,
     waiting_without_source: Arc<Semaphore>,
@@ -226,15 +230,23 @@ impl Attempt {
         }
     }
 
-    fn explain(&self, obstacle: Obstacle) -> ReconcileError {
-        match self.failure.clone() {
-            Some(failure) => ReconcileError::BlockedAfterFailure { obstacle, failure },
-            None => ReconcileError::Blocked(obstacle),
-        }
+    fn explain(&self, cid: &Cid, obstacle: Obstacle) -> ReconcileError {
+        let way_out = obstacle.way_out();
+        let text = format!("{cid} waits because {obstacle} ({way_out})");
+        ReconcileError::Blocked(match &self.failure {
+            Some(failure) => format!("{text}; {failure}"),
+            None => text,
+        })
     }
 
-    async fn pause(&self) {
-        sleep((self.since.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+    /// Waits before the next check. An older peer forgets a verification unless it is asked often.
+    async fn pause(&self, is_verifying: bool) {
+        let max = if is_verifying {
+            POLL_BACKOFF.max()
+        } else {
+            MAX_PAUSE
+        };
+        sleep((self.since.elapsed() / 4).clamp(MIN_PAUSE, max)).await;
     }
 }
 
@@ -245,6 +257,8 @@ impl Controller {
             rate_limit: RateLimit::new(&context.config.repair),
             failed_targets: FailedTargets::default(),
             probes: Semaphore::new(MAX_PROBES),
+            permits: Permits::new(),
+            waits: Waits::default(),
             windows: std::array::from_fn(|_| Arc::new(Semaphore::new(WINDOW))),
             waiting: Arc::new(Semaphore::new(MAX_WAITING)),
             waiting_without_source: Arc::new(Semaphore::new(MAX_WAITING_WITHOUT_SOURCE)),
@@ -355,12 +369,18 @@ impl Controller {
         let context = &*self.context;
         let repairs = context.is_repair_enabled() && !context.config.repair.dry_run;
         let mut attempt = Attempt::new();
+        let wait = self.waits.entry(cid);
 
         loop {
             let move_request = context.moves.of(&cid)?;
             let is_move = move_request.is_some();
             let read = context.consensus.pinset().stored(&cid)?;
-            let step = match &read {
+            let Judged {
+                step,
+                permit,
+                refusal,
+                is_verifying,
+            } = match &read {
                 // The step is boxed, so that a waiting pin does not keep its memory.
                 Some(read) => {
                     Box::pin(self.next_step(
@@ -368,10 +388,11 @@ impl Controller {
                         move_request.as_ref(),
                         repairs,
                         &mut attempt,
+                        &wait,
                     ))
                     .await
                 }
-                None => Step::Done,
+                None => Step::Done.into(),
             };
 
             if let Some(move_request) = move_request.clone()
@@ -388,13 +409,18 @@ impl Controller {
                     (read, peers)
                 }
                 (_, Step::Done) => return Ok(()),
-                (_, Step::Blocked(obstacle)) if !is_move => return Err(attempt.explain(*obstacle)),
+                (_, Step::Blocked(obstacle)) if !is_move => {
+                    return Err(match refusal {
+                        Some(refusal) => ReconcileError::Blocked(refusal.text),
+                        None => attempt.explain(&cid, *obstacle),
+                    });
+                }
                 _ => {
                     let waiting = self
                         .begin_waiting(slot, attempt.has_source || is_move)
                         .await;
-                    waiting.map_err(|obstacle| attempt.explain(obstacle))?;
-                    attempt.pause().await;
+                    waiting.map_err(|obstacle| attempt.explain(&cid, obstacle))?;
+                    attempt.pause(is_verifying).await;
                     continue;
                 }
             };
@@ -409,8 +435,9 @@ impl Controller {
             }
 
             let before = read.pin.allocations.clone().unwrap_or_default();
-            if !self.writer.replace(reallocation(read, peers)?).await {
-                attempt.pause().await;
+            let replacement = reallocation(read, peers, permit.as_deref())?;
+            if !self.writer.replace(replacement).await {
+                attempt.pause(false).await;
                 continue;
             }
             self.on_written(&cid, &before, peers, is_move, &mut attempt);
@@ -430,30 +457,95 @@ impl Controller {
             return;
         };
 
-        if let Step::Add(peers) = self.next_step(&pin, None, true, &mut Attempt::new()).await {
+        let evidence = self.probe(&pin).await;
+        let observed = Observed {
+            pin: &pin,
+            evidence: &evidence,
+            view: &self.context.view(),
+        };
+        let (step, _) = self
+            .propose(&observed, None, true, &mut Attempt::new())
+            .await;
+        if let Step::Add(peers) = step {
             let added = without(&peers, pin.allocations.as_deref().unwrap_or_default());
             info!(target: "cluster", "dry run: {cid} would move to {}", listed(&added));
         }
     }
 
-    /// Queries the statuses of the allocated peers and plans the next step.
+    /// Asks the allocated peers about their replicas.
+    async fn probe(&self, pin: &Pin) -> Vec<(PeerId, Evidence)> {
+        let Some(Replication { peers, .. }) = Replication::of(pin) else {
+            return Vec::new();
+        };
+
+        let _probe = self.probes.acquire().await;
+        let evidence = self.context.replicas_of(&pin.cid, peers).await;
+        peers.iter().copied().zip(evidence).collect()
+    }
+
+    /// Asks the allocated peers, plans the next step, and puts it to the release rule.
     async fn next_step(
         &self,
         pin: &Pin,
         move_request: Option<&Move>,
         repairs: bool,
         attempt: &mut Attempt,
-    ) -> Step {
-        let Some(Replication { peers, .. }) = Replication::of(pin) else {
-            return Step::Done;
+        wait: &WaitEntry<'_>,
+    ) -> Judged {
+        let evidence = self.probe(pin).await;
+        let observed = Observed {
+            pin,
+            evidence: &evidence,
+            view: &self.context.view(),
         };
 
-        let evidence = {
-            let _probe = self.probes.acquire().await;
-            self.context.replicas_of(&pin.cid, peers).await
-        };
-        let view = self.context.view();
-        let replicas = self.assess(pin.cid, peers, &evidence, &view, attempt);
+        let (step, need) = self
+            .propose(&observed, move_request, repairs, attempt)
+            .await;
+        let judged = self
+            .permits
+            .judge(&self.context, &observed, step, need)
+            .await;
+        self.note_wait(&observed, &judged, attempt.since, wait);
+        judged
+    }
+
+    /// Records why a pin of a drained peer waits, once that is more than the ordinary short copy.
+    fn note_wait(
+        &self,
+        observed: &Observed<'_>,
+        judged: &Judged,
+        since: Instant,
+        wait: &WaitEntry<'_>,
+    ) {
+        let leaving = observed.leaving();
+        if judged.step != Step::Wait || leaving.is_empty() {
+            return wait.clear();
+        }
+
+        let explanation = judged.refusal.clone();
+        match explanation.or_else(|| observed.explain_download(&self.context)) {
+            Some(explanation) if since.elapsed() >= EXPLAIN_AFTER => {
+                wait.set(since, leaving, explanation);
+            }
+            _ => wait.clear(),
+        }
+    }
+
+    /// Plans the next step. Also returns the replicas that must stay if that is a release.
+    async fn propose(
+        &self,
+        observed: &Observed<'_>,
+        move_request: Option<&Move>,
+        repairs: bool,
+        attempt: &mut Attempt,
+    ) -> (Step, Need) {
+        let Observed {
+            pin,
+            evidence,
+            view,
+        } = *observed;
+        let replicas = self.assess(pin.cid, evidence, view, attempt);
 
         // Like an offline peer, a lower cluster may have lost only its access to the content, so it
         // is replaced.
@@ -463,41 +555,24 @@ impl Controller {
             && (replicas.is_lost_below || self.context.is_retained_anywhere(&pin.cid).await);
         attempt.has_source = is_retained || is_pinned;
 
-        let step = {
-            let situation = Situation {
-                is_retained,
-                lost: &replicas.lost,
-                pin,
-                view: &view,
-                health: &|peer| replicas.health_of(peer),
-                failed_targets: &self.failed_targets.of(&pin.cid, AVOIDED_FOR),
-                repairs: repairs && !self.has_expired(pin),
-            };
-            match move_request {
-                Some(move_request) => situation.plan_move(move_request),
-                None => self.plan_with_last_resort(&situation, attempt.has_source),
-            }
+        let situation = Situation {
+            is_retained,
+            lost: &replicas.lost,
+            pin,
+            view,
+            health: &|peer| replicas.health_of(peer),
+            failed_targets: &self.failed_targets.of(&pin.cid, AVOIDED_FOR),
+            repairs: repairs && !self.has_expired(pin),
         };
 
-        // The handover rule verifies a remaining replica only for an online Rust peer, and a drain
-        // must hold for any.
-        if let Step::Release(staying) = &step
-            && is_pinned
-            && without(peers, staying)
-                .iter()
-                .any(|peer| view.peer(peer).is_leaving)
-        {
-            for peer in staying {
-                if replicas.health_of(peer) == Health::Pinned
-                    && self.context.verifies(*peer, &pin.cid).await
-                {
-                    return step;
-                }
-            }
-            return Step::Wait;
+        // A requested move exchanges one replica for another, whatever state the others are in.
+        if let Some(move_request) = move_request {
+            return (situation.plan_move(move_request), Need::replicas(pin, 1));
         }
 
-        step
+        let step = self.plan_with_last_resort(&situation, attempt.has_source);
+        let need = situation.need_for(&step);
+        (step, need)
     }
 
     /// Judges the replica of each allocated peer by its evidence, and records the peers that have
@@ -505,21 +580,21 @@ impl Controller {
     fn assess(
         &self,
         cid: Cid,
-        peers: &[PeerId],
-        evidence: &[Evidence],
+        evidence: &[(PeerId, Evidence)],
         view: &ClusterView,
         attempt: &mut Attempt,
     ) -> Replicas {
         let grace = self.grace();
+        let peers: Vec<PeerId> = evidence.iter().map(|(peer, _)| *peer).collect();
 
         // If a peer that this controller added to the pin is no longer allocated, another member
         // has given up on that peer. Record the peer as having failed to fetch the pin.
-        for peer in without(&attempt.added, peers) {
+        for peer in without(&attempt.added, &peers) {
             self.failed_targets.insert(cid, peer);
         }
 
         let mut replicas = Replicas::default();
-        for (peer, evidence) in peers.iter().zip(evidence) {
+        for (peer, evidence) in evidence {
             let health = attempt.health(peer, evidence, view.peer(peer), grace);
             replicas.healths.insert(*peer, health);
             if matches!(evidence.replica, Replica::Lost | Replica::Missing) {
@@ -642,19 +717,6 @@ impl Controller {
     fn grace(&self) -> Duration {
         self.context.membership.detector().base_grace()
     }
-}
-
-/// Builds the conditional write that allocates a pin to `peers`.
-fn reallocation(read: Stored, peers: &[PeerId]) -> Result<Replacement, ReconcileError> {
-    let pin = Pin {
-        allocations: Some(peers.to_vec()),
-        ..read.pin.clone()
-    };
-
-    let n_bytes = wire::pin_pb::encode(&pin).len();
-    wire::crdt_pb::check_value_size(n_bytes).map_err(ReconcileError::TooLarge)?;
-
-    Ok(Replacement { read, pin })
 }
 
 fn listed(peers: &[PeerId]) -> String {

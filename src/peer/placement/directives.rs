@@ -1,34 +1,27 @@
 //! Which peers are drained or in maintenance: last-writer-wins registers that every Rust peer
 //! stores.
 //!
-//! Writes are ordered by Lamport timestamps, so no two clocks are compared. A command is sent to
-//! all members that are online. The others catch up by anti-entropy: members publish a digest, and
-//! exchange all directives if it differs.
+//! Writes are ordered by Lamport timestamps, so no two clocks are compared. `exchange` replicates
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use blake2::digest::consts::U8;
 use blake2::{Blake2b, Digest as _};
 use cluster_types::PeerId;
-use net::rpc;
-use net::rpc::Call;
 use parking_lot::Mutex;
 use store::{Kv, KvRead, kv, move_requests};
 use tokio::sync::{Semaphore, watch};
 use tracing::error;
 use wire::directives as messages;
-use wire::directives::{Directive, DirectiveKind, Exchange};
+use wire::directives::{Directive, DirectiveKind};
 
 use super::write_store;
 
 /// Maximum number of stored directives (records that a peer is drained or in maintenance). Above
 /// it, the oldest revoked ones are dropped first.
 const MAX_DIRECTIVES: usize = 4096;
-
-/// Timeout for a member to respond when the two peers exchange their drain and maintenance records.
-const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Registers = BTreeMap<(PeerId, DirectiveKind), Directive>;
 
@@ -139,28 +132,6 @@ impl Directives {
         *self.registers.lock() = after;
         self.changes.send_replace(());
         Ok(())
-    }
-
-    /// Sends all drain and maintenance records to a member and, if the member is trusted, merges
-    /// the records in its response. Returns whether the member can move pins.
-    pub(super) async fn exchange(&self, rpc: &rpc::Client, peer: PeerId, is_trusted: bool) -> bool {
-        let argument = messages::encode_exchange(&Exchange {
-            directives: self.all(),
-            can_write: false,
-        });
-        let reply = rpc
-            .call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT))
-            .await;
-
-        let theirs = match reply.map(|reply| messages::decode_exchange(&reply)) {
-            Ok(Ok(theirs)) if is_trusted => theirs,
-            _ => return false,
-        };
-
-        if let Err(cause) = self.merge(theirs.directives).await {
-            error!(target: "cluster", "storing the directives of {peer}: {cause}");
-        }
-        theirs.can_write
     }
 }
 

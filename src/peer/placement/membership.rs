@@ -27,6 +27,25 @@ const PINGS_PER_TURN: u32 = 2;
 /// offline.
 pub type EventSink = Arc<dyn Fn(Event) + Send + Sync>;
 
+/// The parts of a ping that placement reads.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Ping {
+    peer_name: Option<String>,
+    ipfs_id: String,
+    lower_cluster: String,
+}
+
+impl Ping {
+    pub(super) fn daemon_id(&self) -> Option<PeerId> {
+        self.ipfs_id.parse().ok()
+    }
+
+    pub(super) fn lower_cluster(&self) -> Option<PeerId> {
+        self.lower_cluster.parse().ok()
+    }
+}
+
 /// This peer's view of the cluster membership.
 pub struct Membership {
     peer: PeerId,
@@ -134,9 +153,20 @@ impl Membership {
         if *peer == self.peer {
             return self.peername.clone();
         }
-        self.pinged_name(peer)
+        self.last_ping(peer)
+            .and_then(|ping| ping.peer_name)
             .or_else(|| self.registry.name_of(peer))
             .unwrap_or_default()
+    }
+
+    /// Returns the name of a peer for a message, or its id if it has no name.
+    pub fn label_of(&self, peer: &PeerId) -> String {
+        let name = self.name_of(peer);
+        if name.is_empty() {
+            peer.to_string()
+        } else {
+            name
+        }
     }
 
     /// Resolves a peer id, or the name of exactly one member. If a trusted member has the name,
@@ -174,13 +204,9 @@ impl Membership {
         }
     }
 
-    fn pinged_name(&self, peer: &PeerId) -> Option<String> {
-        #[derive(Deserialize)]
-        struct Ping {
-            peer_name: String,
-        }
-        let ping: Ping = serde_json::from_str(&self.monitor.latest_of(PING, peer)?.value).ok()?;
-        Some(ping.peer_name)
+    /// Returns what a peer has announced in its last ping.
+    pub(super) fn last_ping(&self, peer: &PeerId) -> Option<Ping> {
+        serde_json::from_str(&self.monitor.latest_of(PING, peer)?.value).ok()
     }
 
     /// Feeds the latest pings to the failure detector. Commands that choose among the members call

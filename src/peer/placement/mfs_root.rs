@@ -1,36 +1,29 @@
-//! Learns the current root of a member's MFS. The pinset has it only some time after a write.
+//! Finds out whether a member's MFS has writes that the pinset does not cover. The pinset has a
+//! root only some time after a write.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_api::{self as api, Result};
-use cluster_types::{Cid, PeerId, parse_cid};
+use cluster_api::Result;
+use cluster_types::{Cid, Claim, PartyKind, PeerId, Pin, PinQuery, parse_cid};
+use futures::TryStreamExt as _;
 use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::context::Context;
-use super::failed;
+use super::inquiry::Explanation;
+use super::membership::Membership;
 use super::sizes::{Failure, query_json};
+use super::{exchange, failed};
 
 /// The command of `IPFSConnector.Query` that asks for the root of a replicated MFS.
 pub(crate) const MFS_ROOT_QUERY: &str = "mfs/root";
 
+/// The metadata key of a root that lacks unavailable entries. Its value names them.
+pub(crate) const MFS_GAPS_KEY: &str = "mfs-lacks";
+
 /// Timeout for a member to report its root.
 const ROOT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Why the root of a member's MFS is unknown.
-#[derive(Debug, thiserror::Error)]
-enum RootError {
-    #[error("no response within {ROOT_TIMEOUT:?}")]
-    Timeout,
-    /// The member is this peer, and its daemon failed.
-    #[error("{}", .0.message)]
-    OwnDaemon(api::Error),
-    #[error("{0}")]
-    Query(Failure),
-    #[error("{0}")]
-    InvalidCid(String),
-}
 
 /// The output of `files/stat`.
 #[derive(Deserialize)]
@@ -39,6 +32,62 @@ struct Stat {
     hash: String,
     /// The number of links of the root block.
     blocks: u64,
+}
+
+/// The response to [`MFS_ROOT_QUERY`].
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Response {
+    hash: Option<String>,
+}
+
+/// What a member says about its MFS.
+enum Root {
+    /// Its MFS is empty, or is not replicated at all.
+    None,
+    Current(Cid),
+    /// The member or its daemon has not responded.
+    Unknown,
+}
+
+/// An MFS whose content the pinset may not cover.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Unprotected {
+    /// This is its current root, which is not pinned yet.
+    Unpinned(Cid),
+    /// Its current root is unknown. This is the last one that was pinned, if any.
+    Unknown(Option<Cid>),
+}
+
+impl Unprotected {
+    pub(super) const fn root(&self) -> Option<Cid> {
+        match *self {
+            Self::Unpinned(root) => Some(root),
+            Self::Unknown(last) => last,
+        }
+    }
+
+    pub(super) fn explain(&self, members: &Membership, peer: &PeerId) -> Explanation {
+        let name = members.label_of(peer);
+        let since = match self {
+            Self::Unpinned(root) => {
+                return Explanation {
+                    text: format!(
+                        "no other peer has the MFS root {root} of {name} yet; if that lasts, the \
+                         log of {name} says why it cannot be pinned"
+                    ),
+                    is_stuck: false,
+                };
+            }
+            Self::Unknown(Some(last)) => format!("since its root {last} was pinned"),
+            Self::Unknown(None) => "that were never pinned".to_owned(),
+        };
+
+        Explanation::stuck(format!(
+            "cannot read the MFS root of {name}, which may have writes {since} (start {name} and \
+             its IPFS daemon, or give those writes up with \"peers rm\")"
+        ))
+    }
 }
 
 /// Returns the root of a daemon's MFS, or `None` if it is empty.
@@ -60,40 +109,113 @@ pub(super) async fn own(context: &Context) -> Result<Option<Cid>> {
     }
 
     let root = read_mfs_root(&context.ipfs).await?;
+    if root.is_some() {
+        exchange::set_has_mfs(context, true).await;
+    }
+
     match *context.pruned_mfs_root.lock() {
         Some((whole, pruned)) if Some(whole) == root => Ok(Some(pruned)),
         _ => Ok(root),
     }
 }
 
-/// Like [`own`], for any member. A member that is offline or does not offer the query has no known
-/// root, and an untrusted one cannot pin its root.
-pub(super) async fn of(context: &Context, peer: PeerId) -> Result<Option<Cid>> {
-    if !context.membership.is_online(&peer) || !context.consensus.is_trusted(&peer) {
+/// Checks that the pinset has the current root of the MFS of `peer`, so that the release rule
+/// judges it like any other pin.
+pub(super) async fn unprotected(
+    context: &Context,
+    peer: PeerId,
+) -> Result<Option<Unprotected>, state::Error> {
+    // An untrusted peer cannot pin its root.
+    if !context.consensus.is_trusted(&peer) {
         return Ok(None);
     }
 
     let asked = timeout(ROOT_TIMEOUT, Box::pin(ask(context, peer))).await;
-    asked.unwrap_or(Err(RootError::Timeout)).map_err(|cause| {
-        failed(format!(
-            "cannot read the MFS root of {peer}: {cause}; try again later"
-        ))
-    })
+    match asked.unwrap_or(Root::Unknown) {
+        Root::None => Ok(None),
+        Root::Current(root) => {
+            let pin = context.consensus.pinset().get(&root)?;
+            let is_pinned = pin.is_some_and(|pin| mfs_claims(&pin).next().is_some());
+            Ok((!is_pinned).then_some(Unprotected::Unpinned(root)))
+        }
+        Root::Unknown if context.statements.is_cleared(&peer) => Ok(None),
+        Root::Unknown => {
+            let last = last_pinned(context, &peer).await?;
+            let has_mfs = last.is_some() || context.statements.has_mfs(&peer);
+            Ok(has_mfs.then_some(Unprotected::Unknown(last)))
+        }
+    }
 }
 
-async fn ask(context: &Context, peer: PeerId) -> Result<Option<Cid>, RootError> {
+async fn ask(context: &Context, peer: PeerId) -> Root {
+    let found = |root: Option<Cid>| root.map_or(Root::None, Root::Current);
     if peer == context.peer {
-        return own(context).await.map_err(RootError::OwnDaemon);
+        return own(context).await.map_or(Root::Unknown, found);
+    }
+    if !context.membership.is_online(&peer) {
+        return Root::Unknown;
     }
 
-    let response = match query_json(context, peer, MFS_ROOT_QUERY).await {
-        Ok(response) => response,
-        Err(Failure::Unsupported | Failure::Unreachable(_)) => return Ok(None),
-        Err(cause) => return Err(RootError::Query(cause)),
-    };
+    match query_json::<Response>(context, peer, MFS_ROOT_QUERY).await {
+        Ok(Response { hash }) => {
+            let root = hash.as_deref().map(parse_cid).transpose();
+            root.map_or(Root::Unknown, found)
+        }
+        // A peer that has said that it has an MFS offers the query, so the call has broken off.
+        Err(Failure::Unsupported) if !context.statements.has_mfs(&peer) => Root::None,
+        Err(_) => Root::Unknown,
+    }
+}
 
-    let hash = response.get("Hash").and_then(serde_json::Value::as_str);
-    hash.map(parse_cid)
-        .transpose()
-        .map_err(RootError::InvalidCid)
+/// Returns the newest root in the pinset of the MFS of `peer`.
+async fn last_pinned(context: &Context, peer: &PeerId) -> Result<Option<Cid>, state::Error> {
+    let name = context.membership.name_of(peer);
+    let mut pages = context.consensus.pinset().pages();
+    let mut newest = None;
+
+    while let Some(page) = pages.try_next().await? {
+        let roots = page
+            .iter()
+            .filter(|pin| pin.options.has_marks())
+            .filter(|pin| mfs_claims(pin).any(|claim| claim.peername == name));
+        newest = newest.max(roots.map(|pin| (pin.timestamp, pin.cid)).max());
+    }
+    Ok(newest.map(|(_, cid)| cid))
+}
+
+/// Returns whether a pin is an MFS root that nobody can complete, and a later root without its
+/// unavailable entries is pinned in its place.
+pub(super) async fn has_stand_in(context: &Context, pin: &Pin) -> bool {
+    if !pin.is_only_mfs_root() || has_gaps(pin) {
+        return false;
+    }
+
+    for (key, value) in pin.options.mfs_owners() {
+        let query = PinQuery {
+            metadata: [(key.to_owned(), value.to_owned())].into(),
+            ..PinQuery::default()
+        };
+        let roots: Result<Vec<Pin>, _> = context
+            .consensus
+            .pinset()
+            .pages_of(query)
+            .try_concat()
+            .await;
+
+        let is_stand_in = |root: &Pin| has_gaps(root) && root.timestamp > pin.timestamp;
+        if !roots.is_ok_and(|roots| roots.iter().any(is_stand_in)) {
+            return false;
+        }
+    }
+    true
+}
+
+fn has_gaps(pin: &Pin) -> bool {
+    let metadata = pin.options.metadata.as_ref();
+    metadata.is_some_and(|metadata| metadata.contains_key(MFS_GAPS_KEY))
+}
+
+fn mfs_claims(pin: &Pin) -> impl Iterator<Item = Claim> {
+    let claims = pin.claims().into_iter();
+    claims.filter(|claim| claim.party.kind() == PartyKind::Mfs)
 }

@@ -3,16 +3,16 @@
 //!
 //! ```text
 //!   scanner (repair, failed replicas, surplus) ─┐
-//!   drains (drain, replace, leaving) ───────────┼─► controller ─► plan ─► rate limit ─► writer ─► Consensus::replace
-//!   moves (pin move, rebalance) ────────────────┘        ▲
-//!                                   view (membership, directives, reports) and probe (statuses of the replicas)
+//!   drains (drain, replace, leaving) ───────────┼─► controller ─► plan ─► permits ─► writer
+//!   moves (pin move, rebalance) ────────────────┘                            │
+//!   handover, holders, coverage, replicas ───────────────────────────────► inquiry ─► custody
 //! ```
 //!
 //! The policies on the left only select pins. The `controller` reconciles each of them, and the
-//! pure function in `plan` decides every step. `docs/design/placement.md` is the design document.
-//! The main invariants are:
-//! - A peer that may have the content leaves the allocations only after the peers that stay have
-//!   reported `pinned`.
+//! pure function in `plan` proposes every step. Whoever wants to let a copy go begins an `inquiry`,
+//! which collects the evidence for the release rule. `docs/design/placement.md` is the design
+//! document. The main invariants are:
+//! - A peer leaves the allocations only with a permit from the release rule.
 //! - The next step follows from the allocations and the view, so another peer can continue what
 //!   this one began.
 //! - Every write is conditional on the pin that was read. A concurrent write by a user wins.
@@ -24,14 +24,18 @@ mod controller;
 mod coverage;
 mod directives;
 mod drains;
+mod exchange;
 mod failed_targets;
 mod failure_detector;
+mod handover;
 mod holders;
+mod inquiry;
 mod membership;
 mod mfs_root;
 mod move_commands;
 mod moves;
 mod peer_commands;
+mod permits;
 mod plan;
 mod probe;
 mod rate_limit;
@@ -43,7 +47,10 @@ mod reports;
 mod scanner;
 mod service;
 mod sizes;
+mod statements;
+mod verification;
 mod view;
+mod waits;
 mod writer;
 
 pub use self::closest::n_closer;
@@ -51,10 +58,11 @@ pub use self::conditions::{Conditions, RepairState};
 pub(crate) use self::context::FREE_SPACE;
 pub use self::holders::Holders;
 pub use self::membership::{EventSink, Membership};
-pub(crate) use self::mfs_root::{MFS_ROOT_QUERY, read_mfs_root};
+pub(crate) use self::mfs_root::{MFS_GAPS_KEY, MFS_ROOT_QUERY, read_mfs_root};
 pub use self::move_commands::MoveCommands;
 pub use self::peer_commands::PeerCommands;
 pub use self::service::{Placement, PlacementArgs};
+pub use self::statements::Acceptance;
 pub use self::view::ClusterView;
 
 /// Runs a write transaction on a blocking thread.

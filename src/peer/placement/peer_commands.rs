@@ -6,7 +6,6 @@ use std::time::Duration;
 use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{Drain, Maintenance, PeerId};
-use futures::future::join_all;
 use net::rpc::Call;
 use tracing::{info, warn};
 use wire::directives::{Directive, DirectiveKind, Exchange};
@@ -14,8 +13,8 @@ use wire::moves::DrainOrder;
 
 use super::context::{COMMAND_TIMEOUT, Context};
 use super::drains::{Drains, Progress};
-use super::failed;
 use super::scanner::Scanner;
+use super::{exchange, failed};
 
 /// How long the removal of a member waits for its pins to move.
 const EVACUATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,7 +61,7 @@ impl PeerCommands {
     /// Drains a peer. The drained peer coordinates the drain itself if it can; otherwise this peer
     /// does.
     pub async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
-        let movers = self.sync_directives().await;
+        let movers = exchange::with_all(&self.context).await;
         let peer = self.context.membership.member_named(peer).await?;
         let successor = match to {
             Some(to) => Some(self.context.membership.member_named(to).await?),
@@ -146,7 +145,7 @@ impl PeerCommands {
 
     /// Ends a drain. Members that are offline learn of this when they come back.
     pub async fn undrain(&self, peer: &str) -> Result<()> {
-        self.sync_directives().await;
+        exchange::with_all(&self.context).await;
         let peer = self.context.membership.member_named(peer).await?;
 
         // Ending a drain that is unknown here is an error only if all members are online, because
@@ -215,19 +214,12 @@ impl PeerCommands {
     /// Merges the drain and maintenance records of another member, and responds with this peer's
     /// records.
     pub async fn on_directives(&self, theirs: Exchange) -> Result<Exchange> {
-        let Context {
-            directives, config, ..
-        } = &*self.context;
-        directives.merge(theirs.directives).await.map_err(failed)?;
-        Ok(Exchange {
-            directives: directives.all(),
-            can_write: !config.follower_mode,
-        })
+        exchange::serve(&self.context, theirs).await.map_err(failed)
     }
 
     /// Begins or ends the maintenance of a peer.
     pub async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
-        self.sync_directives().await;
+        exchange::with_all(&self.context).await;
         let peer = self.known_member(peer).await?;
 
         let existing = self
@@ -297,47 +289,6 @@ impl PeerCommands {
         self.scanner.request_scan();
     }
 
-    /// Anti-entropy: exchanges drain and maintenance records with the members that announce a
-    /// different hash of theirs.
-    pub(super) async fn repair_directives(&self) {
-        let digest = self.context.directives.digest();
-        let differing = self
-            .context
-            .reports
-            .senders(|report| report.digest.as_ref().is_some_and(|other| *other != digest));
-        self.exchange_directives(differing).await;
-    }
-
-    /// Exchanges drain and maintenance records with every peer that is sending pings. Returns the
-    /// peers that can move pins.
-    async fn sync_directives(&self) -> Vec<PeerId> {
-        self.context.membership.refresh().await;
-        let mut peers: Vec<PeerId> = self.context.fresh_view().peers.keys().copied().collect();
-        peers.retain(|peer| self.context.membership.detector().is_alive(peer));
-        self.exchange_directives(peers).await
-    }
-
-    /// Exchanges drain and maintenance records with `peers`. Returns the peers that responded and
-    /// can move pins.
-    async fn exchange_directives(&self, mut peers: Vec<PeerId>) -> Vec<PeerId> {
-        let Context {
-            directives,
-            rpc,
-            consensus,
-            peer: own,
-            ..
-        } = &*self.context;
-        peers.retain(|peer| peer != own);
-
-        let exchanges = peers.into_iter().map(|peer| async move {
-            directives
-                .exchange(rpc, peer, consensus.is_trusted(&peer))
-                .await
-                .then_some(peer)
-        });
-        join_all(exchanges).await.into_iter().flatten().collect()
-    }
-
     /// Builds a drain or maintenance record, authored by this peer, that is newer than all known
     /// records.
     fn directive(&self, peer: PeerId, kind: DirectiveKind, is_active: bool) -> Directive {
@@ -362,7 +313,7 @@ impl PeerCommands {
             .merge(vec![directive])
             .await
             .map_err(failed)?;
-        self.sync_directives().await;
+        exchange::with_all(&self.context).await;
         Ok(())
     }
 }

@@ -2,13 +2,15 @@
 //! of its replicas.
 //!
 //! A replica moves in two writes: the first appends the new peer to the allocations, and the second
-//! removes the old one once the new one has reported `pinned`. The first `replication_factor_max`
-//! entries are therefore the established replicas, and later entries are replacements.
+//! removes the old one. The first `replication_factor_max` entries are therefore the established
+//! replicas, and later entries are replacements. A step that removes a peer is only a proposal
+//! until the release rule has permitted it.
 
 #[cfg(test)]
 mod tests;
 
 use cluster_types::{PeerId, Pin, PinType};
+use custody::Need;
 use store::move_requests::Move;
 
 use super::failure_detector::Uptime;
@@ -32,6 +34,8 @@ pub(super) enum Health {
 pub(super) enum Obstacle {
     #[error("{0} can take no pins: it is offline, drained, full or in maintenance")]
     Unavailable(PeerId),
+    #[error("{0} uses the same IPFS daemon as another peer that has the pin")]
+    SharedDaemon(PeerId),
     #[error("no other peer can take a replica: they are offline, drained, full or in maintenance")]
     NoCandidate,
     #[error(
@@ -39,12 +43,27 @@ pub(super) enum Obstacle {
          repair.count_untrusted_replicas is set"
     )]
     Untrusted,
+    /// The release rule has refused the step.
     #[error("too few of the remaining peers have the content")]
-    Unconfirmed,
+    Refused,
     #[error("other members are moving pins")]
     OthersMoving,
     #[error("no peer has the content")]
     NoSource,
+}
+
+impl Obstacle {
+    /// Says what the operator can do.
+    pub(super) const fn way_out(self) -> &'static str {
+        match self {
+            Self::Unavailable(_) => "make that peer available, or drain without a successor",
+            Self::SharedDaemon(_) => "choose another peer",
+            Self::NoCandidate => "add a peer, free space, or lower the pin's replication factors",
+            Self::Untrusted => "add a trusted peer",
+            Self::OthersMoving => "wait for \"moves ls\" to be empty",
+            Self::Refused | Self::NoSource => "add the content again, or unpin it",
+        }
+    }
 }
 
 /// The controller's next action for a pin.
@@ -126,14 +145,14 @@ impl<'a> Replication<'a> {
     }
 
     /// Returns the time at which the pin is due for repair, because a replica is lost or because
-    /// the pin has fewer allocations than its maximum.
+    /// the pin is allocated to fewer daemons than its maximum.
     pub(super) fn repair_at(&self, view: &ClusterView) -> Option<Uptime> {
         let lost = self
             .peers
             .iter()
             .filter_map(|peer| self.lost_at(peer, view));
-        lost.chain((self.peers.len() < self.max).then_some(view.refill_at))
-            .min()
+        let is_short = self.peers.len() < self.max || !view.later_twins(self.peers).is_empty();
+        lost.chain(is_short.then_some(view.refill_at)).min()
     }
 }
 
@@ -176,6 +195,9 @@ impl Situation<'_> {
         }
 
         if !peers.contains(&to) {
+            if self.view.has_twin_among(&to, &without(peers, &[from])) {
+                return Step::Blocked(Obstacle::SharedDaemon(to));
+            }
             let candidates = self.view.candidates(&self.pin.cid, peers, &[]);
             if !candidates.contains(&to) {
                 return Step::Blocked(Obstacle::Unavailable(to));
@@ -214,41 +236,25 @@ impl Situation<'_> {
             |peer: &PeerId| outgoing.contains(peer) && self.is(peer, Health::Failed);
         let abandoned = filtered(peers.get(max..).unwrap_or_default(), is_failed_replacement);
         let remaining = without(peers, &abandoned);
-        let step = match self.choose_targets(&replication, &staying, &outgoing) {
+        match self.choose_targets(&replication, &staying, &outgoing) {
             Ok(targets) if !targets.is_empty() => Step::Add([remaining, targets].concat()),
             _ if !abandoned.is_empty() => Step::Abandon(remaining),
             Ok(_) => self.plan_release(&replication, staying, &outgoing),
             Err(obstacle) => Step::Blocked(obstacle),
-        };
-
-        debug_assert!(
-            self.preserves_content(&replication, &step),
-            "{step:?} could lose content of {peers:?}"
-        );
-        step
+        }
     }
 
-    /// Checks invariants 2 and 3 of `docs/design/placement.md`: only a `Step::Release` removes a
-    /// peer that may have the content, and it leaves at least the minimum number of confirmed
-    /// replicas.
-    fn preserves_content(&self, replication: &Replication<'_>, step: &Step) -> bool {
-        let removes_only_failed = |after: &[PeerId]| {
-            without(replication.peers, after)
-                .iter()
-                .all(|peer| self.is(peer, Health::Failed))
+    /// Returns the replicas that must stay if [`Situation::plan`] has proposed a release. The pin
+    /// must not end up with fewer trusted replicas than before.
+    pub(super) fn need_for(&self, step: &Step) -> Need {
+        let need = Need::minimum(self.pin);
+        let (Some(replication), Step::Release(after)) = (Replication::of(self.pin), step) else {
+            return need;
         };
 
-        match step {
-            Step::Done | Step::Wait | Step::Blocked(_) => true,
-            Step::Add(after) | Step::Abandon(after) => removes_only_failed(after),
-            Step::Release(after) => {
-                let n_confirmed = after
-                    .iter()
-                    .filter(|peer| self.is(peer, Health::Pinned))
-                    .count();
-                !after.is_empty() && (n_confirmed >= replication.min || removes_only_failed(after))
-            }
-        }
+        let n_trusted = self.n_trusted_needed(&replication, &without(replication.peers, after));
+        let pinned = filtered(after, |peer| self.is(peer, Health::Pinned));
+        need.with_trusted(n_trusted.min(self.view.n_daemons(&pinned)))
     }
 
     fn may_repair(&self) -> bool {
@@ -273,7 +279,7 @@ impl Situation<'_> {
             peers.len() > replication.max || peers.iter().any(|peer| self.is_drained(peer));
         let has_source = self.is_retained || peers.iter().any(|peer| self.is(peer, Health::Pinned));
 
-        filtered(peers, |peer| {
+        let outgoing = filtered(peers, |peer| {
             let is_lost = || {
                 replication
                     .lost_at(peer, view)
@@ -292,6 +298,15 @@ impl Situation<'_> {
             };
 
             self.is_drained(peer) || is_replaced && !view.is_in_maintenance(peer)
+        });
+        if !is_changing && !self.may_repair() {
+            return outgoing;
+        }
+
+        // Peers that use the same daemon have one replica between them.
+        let twins = view.later_twins(&without(peers, &outgoing));
+        filtered(peers, |peer| {
+            outgoing.contains(peer) || twins.contains(peer) && !view.is_in_maintenance(peer)
         })
     }
 
@@ -344,6 +359,8 @@ impl Situation<'_> {
             }
         }
 
+        let twins = view.later_twins(&[staying, &candidates].concat());
+        let candidates = without(&candidates, &twins);
         let trusted = filtered(&candidates, |peer| view.is_trusted(peer));
         let mut targets = view.spread(trusted, staying, n_trusted_missing);
         let n_more = n_missing.saturating_sub(targets.len());
@@ -360,8 +377,8 @@ impl Situation<'_> {
         Ok(targets)
     }
 
-    /// Plans the removal of replaced and surplus peers from the allocations, once the remaining
-    /// peers have the content.
+    /// Proposes the removal of replaced and surplus peers from the allocations, once the remaining
+    /// peers have stopped fetching.
     fn plan_release(
         &self,
         replication: &Replication<'_>,
@@ -392,35 +409,24 @@ impl Situation<'_> {
             return Step::Blocked(Obstacle::NoCandidate);
         }
 
-        let release = Step::Release(without(peers, &dropped));
-        // A peer that may have lost the content stays allocated, or the pin would look like one
-        // that nobody ever had.
-        let has_nothing =
-            |peer: &PeerId| self.is(peer, Health::Failed) && !self.lost.contains(peer);
-        let may_have_content =
-            |peer: &PeerId| matches!((self.health)(peer), Health::Pinned | Health::Unknown);
-        if !selected.is_empty()
-            && dropped.iter().all(has_nothing)
-            && !peers.iter().any(may_have_content)
-        {
-            return release;
-        }
-
-        if selected.iter().any(|peer| self.is(peer, Health::Fetching)) {
+        let is_lost = |peer: &PeerId| self.is(peer, Health::Failed) && self.lost.contains(peer);
+        let has_source = peers
+            .iter()
+            .any(|peer| matches!((self.health)(peer), Health::Pinned | Health::Unknown));
+        let have_all_failed = dropped.iter().all(|peer| self.is(peer, Health::Failed));
+        let is_hopeless = have_all_failed && !has_source && !dropped.iter().any(is_lost);
+        if !is_hopeless && selected.iter().any(|peer| self.is(peer, Health::Fetching)) {
             return Step::Wait;
         }
-        let confirmed = filtered(&selected, |peer| self.is(peer, Health::Pinned));
-        if confirmed.len() < min {
-            Step::Blocked(Obstacle::Unconfirmed)
-        } else if self.n_trusted(&confirmed)
-            < self
-                .n_trusted_needed(replication, &dropped)
-                .min(confirmed.len())
+
+        // A peer that has lost the content stays allocated until another has it, or the pin would
+        // look like one that nobody ever had.
+        let is_stored = selected.iter().any(|peer| self.is(peer, Health::Pinned));
+        if selected.is_empty() || !is_stored && dropped.iter().any(|peer| self.lost.contains(peer))
         {
-            Step::Blocked(Obstacle::Untrusted)
-        } else {
-            release
+            return Step::Blocked(Obstacle::NoSource);
         }
+        Step::Release(without(peers, &dropped))
     }
 
     /// Returns whether a trusted peer exists that could take a replica later, for example when it

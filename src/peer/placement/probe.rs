@@ -4,18 +4,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use cluster_types::{Cid, PeerId, PinInfoShort, Replica};
-use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use net::rpc;
 use net::rpc::Call;
 use parking_lot::Mutex;
-use state::consensus::Consensus;
 use tokio::time::Instant;
-use tracker::ReplicaCheck;
+use wire::custody::Verification;
 use wire::msgpack::{Reader, Writer};
-use wire::replicas::Evidence;
+use wire::replicas::{Evidence, Reason};
 
 use super::membership::Membership;
 
@@ -67,14 +64,14 @@ impl Probe {
                         .unwrap_or_else(|cause| vec![Evidence::unknown(cause); cids.len()]);
                 }
                 Err(rpc::Error::Server(_)) => self.note_rejection(peer),
-                Err(cause) => return vec![Evidence::unknown(cause); cids.len()],
+                Err(cause) => return vec![no_response(&cause); cids.len()],
             }
         }
 
         let statuses = stream::iter(cids.to_vec()).map(|cid| async move {
             self.status(peer, &cid)
                 .await
-                .map_or_else(Evidence::unknown, Evidence::from)
+                .map_or_else(|cause| no_response(&cause), Evidence::from)
         });
         statuses.buffered(MAX_CONCURRENT_STATUSES).collect().await
     }
@@ -141,51 +138,30 @@ impl Probe {
         timed_out_at.contains_key(peer)
     }
 
-    /// Returns whether a peer confirms that it has pinned a CID, and has verified the blocks if it
-    /// can.
-    pub(super) async fn confirms(&self, peer: PeerId, cid: &Cid) -> bool {
-        match self.status(peer, cid).await {
-            Ok(short) if Replica::of(&short).counts() => {}
-            // A peer that does not trust this one refuses `Status`, but still responds to `Holds`.
-            Err(rpc::Error::Authorization(_)) => {}
-            Ok(_) | Err(_) => return false,
-        }
-
+    /// Has a peer that does not offer the query verify its replica. Such a peer says only yes or
+    /// no.
+    pub(super) async fn holds(&self, peer: PeerId, cid: &Cid) -> Verification {
         match self.call_about(peer, Call::Holds, cid).await {
-            Ok(reply) => Reader::new(&reply).bool().unwrap_or(false),
-            // Go peers do not implement the `Holds` call. Even one that has refused `Status` is
-            // assumed to have the pin, because otherwise an untrusted peer could never remove its
-            // own replica.
-            Err(rpc::Error::Server(_)) => true,
-            Err(_) => false,
+            Ok(reply) if Reader::new(&reply).bool().unwrap_or(false) => Verification::Whole,
+            Ok(_) => Verification::waiting("it has not verified the replica yet"),
+            // Go peers do not implement the call, so their status is the best evidence. Even one
+            // that has refused its status is assumed to have the pin, because otherwise an
+            // untrusted peer could never remove its own replica.
+            Err(rpc::Error::Server(_)) => match self.status(peer, cid).await {
+                Ok(short) if !Replica::of(&short).counts() => Verification::NotStored,
+                Ok(_) | Err(rpc::Error::Authorization(_)) => Verification::Whole,
+                Err(cause) => Verification::failed(cause),
+            },
+            Err(cause) => Verification::failed(cause),
         }
     }
 }
 
-/// Tells the tracker which allocated peers have a pin's content, so that it can safely remove the
-/// local replica.
-pub(super) struct HandoverCheck {
-    pub(super) probe: Arc<Probe>,
-    pub(super) consensus: Arc<dyn Consensus>,
-    /// Whether replicas on untrusted peers count when deciding if this peer may remove its own
-    /// replica.
-    pub(super) counts_untrusted: bool,
-}
-
-#[async_trait]
-impl ReplicaCheck for HandoverCheck {
-    async fn confirm(&self, cid: &Cid, peers: &[PeerId]) -> Vec<PeerId> {
-        let counted = peers
-            .iter()
-            .filter(|peer| self.counts_untrusted || self.consensus.is_trusted(peer));
-        let confirmed = counted
-            .copied()
-            .map(|peer| async move { self.probe.confirms(peer, cid).await.then_some(peer) });
-
-        join_all(confirmed.collect::<Vec<_>>())
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
+/// Stands in for the response of a peer whose call has failed.
+fn no_response(cause: &rpc::Error) -> Evidence {
+    let mut evidence = Evidence::unknown(cause);
+    if matches!(cause, rpc::Error::Authorization(_)) {
+        evidence.reason = Reason::NotAuthorized;
     }
+    evidence
 }

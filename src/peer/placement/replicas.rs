@@ -1,82 +1,175 @@
-//! Gathers what the allocated peers say about the replicas of some pins, for [`ReplicaCount::of`].
+//! Counts the replicas of pins as the release rule does, for reports and for successors.
 
 use cluster_types::{
-    Cid, GlobalPinInfo, PeerId, Pin, Purpose, Replica, ReplicaCount, ReplicaReport, TrackerStatus,
+    GlobalPinInfo, PeerId, Pin, Purpose, Replica, ReplicaCount, ReplicaReport, TrackerStatus,
 };
+use custody::{Flaw, Intent, Need};
 use futures::future::join_all;
 use wire::replicas::Evidence;
 
-use super::context::{Context, OFFLINE, counts_untrusted};
+use super::context::{Context, OFFLINE};
+use super::inquiry::{Inquiry, Question};
+
+/// A successor on every peer needs no more replicas than this, so that one failed daemon holds up
+/// nothing.
+const MAX_NEEDED_EVERYWHERE: usize = 2;
+
+/// Returns whether the rule is satisfied with each of a few dozen unsharded pins at most. Without
+/// `n_replicas`, a pin needs its minimum.
+pub(super) async fn suffice(
+    context: &Context,
+    pins: &[Pin],
+    intent: Intent,
+    n_replicas: Option<usize>,
+) -> bool {
+    let view = context.view();
+    let questions = pins.iter().map(|pin| {
+        let mut question = question(context, pin, intent);
+        question.need = match n_replicas {
+            Some(n_replicas) => Need::replicas(pin, n_replicas),
+            None if pin.is_pin_everywhere() => {
+                let mut members = question.staying.clone();
+                members.retain(|peer| !view.peer(peer).is_departing());
+                Need::replicas(pin, view.n_daemons(&members).min(MAX_NEEDED_EVERYWHERE))
+            }
+            None => Need::minimum(pin),
+        };
+
+        if intent != Intent::Supersede {
+            question.need = question.need.with_trusted(1);
+        }
+        question
+    });
+
+    let inquiries = Inquiry::begin_all(context, questions.collect()).await;
+    let verified = verify_all(context, inquiries, intent).await;
+    verified.iter().all(|pin| pin.verdict().is_allowed())
+}
 
 /// Asks the allocated peers of a few dozen unsharded pins at most. The result has one entry per
 /// pin.
 pub(super) async fn count(context: &Context, pins: &[Pin], purpose: Purpose) -> Vec<ReplicaCount> {
-    let asked: Vec<(Cid, Vec<PeerId>)> = pins
+    let intent = match purpose {
+        Purpose::Report => Intent::Observe,
+        Purpose::Release => Intent::Supersede,
+    };
+    let questions = pins.iter().map(|pin| question(context, pin, intent));
+
+    let inquiries = Inquiry::begin_all(context, questions.collect()).await;
+    verify_all(context, inquiries, intent)
+        .await
         .iter()
-        .map(|pin| (pin.cid, holders(context, pin)))
-        .collect();
-
-    let counts =
-        pins.iter()
-            .zip(context.replicas_among(&asked).await)
-            .map(|(pin, replicas)| async move {
-                let reports = replicas.into_iter().map(|(peer, evidence)| async move {
-                    let mut report = report(context, peer, evidence);
-                    let needs_check =
-                        purpose == Purpose::Release && report.is_trusted && report.replica.counts();
-                    if needs_check && !context.verifies(peer, &pin.cid).await {
-                        report.replica = Replica::Unknown;
-                        report.peer.status = TrackerStatus::PINNING;
-                        "its daemon has not verified the replica yet"
-                            .clone_into(&mut report.peer.error);
-                    }
-                    report
-                });
-                ReplicaCount::of(pin, join_all(reports.collect::<Vec<_>>()).await, purpose)
-            });
-
-    join_all(counts.collect::<Vec<_>>()).await
+        .map(|inquiry| to_count(context, inquiry, purpose))
+        .collect()
 }
 
 /// Counts the replicas of an unsharded pin from the statuses of all members.
 pub(super) fn count_listed(context: &Context, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
-    let listed = |peer: PeerId| match info.peer_map.get(&peer.to_string()) {
-        _ if !context.membership.is_online(&peer) => Evidence::unknown(OFFLINE),
+    let view = context.view();
+    let listed = |peer: &PeerId| match info.peer_map.get(&peer.to_string()) {
+        _ if !context.membership.is_online(peer) => Evidence::unknown(OFFLINE),
         Some(short) => Evidence::from(short.clone()),
         // A peer lists only the pins that it has received.
-        None if context.view().peer(&peer).is_online() => {
+        None if view.peer(peer).is_online() => {
             Evidence::new(Replica::Unallocated, TrackerStatus::UNPINNED)
         }
         None => Evidence::unknown(OFFLINE),
     };
 
-    let reports = holders(context, pin)
-        .into_iter()
-        .map(|peer| report(context, peer, listed(peer)));
-    ReplicaCount::of(pin, reports.collect(), Purpose::Report)
+    let question = question(context, pin, Intent::Observe);
+    let evidence: Vec<_> = question
+        .staying
+        .iter()
+        .map(|peer| (*peer, listed(peer)))
+        .collect();
+    let inquiry = Inquiry::new(view, question, &evidence);
+    to_count(context, &inquiry, Purpose::Report)
 }
 
-/// Returns the peers that should hold a pin, each once. Anybody can become an untrusted peer, so a
+/// Returns the question whether a pin has any replica. Anybody can become an untrusted peer, so a
 /// pin for every peer needs replicas on the trusted members only.
-fn holders(context: &Context, pin: &Pin) -> Vec<PeerId> {
-    let mut peers = if pin.is_pin_everywhere() {
+fn question(context: &Context, pin: &Pin, intent: Intent) -> Question {
+    let mut staying = Vec::new();
+    let peers = if pin.is_pin_everywhere() {
         [context.membership.members(), vec![context.peer]].concat()
     } else {
         pin.allocations.clone().unwrap_or_default()
     };
-    peers.sort_unstable();
-    peers.dedup();
-    peers
+    for peer in peers {
+        if !staying.contains(&peer) {
+            staying.push(peer);
+        }
+    }
+
+    Question {
+        pin: pin.clone(),
+        intent,
+        need: Need::replicas(pin, 1),
+        leaving: Vec::new(),
+        staying,
+    }
 }
 
-fn report(context: &Context, peer: PeerId, evidence: Evidence) -> ReplicaReport {
-    let mut report = ReplicaReport::new(peer, evidence.replica, evidence.status, evidence.error);
-    report.is_trusted = peer == context.peer
-        || counts_untrusted(&context.config)
-        || context.consensus.is_trusted(&peer);
-
-    if !report.is_trusted || !report.replica.counts() {
-        report.peer.peername = context.membership.name_of(&peer);
+async fn verify_all(
+    context: &Context,
+    mut inquiries: Vec<Inquiry>,
+    intent: Intent,
+) -> Vec<Inquiry> {
+    if intent == Intent::Supersede {
+        let verifications = inquiries.iter_mut().map(|inquiry| inquiry.verify(context));
+        join_all(verifications.collect::<Vec<_>>()).await;
     }
-    report
+    inquiries
+}
+
+/// Converts the rule's count to the form in which clients get it.
+fn to_count(context: &Context, inquiry: &Inquiry, purpose: Purpose) -> ReplicaCount {
+    let tally = inquiry.tally();
+    let is_unverified = purpose == Purpose::Release && !inquiry.verdict().is_allowed();
+    let view = context.view();
+
+    let mut reports = Vec::new();
+    for (peer, evidence) in inquiry.evidence() {
+        let flaw = tally.flaw_of(peer);
+        let is_superfluous = matches!(flaw, Some(Flaw::SharedWith(_) | Flaw::Departing));
+        if is_superfluous && inquiry.pin.is_pin_everywhere() {
+            continue;
+        }
+
+        let error = evidence.error.clone();
+        let mut report = ReplicaReport::new(*peer, evidence.replica, evidence.status, error);
+        report.is_trusted = view.is_trusted(peer);
+        if report.replica.counts() {
+            discount(context, &mut report, flaw, is_unverified);
+        }
+
+        if !report.is_trusted || !report.replica.counts() {
+            report.peer.peername = context.membership.name_of(peer);
+        }
+        reports.push(report);
+    }
+    ReplicaCount::of(&inquiry.pin, reports, purpose)
+}
+
+/// Withdraws a replica that its peer confirms and the rule does not count.
+fn discount(
+    context: &Context,
+    report: &mut ReplicaReport,
+    flaw: Option<Flaw>,
+    is_unverified: bool,
+) {
+    report.peer.error = match flaw {
+        Some(Flaw::SharedWith(other)) => {
+            let other = context.membership.label_of(&other);
+            format!("it uses the same IPFS daemon as {other}")
+        }
+        Some(Flaw::UnknownDaemon) => "it has not announced its IPFS daemon yet".to_owned(),
+        Some(Flaw::Departing) => "it is drained or in maintenance".to_owned(),
+        None if !is_unverified || !report.is_trusted => return,
+        _ => {
+            report.peer.status = TrackerStatus::PINNING;
+            "its daemon has not verified the replica yet".to_owned()
+        }
+    };
+    report.replica = Replica::Unknown;
 }

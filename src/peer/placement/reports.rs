@@ -33,6 +33,9 @@ pub(super) struct Report {
     /// A hash of the sender's drain and maintenance records. Older builds, which have no such
     /// records, omit it.
     pub(super) digest: Option<String>,
+    /// A hash of the sender's statements. Builds without the ledger omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) statements: Option<String>,
     /// Whether the sender can take over moving the pins off a drained peer.
     pub(super) can_write: bool,
     /// Number of replicas that the sender retains although they are allocated to other peers.
@@ -55,8 +58,9 @@ pub(super) struct Report {
 pub(super) struct Share {
     /// The id of the drained peer, as text.
     pub(super) id: String,
-    /// Number of pins that could not be moved in the last attempt, and the reason for one of them.
+    /// Number of pins that could not be moved in the last attempt.
     pub(super) stuck: u64,
+    /// Why one pin waits. If any is stuck, it is one of those.
     pub(super) reason: String,
 }
 
@@ -164,6 +168,14 @@ impl Reports {
             .filter(|(_, report)| is_wanted(report))
             .map(|(peer, _)| *peer)
             .collect()
+    }
+
+    /// Returns whether a member's report shows that it has a ledger and applies the release rule.
+    pub(super) fn has_ledger(&self, peer: &PeerId) -> bool {
+        let received = self.received.lock();
+        received
+            .get(peer)
+            .is_some_and(|report| report.statements.is_some())
     }
 
     /// Returns the other members' shares of the drain of `peer`.

@@ -8,7 +8,9 @@ use base::task::Tasks;
 use cluster_api::Items;
 use cluster_config as config;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, GlobalPinInfo, PeerId, Pin, PinAtRisk, Purpose, Replica, ReplicaCount};
+use cluster_types::{Cid, GlobalPinInfo, PeerId, Pin, PinAtRisk, Purpose, ReplicaCount};
+use custody::{Intent, Possession};
+use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use net::monitor::Monitor;
 use net::rpc;
@@ -19,20 +21,25 @@ use tokio::sync::{Notify, watch};
 use tracker::Tracker;
 
 use super::conditions::Conditions;
-use super::context::{Context, counts_untrusted};
+use super::context::Context;
 use super::controller::{Controller, Lane};
+use super::coverage::Goal;
 use super::directives::Directives;
 use super::drains::Drains;
+use super::handover::{self, HandoverCheck};
 use super::holders::Holders;
+use super::inquiry::Inquiry;
 use super::membership::{EventSink, Membership};
 use super::move_commands::MoveCommands;
 use super::moves::Moves;
 use super::peer_commands::PeerCommands;
 use super::plan::Replication;
-use super::probe::{HandoverCheck, Probe};
+use super::probe::Probe;
 use super::reports::{Report, Reports};
 use super::scanner::Scanner;
+use super::statements::{Acceptance, Statements};
 use super::view::ClusterView;
+use super::{coverage, exchange};
 use crate::pinset_sync::PinsetSync;
 
 /// Number of ticks of the periodic placement jobs per ping interval. `MAX_TICK` caps the time
@@ -107,20 +114,17 @@ impl Placement {
             events,
         );
         let membership = Arc::new(membership);
-        let probe = Arc::new(Probe::new(rpc.clone(), Arc::clone(&membership)));
-        tracker.confirm_replicas_with(Arc::new(HandoverCheck {
-            probe: Arc::clone(&probe),
-            consensus: Arc::clone(&consensus),
-            counts_untrusted: counts_untrusted(&config),
-        }));
+        let probe = Probe::new(rpc.clone(), Arc::clone(&membership));
 
         let context = Arc::new(Context {
             directives: Directives::load(db.clone(), peer),
+            statements: Statements::load(db.clone(), peer),
             reports: Reports::new(peer, config.monitor_ping_interval.to_std(), monitor.clone()),
             moves: Moves::load(db),
             leaving: Mutex::default(),
             replicates_mfs: AtomicBool::new(false),
             pruned_mfs_root: Mutex::default(),
+            lower_go_cluster: Mutex::default(),
             last_view: Mutex::default(),
             report_due: Notify::new(),
             config,
@@ -135,6 +139,9 @@ impl Placement {
             membership,
             probe,
         });
+
+        let handover = HandoverCheck(Arc::downgrade(&context));
+        context.tracker.confirm_replicas_with(Arc::new(handover));
 
         let controller = Controller::start(Arc::clone(&context), tasks.clone());
         let scanner = Arc::new(Scanner::new(Arc::clone(&context), Arc::clone(&controller)));
@@ -179,10 +186,11 @@ impl Placement {
         let ping_every = self.context.config.monitor_ping_interval.to_std();
 
         self.every("directives", ping_every / 2, |placement| async move {
-            placement.peers.repair_directives().await;
+            exchange::repair(&placement.context).await;
         });
         self.every("daemon checks", ping_every, |placement| async move {
             placement.context.poll_daemons().await;
+            placement.context.identify_lower_go_cluster().await;
         });
 
         let placement = self.clone();
@@ -241,6 +249,7 @@ impl Placement {
             drains,
             moves: context.moves.counts().left + context.leaving.lock().len() as u64,
             digest: Some(context.directives.digest()),
+            statements: Some(context.statements.digest()),
             can_write: !context.config.follower_mode,
             retained: context.tracker.n_retained(),
             retained_cid: context
@@ -303,22 +312,87 @@ impl Placement {
         self.context.n_retained_by(peer) > 0
     }
 
-    /// Asks `peers` whether they have the content of a pin.
-    pub async fn holders_among(&self, cid: &Cid, peers: &[PeerId]) -> Holders {
-        let mut holders = Holders {
-            pinned: Vec::new(),
-            unknown: Vec::new(),
-            view: self.view(),
+    /// Asks `peers`, to which a pin is allocated, whether they have its content.
+    pub async fn holders_among(&self, pin: &Pin, peers: &[PeerId]) -> Holders {
+        Holders::ask(Arc::clone(&self.context), pin, peers).await
+    }
+
+    /// Returns whether the release rule is satisfied with the replicas of each of a few dozen
+    /// unsharded pins at most. Without `n_replicas`, a pin needs its minimum.
+    pub(crate) fn replicas_suffice<'a>(
+        &'a self,
+        pins: &'a [Pin],
+        intent: Intent,
+        n_replicas: Option<usize>,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(super::replicas::suffice(
+            &self.context,
+            pins,
+            intent,
+            n_replicas,
+        ))
+    }
+
+    /// Must precede each request that may leave content on this peer. The members learn first that
+    /// its clearance no longer holds.
+    pub(crate) async fn accept_content(&self) -> Acceptance {
+        let acceptance = self.context.statements.accept();
+        exchange::withdraw_clearance(&self.context).await;
+        acceptance
+    }
+
+    /// Records whether this peer's MFS may have files, so that the members know once it is silent.
+    pub(crate) async fn set_has_mfs(&self, has_mfs: bool) {
+        exchange::set_has_mfs(&self.context, has_mfs).await;
+    }
+
+    /// Returns the ID that all members give to an upper cluster: the lowest of their own.
+    pub(crate) fn cluster_id(&self) -> Option<PeerId> {
+        self.context.membership.members().into_iter().min()
+    }
+
+    /// Identifies the lower cluster that is this peer's daemon, if there is one and that is
+    /// possible.
+    pub(crate) fn lower_cluster(&self) -> Option<PeerId> {
+        let go_cluster = *self.context.lower_go_cluster.lock();
+        self.context.ipfs.lower_cluster_id().or(go_cluster)
+    }
+
+    /// Says why a pin keeps a peer from being drained, or from releasing the replica that it
+    /// retains. Returns `None` if it does not.
+    pub(crate) async fn explain_wait(
+        &self,
+        pin: &Pin,
+        peer: PeerId,
+        is_retained: bool,
+    ) -> Option<String> {
+        let context = &self.context;
+        let mut inquiry = if is_retained {
+            let mut inquiry = Inquiry::begin(context, handover::question(pin, peer)).await;
+            inquiry.set_possession(&peer, Possession::Pinned);
+            inquiry
+        } else {
+            let drain = self
+                .drains
+                .list()
+                .into_iter()
+                .find(|drain| drain.id == peer);
+            drain.filter(|drain| drain.left != Some(0))?;
+
+            // Only a pin that is allocated to the peer is being verified anyway.
+            let intent = if pin.is_remote(&peer) {
+                Intent::Stop
+            } else {
+                Intent::Discard
+            };
+            let pins = vec![pin.clone()];
+            coverage::begin(context, peer, Goal::Drain, intent, pins)
+                .await
+                .pop()?
         };
 
-        for (peer, evidence) in peers.iter().zip(self.context.replicas_of(cid, peers).await) {
-            match evidence.replica {
-                Replica::Confirmed => holders.pinned.push(*peer),
-                Replica::Pending | Replica::Missing => {}
-                _ => holders.unknown.push(*peer),
-            }
-        }
-        holders
+        inquiry.decide(context).await;
+        Some(inquiry.explain(&context.membership)?.text)
     }
 
     /// Asks the allocated peers of a few dozen unsharded pins at most, and counts the replicas of
@@ -360,7 +434,32 @@ impl Placement {
 
     /// Lists the pins that would have fewer replicas than their minimum if `peer` stopped.
     pub fn pins_at_risk(&self, peer: PeerId) -> Items<PinAtRisk> {
-        super::coverage::pins_at_risk(Arc::clone(&self.context), peer)
+        coverage::pins_at_risk(Arc::clone(&self.context), peer)
+    }
+
+    /// Returns whether a peer is online, and its IPFS daemon responds right now.
+    pub(crate) async fn has_working_daemon(&self, peer: PeerId) -> bool {
+        !self.context.membership.is_missing(&peer) && self.context.repo_stat(peer).await.is_ok()
+    }
+
+    /// Lists the pins of which `peer` may have the last copy. No replica is read.
+    pub(crate) fn last_replicas(&self, peer: PeerId) -> Items<PinAtRisk> {
+        coverage::last_replicas(Arc::clone(&self.context), peer)
+    }
+
+    /// Like [`Self::last_replicas`], followed by the pins of which no other replica can be read. A
+    /// finished drain has read them already.
+    pub(crate) fn last_whole_replicas(&self, peer: PeerId) -> Items<PinAtRisk> {
+        let drains = self.drains.list();
+        if drains
+            .iter()
+            .any(|drain| drain.id == peer && drain.left == Some(0))
+        {
+            return self.last_replicas(peer);
+        }
+
+        let unreadable = coverage::unreadable_elsewhere(Arc::clone(&self.context), peer);
+        self.last_replicas(peer).chain(unreadable).boxed()
     }
 
     /// Notifies placement that any member has written a pin. `None` means that many pins may have

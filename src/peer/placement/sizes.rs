@@ -9,6 +9,7 @@ use std::time::Duration;
 use cluster_types::{Cid, PeerId, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use net::rpc::{self, Call};
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::context::Context;
@@ -159,7 +160,7 @@ async fn query(
     command: &str,
     key: &'static str,
 ) -> Result<u64, Failure> {
-    let response = query_json(context, holder, command).await?;
+    let response: serde_json::Value = query_json(context, holder, command).await?;
 
     let size = response.get(key).and_then(serde_json::Value::as_u64);
     size.ok_or_else(|| Failure::MissingKey {
@@ -169,11 +170,11 @@ async fn query(
 }
 
 /// Runs a command on the daemon of `holder`, and returns its short response.
-pub(super) async fn query_json(
+pub(super) async fn query_json<T: DeserializeOwned>(
     context: &Context,
     holder: PeerId,
     command: &str,
-) -> Result<serde_json::Value, Failure> {
+) -> Result<T, Failure> {
     let argument = wire::daemon::encode_bytes(command.as_bytes());
     let mut replies =
         context

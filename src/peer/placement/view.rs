@@ -1,10 +1,13 @@
 //! A snapshot of what this peer knows about all peers. It is the input for planning.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_types::{Cid, Metric, PeerId};
+use cluster_types::{Cid, Metric, PeerId, Replica};
+use custody::{Possession, Witness};
+use wire::replicas::Evidence;
 
 use super::failure_detector::{MassFailure, Uptime};
+use super::inquiry::possession_in;
 use crate::allocator::{self, AllocateArgs, Zone};
 
 /// What is known about one peer.
@@ -26,6 +29,8 @@ pub(super) struct PeerView {
     /// Whether the peer's IPFS daemon works but has no free space.
     pub(super) is_full: bool,
     pub(super) zone: Zone,
+    /// The ID of the IPFS daemon that the peer has announced last.
+    pub(super) daemon_id: Option<PeerId>,
 }
 
 impl PeerView {
@@ -33,9 +38,14 @@ impl PeerView {
         self.repair_at.is_none()
     }
 
+    /// Returns whether the peer may stop at any moment.
+    pub(super) const fn is_departing(&self) -> bool {
+        self.is_leaving || self.in_maintenance
+    }
+
     /// Returns whether new replicas may be placed on the peer, provided that it has free space.
     pub(super) const fn is_target(&self) -> bool {
-        self.is_online() && self.is_eligible && !self.is_leaving && !self.in_maintenance
+        self.is_online() && self.is_eligible && !self.is_departing()
     }
 }
 
@@ -56,6 +66,10 @@ pub struct ClusterView {
     /// Whether other members are moving pins, so that a surplus replica may be the target of a
     /// move.
     pub(super) are_others_moving: bool,
+    /// The lower cluster behind each daemon ID that belongs to the proxy of one.
+    pub(super) lower_clusters: BTreeMap<PeerId, PeerId>,
+    /// Whether any two peers use the same daemon or lower cluster.
+    pub(super) has_twins: bool,
 }
 
 impl ClusterView {
@@ -71,6 +85,79 @@ impl ClusterView {
     /// Returns whether a replica on this peer may replace a replica on a trusted peer.
     pub fn is_trusted(&self, peer: &PeerId) -> bool {
         self.peer(peer).is_trusted
+    }
+
+    /// Identifies the storage behind a peer: its lower cluster, or else its IPFS daemon.
+    pub fn daemon_of(&self, peer: &PeerId) -> Option<PeerId> {
+        self.peer(peer).daemon_id.map(|id| self.storage_behind(id))
+    }
+
+    fn storage_behind(&self, daemon_id: PeerId) -> PeerId {
+        self.lower_clusters
+            .get(&daemon_id)
+            .copied()
+            .unwrap_or(daemon_id)
+    }
+
+    /// Returns the ID of a peer's daemon. Its evidence is more recent than its ping.
+    pub(super) fn daemon_id_of(&self, peer: &PeerId, evidence: &Evidence) -> Option<PeerId> {
+        evidence.daemon.or(self.peer(peer).daemon_id)
+    }
+
+    /// Returns whether a peer's daemon is known to be a lower cluster.
+    pub fn has_lower_cluster(&self, peer: &PeerId) -> bool {
+        let daemon_id = self.peer(peer).daemon_id;
+        daemon_id.is_some_and(|id| self.lower_clusters.contains_key(&id))
+    }
+
+    /// Returns whether `peer` is known to use the same daemon as another of `others`.
+    pub fn has_twin_among(&self, peer: &PeerId, others: &[PeerId]) -> bool {
+        self.has_twins && others.iter().any(|other| self.are_twins(peer, other))
+    }
+
+    /// Returns the other peers that use the same daemon as `peer`.
+    pub(super) fn twins_of(&self, peer: &PeerId) -> Vec<PeerId> {
+        let peers = self.peers.keys().copied();
+        peers.filter(|other| self.are_twins(peer, other)).collect()
+    }
+
+    fn are_twins(&self, peer: &PeerId, other: &PeerId) -> bool {
+        let daemon = self.daemon_of(peer);
+        peer != other && daemon.is_some() && daemon == self.daemon_of(other)
+    }
+
+    /// Returns those of `peers` that use the same daemon as an earlier one.
+    pub fn later_twins(&self, peers: &[PeerId]) -> Vec<PeerId> {
+        let is_later = |(at, peer): &(usize, &PeerId)| self.has_twin_among(peer, &peers[..*at]);
+        let later = peers.iter().enumerate().filter(is_later);
+        later.map(|(_, peer)| *peer).collect()
+    }
+
+    /// Counts the daemons of `peers`. An unknown daemon is taken to be one of its own.
+    pub(super) fn n_daemons(&self, peers: &[PeerId]) -> usize {
+        let daemons = peers
+            .iter()
+            .map(|peer| self.daemon_of(peer).unwrap_or(*peer));
+        daemons.collect::<BTreeSet<_>>().len()
+    }
+
+    /// Describes an allocated peer to the release rule.
+    pub(super) fn witness(&self, peer: &PeerId, possession: Possession) -> Witness {
+        Witness {
+            is_trusted: self.is_trusted(peer),
+            is_departing: self.peer(peer).is_departing(),
+            ..Witness::new(*peer, self.daemon_of(peer), possession)
+        }
+    }
+
+    /// Describes a staying peer to the release rule by what it has reported.
+    pub(super) fn witness_of(&self, peer: &PeerId, evidence: &Evidence) -> Witness {
+        let daemon_id = self.daemon_id_of(peer, evidence);
+        Witness {
+            daemon: daemon_id.map(|id| self.storage_behind(id)),
+            is_allocated: !matches!(evidence.replica, Replica::Retained | Replica::Unallocated),
+            ..self.witness(peer, possession_in(evidence))
+        }
     }
 
     /// Returns the peers that can take a new replica of a CID, in the allocator's order.

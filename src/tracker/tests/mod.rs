@@ -11,6 +11,7 @@ use std::time::Duration as Span;
 
 use cluster_types::go::time::Duration;
 use cluster_types::testing::wait::eventually_within;
+use custody::{Intent, Need, Possession, Verdict, Witness};
 use futures::StreamExt;
 use store::{KvWrite, Mem, Reads, Table, kv, outbox};
 use wire::{key, pin_pb};
@@ -176,13 +177,30 @@ struct FakePeers {
 
 #[async_trait::async_trait]
 impl ReplicaCheck for FakePeers {
-    async fn confirm(&self, _: &Cid, peers: &[PeerId]) -> Vec<PeerId> {
+    async fn judge(&self, pin: &Pin) -> Handover {
         self.n_calls.fetch_add(1, Ordering::Relaxed);
-        peers
-            .iter()
-            .copied()
-            .filter(|peer| !self.lacking.lock().contains(peer))
-            .collect()
+        let lacking = self.lacking.lock();
+        let witness = |peer: &PeerId| {
+            let possession = if lacking.contains(peer) {
+                Possession::Nothing
+            } else {
+                Possession::Verified
+            };
+            Witness::new(*peer, Some(*peer), possession)
+        };
+        let staying: Vec<Witness> = pin.allocations.iter().flatten().map(witness).collect();
+
+        let own = Witness::new(peer(1), None, Possession::Pinned);
+        match custody::may_release(Intent::Discard, &Need::minimum(pin), &[own], &staying) {
+            Verdict::Allowed(permit) => Handover::Release(permit),
+            Verdict::Needed(shortfall) | Verdict::Unknown(shortfall) => {
+                Handover::Retain(cluster_types::Retention {
+                    needed: shortfall.n_needed as u64,
+                    confirmed: shortfall.tally.counted.len() as u64,
+                    waiting_for: lacking.clone(),
+                })
+            }
+        }
     }
 }
 

@@ -39,7 +39,7 @@ fn text(output: &Output) -> (Option<i32>, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let key = Keypair::generate_ed25519();
     let id = key.public().to_peer_id().to_base58();
     let port = free_port();
@@ -84,7 +84,7 @@ async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn api_over_libp2p_on_the_swarm_port_is_served_by_the_cluster_host() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let key = Keypair::generate_ed25519();
     let listen = format!("/ip4/127.0.0.1/tcp/{}", free_port());
     let mut peer = Peer::init_member(&daemon, SECRET, |config| {
@@ -113,7 +113,7 @@ async fn api_over_libp2p_on_the_swarm_port_is_served_by_the_cluster_host() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_and_credentials_apply_to_every_listener() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let ports = [free_port(), free_port()];
     let mut peer = Peer::init(&daemon, |config| {
         let api = config["api"].as_object_mut().unwrap();
@@ -188,7 +188,7 @@ async fn tls_and_credentials_apply_to_every_listener() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn log_shows_the_build_and_omits_successful_polls() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let client = peer.client("rest");

@@ -82,7 +82,7 @@ async fn isolated_peer_expires_no_pins_so_a_removed_expiry_wins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sharded_pin_is_edited_and_audited_with_its_shards() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let events = sharded::add(
@@ -141,7 +141,7 @@ async fn sharded_pin_is_edited_and_audited_with_its_shards() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_sharded_add_does_not_weaken_shared_shards() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let first = sharded::add(

@@ -88,7 +88,7 @@ fn history(seen: &[Value], cid: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pin_events_are_ordered_and_resumable_after_a_restart() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["cluster"]["peername"] = "alpha".into();
     });
@@ -170,8 +170,8 @@ async fn pin_events_are_ordered_and_resumable_after_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_up_and_peer_down_events_carry_the_peer_name() {
     let daemons = [
-        FakeKubo::start().await.unwrap(),
-        FakeKubo::start().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
     ];
     let mut first = Peer::init_member(&daemons[0], SECRET, |_| ());
     first.start().await;

@@ -85,7 +85,7 @@ async fn edit_preserves_other_fields_and_concurrent_edits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn orphan_removal_spares_pins_that_the_cluster_did_not_create() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     for n in 0..3 {
@@ -140,7 +140,7 @@ async fn orphan_removal_spares_pins_that_the_cluster_did_not_create() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn activity_shows_fetching_and_waiting_pins() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
         config["cluster"]["peername"] = "alone".into();

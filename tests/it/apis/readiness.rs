@@ -22,7 +22,7 @@ async fn wait_for_probe(peer: &Peer, reason: Option<&str>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_needs_no_credentials_and_follows_the_daemon() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["api"]["restapi"]["basic_auth_credentials"] = json!({ "me": "secret" });
         // Pings are rare, because they send the same request to the daemon as the probe does.
@@ -89,7 +89,7 @@ async fn raft_peer_is_not_ready_without_a_quorum() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_peer_replaces_its_stale_unix_socket() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| ());
     let sockets = ["rest", "second"].map(|name| format!("/unix{}", peer.path(name).display()));
     peer.reconfigure(|config| {

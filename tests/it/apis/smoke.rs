@@ -27,7 +27,7 @@ async fn until_status(peer: &Peer, target: &str, status: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pin_is_accepted_pinned_listed_and_unpinned() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let cid = cid(1);
@@ -68,7 +68,7 @@ async fn pin_is_accepted_pinned_listed_and_unpinned() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_pin_stays_in_error_until_recovered() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let cid = cid(2);
@@ -94,7 +94,7 @@ async fn failed_pin_stays_in_error_until_recovered() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn upload_stores_blocks_and_pins_the_root() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     for (socket, target) in [("rest", "/add"), ("proxy", "/api/v0/add")] {
@@ -118,7 +118,7 @@ async fn upload_stores_blocks_and_pins_the_root() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_serves_its_api_without_ipfs_and_becomes_ready_when_ipfs_returns() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     daemon.set_rules(vec![Rule::reply(
         "/api/v0/",
         "500 Internal Server Error",

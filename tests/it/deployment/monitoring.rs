@@ -47,7 +47,7 @@ async fn metric_names(peer: &Peer) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_metric_in_the_dashboard_and_alerts_is_exported() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let sockets = tempfile::tempdir().unwrap();
     let observe = |config: &mut Value, name: &str| {
         let socket = format!("/unix{}", sockets.path().join(name).display());

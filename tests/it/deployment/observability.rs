@@ -232,8 +232,8 @@ fn value(page: &str, name: &str) -> Option<f64> {
 async fn metrics_and_traces_match_those_of_a_go_peer() {
     let collector = Collector::start(true);
     let daemons = [
-        FakeKubo::start().await.unwrap(),
-        FakeKubo::start().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
     ];
     let socket = tempfile::tempdir().unwrap();
     let mut first = Peer::init_member(&daemons[0], SECRET, |config| {
@@ -356,7 +356,7 @@ async fn metrics_and_traces_match_those_of_a_go_peer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unresponsive_collector_delays_neither_requests_nor_shutdown() {
     let collector = Collector::start(false);
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         observe(config, "/ip4/127.0.0.1/tcp/0", Some(&collector));
     });
@@ -391,7 +391,7 @@ async fn unresponsive_collector_delays_neither_requests_nor_shutdown() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tracing_metrics_are_absent_without_tracing() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let socket = tempfile::tempdir().unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         observe(

@@ -100,7 +100,7 @@ impl MixedCluster {
         for (_, peer) in &self.peers {
             earlier.push(peer.id_and_addr().await.1);
         }
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let set = |config: &mut Value| {
             set_member(config, SECRET);
             config["cluster"]["pubsub"]["heartbeat_interval"] =

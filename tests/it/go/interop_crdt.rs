@@ -51,7 +51,7 @@ struct Pair {
 
 impl Pair {
     async fn start(flags: &[&str], change: impl FnOnce(&mut Value)) -> Option<Self> {
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let go = ScriptedPeer::start(flags).await?;
         let mut rust = Peer::init_member(&daemon, SECRET, |config| {
             // The Rust peer dials, so that the two reconnect after it restarts on a different port.
@@ -388,7 +388,7 @@ async fn untrusted_writer_is_ignored_and_logged_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_rust_and_go_peers_sync_from_each_other() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let Some(mut go) = ScriptedPeer::start(&["--rebroadcast", "1s"]).await else {
         return;
     };
@@ -410,7 +410,7 @@ async fn empty_rust_and_go_peers_sync_from_each_other() {
     let mut fresh = ScriptedPeer::start(&["--bootstrap", &addr]).await.unwrap();
     let has_all = go_pinset_becomes(&mut fresh, &expected).await;
     has_all.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", rust.log(), fresh.last_events()));
-    let other_daemon = FakeKubo::start().await.unwrap();
+    let other_daemon = FakeKubo::start_distinct().await.unwrap();
     let mut third = Peer::init_member(&other_daemon, SECRET, |config| {
         config["cluster"]["peer_addresses"] = json!([addr]);
     });

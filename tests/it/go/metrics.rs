@@ -151,7 +151,7 @@ async fn check_gossip(go_dials: bool) {
         .unwrap();
 
     // A Go peer publishes no metrics until it has an IPFS daemon.
-    let kubo = FakeKubo::start().await.unwrap();
+    let kubo = FakeKubo::start_distinct().await.unwrap();
     let go_peer = GoPeer::start(&binary, &kubo, go_dials.then_some(&rust_addr));
     go_peer.get_until("/id", &go_peer.peer.to_string()).await;
     if !go_dials {

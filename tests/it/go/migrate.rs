@@ -41,7 +41,7 @@ fn export(peer: &Peer, name: &str) -> BTreeMap<String, Value> {
 async fn go_peer_starts_on_a_directory_initialised_by_the_rust_peer() {
     let Some(go) = go_service() else { return };
     for args in [&["init", "-f"][..], &["init", "-f", "--consensus", "raft"]] {
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let mut peer = Peer::init(&daemon, |_| ());
         run_ok(&peer, args);
         peer.configure(&daemon, |config| {
@@ -64,7 +64,7 @@ fn run_go_state_command(peer: &Peer, args: &[&str]) {
 async fn pins_migrate_from_go_and_back_through_export_files() {
     let Some(go) = go_service() else { return };
     for datastore in ["pebble", "badger"] {
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let mut peer = Peer::init_program(go.clone(), &daemon, |_| ());
         run_ok(&peer, &["init", "-f", "--datastore", datastore]);
         let config: Value =
@@ -160,8 +160,8 @@ async fn pins_migrate_from_go_and_back_through_export_files() {
 async fn crdt_member_migrates_in_place_and_back() {
     let Some(go) = go_service() else { return };
     let daemons = [
-        FakeKubo::start().await.unwrap(),
-        FakeKubo::start().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
     ];
     let member = |port: u16| {
         move |config: &mut Value| {
@@ -221,7 +221,7 @@ async fn crdt_member_migrates_in_place_and_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn raft_cluster_migrates_from_go_and_back() {
     let Some(go) = go_service() else { return };
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let init = || Peer::init_raft_program(go.clone(), &daemon, SECRET, |_| {});
     let mut first = init();
     let mut second = init();

@@ -80,7 +80,7 @@ async fn expect_pins(peer: &Peer, pins: &Pins) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_continues_with_the_pins_of_each_kind_of_go_directory() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let fixtures = [
         "1.1.6-pebble-killed",
         "1.0.7-pebble-stopped",
@@ -106,7 +106,7 @@ async fn peer_continues_with_the_pins_of_each_kind_of_go_directory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_swap_merges_what_the_go_peer_did_meanwhile() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let (mut peer, mut pins) = unpack(&daemon, "1.1.6-rollback-stopped");
     std::fs::rename(peer.path("pebble"), peer.path("later")).unwrap();
     std::fs::rename(peer.path("earlier"), peer.path("pebble")).unwrap();
@@ -130,7 +130,7 @@ async fn second_swap_merges_what_the_go_peer_did_meanwhile() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_go_directory_brings_no_pins_back() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let (mut peer, _) = unpack(&daemon, "1.1.6-leveldb-stopped");
     peer.start_with(&["--start-empty"]).await;
     assert!(peer.stop().await.success());
@@ -169,7 +169,7 @@ async fn stale_go_directory_brings_no_pins_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_go_directory_stops_the_start_and_leaves_no_database() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let (mut peer, _) = unpack(&daemon, "1.1.6-badger3-stopped");
     std::fs::write(peer.path("badger3/000007.vlog"), "").unwrap();
     peer.spawn(&[]);
@@ -188,7 +188,7 @@ async fn random_history_of_a_go_peer_gives_the_same_pinset_on_each_store() {
     let Some(go) = go_service() else { return };
     let seed: u64 = std::env::var("SIM_SEED").map_or(1, |seed| seed.parse().unwrap());
     for store in ["pebble", "leveldb", "badger", "badger3", "raft"] {
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let mut chance = Chance::new(seed);
         let mut peer = Peer::init_program(go.clone(), &daemon, |_| ());
         stdout(
@@ -237,7 +237,7 @@ async fn random_history_of_a_go_peer_gives_the_same_pinset_on_each_store() {
 #[tokio::test(flavor = "multi_thread")]
 async fn raft_cluster_restarts_from_the_latest_log_of_a_majority() {
     let Some(go) = go_service() else { return };
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peers = [(); 3].map(|()| Peer::init_raft_program(go.clone(), &daemon, SECRET, |_| {}));
     let [first, second, lagging] = &mut peers;
     first.start().await;

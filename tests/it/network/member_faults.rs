@@ -29,7 +29,7 @@ struct Fixture {
 
 impl Fixture {
     async fn start(members: &[ScriptedPeer], change: impl FnOnce(&mut Value)) -> Self {
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let addrs: Vec<_> = members
             .iter()
             .map(|member| member.addr.to_string())

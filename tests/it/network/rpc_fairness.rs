@@ -51,7 +51,7 @@ async fn call(client: &Client, peer: PeerId, call: Call) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rpc_flood_from_one_peer_does_not_delay_another() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init_member(&daemon, &hex::encode(SECRET), |config| {
         // The peer measures its free space only at its start, so all later `repo/stat` requests
         // belong to RPC calls.

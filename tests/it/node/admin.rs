@@ -303,7 +303,7 @@ async fn rpc_port_serves_the_webui_and_no_other_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn log_commands_control_only_the_facilities_of_the_node() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["ipfs_connector"]["embedded"] = json!({
             "swarm_listen_multiaddress": [], "gateway_listen_multiaddress": [], "bootstrap": [], "mdns": false,

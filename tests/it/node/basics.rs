@@ -314,7 +314,7 @@ async fn sharded_mfs_directory_keeps_its_cid_after_add_and_remove() {
 /// Starts a cluster peer that uses its embedded node as its IPFS daemon.
 async fn embedded() -> Peer {
     // The fake daemon must receive no requests, because the embedded node replaces it.
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["ipfs_connector"]["embedded"] =
             json!({ "swarm_listen_multiaddress": [], "bootstrap": [], "mdns": false });

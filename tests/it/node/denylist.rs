@@ -316,7 +316,7 @@ async fn missing_list_prevents_the_start_and_an_invalid_line_does_not() {
 
 #[tokio::test]
 async fn doctor_reports_an_invalid_line() {
-    let daemon = cluster_compat::testing::kubo::FakeKubo::start()
+    let daemon = cluster_compat::testing::kubo::FakeKubo::start_distinct()
         .await
         .unwrap();
     let peer = test_support::Peer::init(&daemon, |config| {

@@ -44,7 +44,7 @@ fn path() -> String {
 
 /// Starts a peer with one pin and returns it with [`LINES`], with the placeholders filled in.
 async fn peer_and_lines() -> (Peer, FakeKubo, Vec<(String, String)>) {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["cluster"]["peername"] = "alpha".into();
     });

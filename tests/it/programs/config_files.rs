@@ -43,7 +43,7 @@ fn utf16(text: &str) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_starts_with_an_edited_datastore_section_and_warns_of_unknown_keys() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         let sections: Vec<_> = config["datastore"]
             .as_object()
@@ -68,7 +68,7 @@ async fn peer_starts_with_an_edited_datastore_section_and_warns_of_unknown_keys(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pinset_location_does_not_depend_on_the_datastore_section() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let peer = Peer::init(&daemon, |_| ());
     let pin = format!(
         "{{\"cid\":\"{}\",\"type\":\"pin\",\"name\":\"n\",\"max_depth\":-1}}",
@@ -109,7 +109,7 @@ async fn pinset_location_does_not_depend_on_the_datastore_section() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn import_accepts_common_encodings_and_names_invalid_values() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let peer = Peer::init(&daemon, |_| ());
     let pin = |n| {
         format!(

@@ -67,7 +67,7 @@ fn large_file(peer: &Peer) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ctl_reports_an_offline_daemon_on_stderr_only() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["cluster"]["peername"] = "alpha".into();
     });
@@ -131,7 +131,7 @@ async fn ctl_reports_an_offline_daemon_on_stderr_only() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_pin_name_is_explained_before_the_error() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     for name in ["status", "why", "recover"] {
@@ -153,7 +153,7 @@ async fn unknown_pin_name_is_explained_before_the_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let first = cid(1).to_string();
@@ -188,7 +188,7 @@ async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn terminal_shows_progress_of_add_and_pin() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["cluster"]["peername"] = "alpha".into();
     });
@@ -226,7 +226,7 @@ async fn terminal_shows_progress_of_add_and_pin() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn log_level_is_read_from_the_environment() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let silent = (Some(0), "1.1.6\n".to_owned(), String::new());

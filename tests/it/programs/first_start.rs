@@ -17,7 +17,7 @@ fn occupy_port() -> (TcpListener, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn embedded_node_picks_other_ports_if_its_own_are_in_use() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let (_swarm, swarm) = occupy_port();
     let (_gateway, gateway) = occupy_port();
     let mut peer = Peer::init(&daemon, |config| {
@@ -49,7 +49,7 @@ async fn embedded_node_picks_other_ports_if_its_own_are_in_use() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn port_conflict_error_lists_all_conflicts_and_suggests_free_ports() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let (_swarm, swarm) = occupy_port();
     let (_rest, rest) = occupy_port();
     let peer = Peer::init(&daemon, |config| {
@@ -95,7 +95,7 @@ async fn port_conflict_error_lists_all_conflicts_and_suggests_free_ports() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn systemd_is_notified_while_waiting_for_ipfs_and_when_ready() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let missing = format!("/ip4/127.0.0.1/tcp/{}", free_port());
     let peer = Peer::init(&daemon, |config| {
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = missing.clone().into();

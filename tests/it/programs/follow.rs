@@ -166,7 +166,7 @@ fn serve_until(document: &str) -> (String, Arc<AtomicBool>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_starts_from_cached_template_while_the_server_is_offline() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let owner = start_peer(None, &daemon, None, json!([])).await;
     let (url, is_over) = serve_until(&template(&owner).await);
     let mut follower = Follower::new(daemon.multiaddr().to_owned());
@@ -197,7 +197,7 @@ async fn follower_starts_from_cached_template_while_the_server_is_offline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_takes_free_ports_if_those_of_its_template_are_in_use() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let owner = start_peer(None, &daemon, None, json!([])).await;
     pin(&owner, &cid(1).to_string(), "first").await;
     let others = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
@@ -311,8 +311,8 @@ async fn check_follower_lifecycle(
     pins: [String; 3],
     holds: impl AsyncFn(&str) -> bool,
 ) {
-    let daemon_a = FakeKubo::start().await.unwrap();
-    let daemon_b = FakeKubo::start().await.unwrap();
+    let daemon_a = FakeKubo::start_distinct().await.unwrap();
+    let daemon_b = FakeKubo::start_distinct().await.unwrap();
     let owner = start_peer(program.as_ref(), &daemon_a, None, json!([])).await;
     pin(&owner, &pins[0], "before").await;
     let url = serve(&template(&owner).await);
@@ -420,7 +420,7 @@ async fn check_follower_lifecycle(
 
 /// Runs the follower life cycle test with a fake IPFS daemon.
 async fn check_follower_with_fake_daemon(program: Option<OsString>) {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let pins = [1, 2, 3].map(|n| cid(n).to_string());
     check_follower_lifecycle(program, daemon.multiaddr().to_owned(), pins, async |cid| {
         daemon.pins().contains_key(cid)

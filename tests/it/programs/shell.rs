@@ -202,7 +202,7 @@ fn programs(host: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn daemon_with_shell_flag_stops_when_the_shell_exits() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let peer = Peer::init(&daemon, |_| {});
     let mut command = CommandBuilder::new(env!("CARGO_BIN_EXE_ipfs-cluster-service"));
     command.args(["-c", peer.path("").to_str().unwrap(), "daemon", "--shell"]);

@@ -429,7 +429,7 @@ async fn new_peer_is_closed_to_web_pages_and_doctor_tells_how_to_close_an_old_on
 
 #[tokio::test(flavor = "multi_thread")]
 async fn up_uses_the_daemon_that_kubo_names() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut machine = Machine::new();
     let addr = daemon.multiaddr().to_string();
     machine.up(&["--kubo", &addr], &[]).await;

@@ -22,7 +22,7 @@ struct NestedClusters {
 impl NestedClusters {
     /// Starts both peers with the given binaries; `None` selects the Rust peer.
     async fn start(outer: Option<OsString>, inner: Option<OsString>) -> Self {
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let proxy = format!("/ip4/127.0.0.1/tcp/{}", free_port());
         let init = |program: Option<OsString>, change: &dyn Fn(&mut Value)| match program {
             Some(program) => Peer::init_program(program, &daemon, change),
@@ -211,7 +211,7 @@ async fn go_peer_works_as_outer_or_inner_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_levels_pass_names_down_and_remove_only_their_own_pins() {
-    let unused = FakeKubo::start().await.unwrap();
+    let unused = FakeKubo::start_distinct().await.unwrap();
     let mut levels: Vec<Peer> = Vec::new();
     for mode in ["", "kubo", ""] {
         let below = levels
@@ -461,7 +461,7 @@ async fn content_of_an_upper_cluster_survives_the_unpins_of_a_lower_user_and_of_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn go_peer_that_finds_a_pin_below_gets_a_claim_on_it() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     let cid = cid(1).to_string();
     peer.start().await;

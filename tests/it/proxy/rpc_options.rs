@@ -83,7 +83,7 @@ struct Server {
 
 impl Server {
     async fn start(socket: &str, mode: &str) -> Self {
-        let mut peer = Peer::init(&FakeKubo::start().await.unwrap(), |config| {
+        let mut peer = Peer::init(&FakeKubo::start_distinct().await.unwrap(), |config| {
             use_embedded_node(config);
             config["ipfs_connector"]["embedded"]["delegated_routers"] = json!([]);
             config["api"]["ipfsproxy"]["mode"] = mode.into();
@@ -399,7 +399,7 @@ async fn options_of_the_proxy_have_an_effect_in_kubo_mode() {
 #[tokio::test(flavor = "multi_thread")]
 async fn proxy_announces_a_dag_before_it_responds_if_asked_to() {
     for mode in ["", "kubo"] {
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let mut peer = Peer::init(&daemon, |config| {
             config["api"]["ipfsproxy"]["mode"] = mode.into();
         });

@@ -251,7 +251,7 @@ async fn write_without_quorum_times_out_and_is_logged_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_can_join_leave_and_be_removed_except_the_last() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut first = Peer::init_raft(&daemon, SECRET, |_| {});
     first.start().await;
     eventually("the peer is the leader", async || {
@@ -333,7 +333,7 @@ async fn members_can_join_leave_and_be_removed_except_the_last() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pinset_survives_export_cleanup_and_import() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init_raft(&daemon, SECRET, |_| {});
     peer.start().await;
     for n in 0..30 {

@@ -25,7 +25,7 @@ fn errors(peer: &Peer) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn go_raft_directory_is_rejected_and_left_intact() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init_raft(&daemon, SECRET, |_| {});
     std::fs::create_dir_all(peer.path("raft/snapshots")).unwrap();
     std::fs::write(peer.path("raft/raft.db"), b"bolt").unwrap();
@@ -122,7 +122,7 @@ async fn member_that_lost_its_directory_rejoins() {
 async fn newcomer_that_lost_its_directory_while_joining_can_retry() {
     let three = start_three().await;
     let first = &three.peers[0];
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let (_, addr) = first.id_and_addr().await;
     let mut newcomer = Peer::init_raft(&daemon, SECRET, |_| {});
     newcomer.spawn(&["--bootstrap", &addr]);
@@ -154,7 +154,7 @@ async fn newcomer_that_lost_its_directory_while_joining_can_retry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_with_a_different_secret_cannot_join() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut first = Peer::init_raft(&daemon, SECRET, |_| {});
     first.start().await;
     eventually("the peer is the leader", async || {
@@ -238,7 +238,7 @@ async fn corrupt_database_is_reported_in_one_line() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_wait_timeout_exits_with_advice() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init_raft(&daemon, SECRET, |config| {
         let elsewhere = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
         config["consensus"]["raft"]["init_peerset"] = vec![elsewhere].into();

@@ -16,8 +16,8 @@ const FOREIGN_PEER_ID: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_member_pins_its_share_of_a_snapshot_and_builds_the_index() {
-    let daemon = FakeKubo::start().await.unwrap();
-    let fresh_daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let fresh_daemon = FakeKubo::start_distinct().await.unwrap();
     let mut holder = Peer::init_raft(&daemon, SECRET, |_| {});
     let mut fresh = Peer::init_raft(&fresh_daemon, SECRET, |_| {});
     let id = fresh.id();

@@ -30,7 +30,7 @@ struct Fixture {
 
 /// Starts a peer with the embedded node and, if Kubo is available, a second peer with Kubo.
 async fn peers(change: impl Fn(&mut Value)) -> Vec<Fixture> {
-    let unused_daemon = FakeKubo::start().await.unwrap();
+    let unused_daemon = FakeKubo::start_distinct().await.unwrap();
     let peer = Peer::init(&unused_daemon, |config| {
         config["ipfs_connector"]["embedded"] =
             json!({ "swarm_listen_multiaddress": [], "bootstrap": [], "mdns": false });
@@ -298,7 +298,7 @@ async fn small_uploads_survive_continuous_garbage_collection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn small_upload_takes_four_requests_and_is_written_again_if_it_was_collected() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let root = add_small(&peer, b"first").await;
@@ -450,8 +450,8 @@ async fn pair(here: &FakeKubo, there: &FakeKubo) -> [Peer; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn received_blocks_are_temporarily_pinned_until_their_pin_completes() {
-    let here = FakeKubo::start().await.unwrap();
-    let there = FakeKubo::start().await.unwrap();
+    let here = FakeKubo::start_distinct().await.unwrap();
+    let there = FakeKubo::start_distinct().await.unwrap();
     let [mut one, mut other] = pair(&here, &there).await;
     // Make every `pin/add` request to the second peer's IPFS daemon hang.
     there.set_rules(vec![Rule::new("pin/add", vec![Part::Hang])]);
@@ -483,8 +483,8 @@ async fn received_blocks_are_temporarily_pinned_until_their_pin_completes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn temporary_pins_of_shards_survive_a_crash() {
     let daemons = [
-        FakeKubo::start().await.unwrap(),
-        FakeKubo::start().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
     ];
     let mut peers = pair(&daemons[0], &daemons[1]).await;
     for daemon in &daemons {

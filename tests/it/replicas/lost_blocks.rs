@@ -38,7 +38,7 @@ async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
     let root = added[0]["Hash"].as_str().unwrap();
     let addr = format!("{}/p2p/{}", there.addr("/tcp/"), there.peer);
     here.rpc.call("swarm/connect", &[("arg", &addr)]).await;
-    let mut peer = Peer::init(&FakeKubo::start().await.unwrap(), |config| {
+    let mut peer = Peer::init(&FakeKubo::start_distinct().await.unwrap(), |config| {
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = here.rpc.addr().into();
         config["cluster"]["pin_recover_interval"] = "1s".into();
         config["pin_tracker"]["verify"]["interval"] = "1s".into();

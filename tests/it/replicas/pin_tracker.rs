@@ -12,7 +12,7 @@ async fn unpins_interrupted_by_a_kill_resume_after_restart() {
     // restarts. Neither command may discard the peer's pending unpins.
     let commands: [&[&str]; 2] = [&["version"], &["state", "cleanup", "--force"]];
     for command in commands {
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let mut peer = Peer::init(&daemon, |_| {});
         peer.start().await;
         for n in 0..N_PINS {
@@ -51,7 +51,7 @@ async fn unpins_interrupted_by_a_kill_resume_after_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn outer_cluster_reports_the_pin_status_of_the_inner_one() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut inner = Peer::init(&daemon, |_| {});
     inner.start().await;
     let mut outer = Peer::init(&daemon, |config| {

@@ -13,7 +13,7 @@ use crate::storage::archive::{Target, start_cluster, wait_until_pinned};
 
 /// Returns a stopped peer that runs alone with an embedded node, and allocates pins to itself.
 async fn alone(change: impl FnOnce(&mut Value)) -> Peer {
-    Peer::init(&FakeKubo::start().await.unwrap(), |config| {
+    Peer::init(&FakeKubo::start_distinct().await.unwrap(), |config| {
         config["ipfs_connector"]["embedded"] = json!({ "swarm_listen_multiaddress": [], "gateway_listen_multiaddress": [], "bootstrap": [], "mdns": false });
         change(config);
     })

@@ -123,7 +123,7 @@ async fn pin(peer: &Peer, n: usize, name: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
     const N_PINS: usize = 3000;
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     for mode in MODES {
         let mut peer = peer_of(mode, &daemon, |_| {});
         import(&peer, "pin", N_PINS);
@@ -201,7 +201,7 @@ async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_includes_writes_in_an_uncommitted_batch() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["consensus"]["crdt"]["batching"] =
             json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
@@ -295,7 +295,7 @@ async fn failed_backup_keeps_the_previous_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_pinset_replaces_a_file_only_on_request() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = peer_of("lmdb", &daemon, |_| {});
     let host = format!("/unix{}", peer.path("rest").display());
     let file = pins_file(&peer, "earlier", 1);
@@ -329,7 +329,7 @@ async fn empty_pinset_replaces_a_file_only_on_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_peer_is_restored_from_an_export_or_a_directory_copy() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     for mode in MODES {
         let mut peer = peer_of(mode, &daemon, |_| {});
         peer.start().await;

@@ -132,8 +132,8 @@ async fn roll_back(peer: &mut Peer, go: &OsString, cleans_up: bool, other: &Peer
 async fn documented_rollback_to_go_works_after_compaction() {
     let Some(go) = go_service() else { return };
     let daemons = [
-        FakeKubo::start().await.unwrap(),
-        FakeKubo::start().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
     ];
     let [mut last, mut first] = migrate_and_compact(&go, &daemons).await;
 
@@ -167,7 +167,7 @@ async fn documented_rollback_to_go_works_after_compaction() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn superseded_versions_are_removed_and_a_new_member_joins() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peers = [(); 3].map(|()| Peer::init(&daemon, member));
     let addr = peers[0].addr();
     peers[0].reconfigure(|config| config["consensus"]["crdt"]["compaction"]["delay"] = "1h".into());
@@ -192,7 +192,7 @@ async fn superseded_versions_are_removed_and_a_new_member_joins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pending_batch_survives_a_crash() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["consensus"]["crdt"]["batching"] =
             json!({ "max_batch_size": 1000, "max_batch_age": "1h" });

@@ -89,7 +89,7 @@ async fn assert_start_fails(peer: &mut Peer, names: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corruption_is_reported_and_backed_up_by_cleanup_and_import() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     for mode in MODES {
         let mut peer = peer_of(mode, &daemon, |_| {});
         let backup = peer.path(&format!("{mode}.old.0/data.mdb"));
@@ -121,7 +121,7 @@ async fn corruption_is_reported_and_backed_up_by_cleanup_and_import() {
 
 #[tokio::test]
 async fn errors_other_than_corruption_leave_the_database_in_place() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let failures: [fn(&Peer, &str); 4] = [
         |peer, mode| put(peer, mode, Table::Meta, b"format", b"2"),
         |peer, mode| {
@@ -189,7 +189,7 @@ fn interrupt_burst(peer: &Peer, directory: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_peer_exports_its_pins_if_only_a_log_is_corrupt() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     for (mode, is_wal) in [("lmdb", true), ("raft", true), ("raft", false)] {
         let mut peer = peer_of(mode, &daemon, |_| {});
         import(&peer, "pin", 5);
@@ -265,7 +265,7 @@ async fn corrupt_raft_member_recovers_from_other_members() {
 
 #[tokio::test]
 async fn commands_that_read_or_fail_create_no_data_directory() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     for mode in MODES {
         let peer = peer_of(mode, &daemon, |_| {});
         assert!(exported(&peer).is_empty());
@@ -289,7 +289,7 @@ async fn commands_that_read_or_fail_create_no_data_directory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_without_known_peers_writes_an_empty_peerstore() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init_member(&daemon, SECRET, |_| {});
     fs::remove_file(peer.path("peerstore")).unwrap();
     peer.start().await;

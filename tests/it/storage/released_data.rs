@@ -21,7 +21,7 @@ const GREETING: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
 /// Returns a stopped peer whose directory has the content of an archive.
 async fn unpack(name: &str) -> Peer {
-    let unused_daemon = FakeKubo::start().await.unwrap();
+    let unused_daemon = FakeKubo::start_distinct().await.unwrap();
     let peer = Peer::init(&unused_daemon, |_| {});
     extract(name, &peer);
     peer.configure(&unused_daemon, |config| {
@@ -481,7 +481,7 @@ async fn go_cluster_with(pins: &[&str]) -> FakeKubo {
         Rule::new(&pattern, vec![Part::Bytes(response.into_bytes())])
     };
 
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut rules = Vec::new();
     let mut listing = String::new();
     for cid in pins {
@@ -501,7 +501,7 @@ async fn go_cluster_with(pins: &[&str]) -> FakeKubo {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn upper_peer_knows_its_marker_and_its_pins_in_a_go_cluster() {
-    let mut peer = Peer::init(&FakeKubo::start().await.unwrap(), |_| {});
+    let mut peer = Peer::init(&FakeKubo::start_distinct().await.unwrap(), |_| {});
     extract("46f55961-upper", &peer);
     let recorded = parse(&read(&peer, "lower.json"));
     let [own, foreign, marker] =

@@ -89,7 +89,7 @@ async fn pinned_cids(peer: &Peer) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_pin_acknowledged_before_a_kill_is_listed_and_gets_pinned() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     let acknowledged = stream_and_kill(&mut peer).await;
     peer.kill();
@@ -124,7 +124,7 @@ async fn every_pin_acknowledged_before_a_kill_is_listed_and_gets_pinned() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_batched_pins_survive_a_kill() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["consensus"]["crdt"]["batching"]["max_batch_size"] = 300.into();
         config["consensus"]["crdt"]["batching"]["max_batch_age"] = "1s".into();
@@ -141,7 +141,7 @@ async fn acknowledged_batched_pins_survive_a_kill() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clean_stop_commits_the_batch_and_releases_the_directory() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["consensus"]["crdt"]["batching"]["max_batch_size"] = 1000.into();
         config["consensus"]["crdt"]["batching"]["max_batch_age"] = "1h".into();

@@ -55,7 +55,7 @@ fn documents(response: &RawResponse) -> Vec<Value> {
 /// the other buffers it, and they swap roles for each upload.
 #[tokio::test(flavor = "multi_thread")]
 async fn known_inputs_yield_known_cids_through_both_apis() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let mut data = Data::default();
@@ -152,7 +152,7 @@ fn three_files() -> Body {
 /// upload's first block.
 #[tokio::test(flavor = "multi_thread")]
 async fn block_put_uses_codec_and_hash_of_the_first_block() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     for (options, expected) in [
@@ -190,7 +190,7 @@ async fn block_put_uses_codec_and_hash_of_the_first_block() {
 /// the middle of its `block/put` response.
 #[tokio::test(flavor = "multi_thread")]
 async fn add_fails_if_its_only_destination_fails() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let rest = peer.path("rest");
@@ -295,7 +295,7 @@ async fn add_survives_one_failed_destination_which_pins_later() {
         for (_, peer) in &peers {
             addrs.push(peer.id_and_addr().await.1);
         }
-        let daemon = FakeKubo::start().await.unwrap();
+        let daemon = FakeKubo::start_distinct().await.unwrap();
         let mut peer = Peer::init_member(&daemon, SECRET, |config| {
             config["cluster"]["peer_addresses"] = json!(addrs);
         });

@@ -197,7 +197,7 @@ async fn assert_uploads_work(peer: &Peer, daemon: &FakeKubo) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malicious_forms_are_rejected_with_a_message() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
     attack(&peer, &daemon, &multipart_attacks::all()).await;
     assert_uploads_work(&peer, &daemon).await;
@@ -206,7 +206,7 @@ async fn malicious_forms_are_rejected_with_a_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malicious_cars_are_rejected_with_a_message() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
     attack(&peer, &daemon, &car_attacks::all()).await;
     assert_uploads_work(&peer, &daemon).await;
@@ -252,7 +252,7 @@ fn long_form() -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn client_disconnect_leaks_no_pins_or_descriptors() {
     const N_OFFSETS: usize = 20;
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
     let form = long_form();
     let disconnect_at = async |api: &str, path: &str, at: usize| {
@@ -310,7 +310,7 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
 /// A stalled client is cut off by the configured timeout, but a client that is merely slow is not.
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_upload_times_out_but_slow_upload_succeeds() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let set_read_timeout = |config: &mut serde_json::Value, timeout: &str| {
         config["api"]["restapi"]["read_timeout"] = timeout.into();
         config["api"]["ipfsproxy"]["read_timeout"] = timeout.into();

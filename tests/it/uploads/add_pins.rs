@@ -11,7 +11,7 @@ use crate::uploads::multipart_attacks::{form, named, part};
 const CONTENT_TYPE: &str = "multipart/form-data; boundary=b";
 
 async fn started(change: impl FnOnce(&mut Value)) -> (FakeKubo, Peer) {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, change);
     peer.start().await;
     (daemon, peer)

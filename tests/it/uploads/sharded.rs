@@ -55,7 +55,7 @@ pub(crate) async fn types(peer: &Peer) -> BTreeMap<String, String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unpinning_a_sharded_root_removes_its_shards_its_cluster_dag_and_its_meta_pin() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let events = add(&peer, "shard-size=6000&name=sh", "big", 12_000).await;
@@ -104,7 +104,7 @@ async fn unpinning_a_sharded_root_removes_its_shards_its_cluster_dag_and_its_met
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shards_of_two_roots_stay_until_both_are_unpinned() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     // The two files have a common prefix, so they share their first shard.
@@ -140,7 +140,7 @@ async fn shards_of_two_roots_stay_until_both_are_unpinned() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn re_adding_with_another_shard_size_removes_the_old_shards() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     add(&peer, "shard-size=4000&name=x", "f", 12_000).await;
@@ -156,7 +156,7 @@ async fn re_adding_with_another_shard_size_removes_the_old_shards() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aborted_sharded_upload_leaves_nothing_pinned() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let (parts, body) = tokio::sync::mpsc::channel::<Result<Vec<u8>, std::io::Error>>(1);
@@ -188,7 +188,7 @@ async fn aborted_sharded_upload_leaves_nothing_pinned() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unpin_keeps_the_shards_of_a_running_upload_and_a_restore_brings_back_all_parts() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["ipfs_connector"]["embedded"] =
             serde_json::json!({ "swarm_listen_multiaddress": [], "bootstrap": [], "mdns": false });

@@ -163,7 +163,7 @@ async fn follower_ui_is_read_only() {
     let Some(mut browser) = Browser::start() else {
         return;
     };
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let port = free_port();
     let mut peer = Peer::init(&daemon, |config| {
         config["cluster"]["follower_mode"] = true.into();
@@ -193,7 +193,7 @@ async fn large_pinset_is_paged_and_searched_on_the_server() {
     let Some(mut browser) = Browser::start() else {
         return;
     };
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let port = free_port();
     let mut peer = Peer::init(&daemon, |config| listen_on(config, port));
     let began = Instant::now();

@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use cluster_compat::api::{ClusterApi, PIN_NOT_FOUND, PinRequest, Requester, Result};
-use cluster_compat::proxy::MERGES_PINS;
+use cluster_compat::proxy::{CLUSTER_ID, MERGES_PINS};
 use cluster_compat::types::{Cid, Party, PeerId, Pin, PinTypes, Purpose, parse_cid};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryStreamExt as _};
@@ -133,6 +133,9 @@ impl InProcessDaemon for Proxy {
         );
         if self.kind == Lower::Rust {
             headers.insert(MERGES_PINS, "true".parse().unwrap());
+            if let Some(id) = self.peer.lock().as_ref().and_then(ClusterApi::cluster_id) {
+                headers.insert(CLUSTER_ID, id.to_string().parse().unwrap());
+            }
         }
         headers
     }

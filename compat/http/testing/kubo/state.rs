@@ -21,6 +21,8 @@ pub(super) struct State {
     pub(super) pins: BTreeMap<String, &'static str>,
     pub(super) blocks: BTreeMap<String, Vec<u8>>,
     pub(super) paths: BTreeMap<String, String>,
+    /// The ID of the daemon, unless that is [`PEER_ID`].
+    pub(super) id: Option<String>,
     pub(super) repo_size: u64,
     pub(super) storage_max: u64,
 }
@@ -104,10 +106,11 @@ impl State {
         if let Some(response) = self.faults.response(command, &arg) {
             return response;
         }
+        let id = self.id.as_deref().unwrap_or(PEER_ID);
         match command {
             "id" => single_chunk_response(format!(
-                "{{\"ID\":\"{PEER_ID}\",\"PublicKey\":\"CAESIKKM/Jpp21KSg6FI0MpFsdCXhgHqdakjLxJLPAkNzrKi\",\
-                 \"Addresses\":[\"/ip4/127.0.0.1/tcp/4001/p2p/{PEER_ID}\"],\"AgentVersion\":\"kubo/0.42.0\",\
+                "{{\"ID\":\"{id}\",\"PublicKey\":\"CAESIKKM/Jpp21KSg6FI0MpFsdCXhgHqdakjLxJLPAkNzrKi\",\
+                 \"Addresses\":[\"/ip4/127.0.0.1/tcp/4001/p2p/{id}\"],\"AgentVersion\":\"kubo/0.42.0\",\
                  \"Protocols\":[\"/ipfs/bitswap/1.2.0\"]}}\n"
             )),
             "version" => single_chunk_response(

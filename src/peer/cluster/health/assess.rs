@@ -1,6 +1,7 @@
 //! Turns the facts about a cluster into its problems and its overall state. This is a pure
 //! function.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster_api::SpaceRemedy;
@@ -59,6 +60,9 @@ pub(super) struct Member {
     pub(super) has_failed_daemon_check: bool,
     pub(super) is_in_maintenance: bool,
     pub(super) drain: Option<Drain>,
+    /// Identifies the storage behind the member: its IPFS daemon, or its lower cluster.
+    pub(super) daemon: Option<PeerId>,
+    pub(super) has_lower_cluster: bool,
     /// How far the member's clock is ahead, if the difference matters.
     pub(super) clock_skew: Option<time::Duration>,
     pub(super) report: Outcome,
@@ -83,6 +87,26 @@ impl Member {
     /// Returns whether the member's replicas can be read, as far as is known.
     pub(super) fn works(&self) -> bool {
         self.is_online && self.is_daemon_up() != Some(false)
+    }
+
+    fn is_drained(&self) -> bool {
+        self.drain
+            .as_ref()
+            .is_some_and(|drain| drain.left == Some(0))
+    }
+
+    /// Returns whether the member cannot be asked, and may have content that is allocated to others.
+    pub(super) fn may_hide_content(&self) -> bool {
+        self.is_trusted && !self.works() && !self.is_drained()
+    }
+
+    /// Returns the first other member that uses the same daemon or lower cluster.
+    fn twin<'a>(&self, members: &'a [Self]) -> Option<&'a Self> {
+        let is_twin = |other: &&Self| other.id != self.id && other.daemon == self.daemon;
+        members
+            .iter()
+            .find(is_twin)
+            .filter(|_| self.daemon.is_some())
     }
 
     /// Returns the state of the member's replicas that its report does not list.
@@ -308,6 +332,10 @@ fn cause_of_peer(facts: &Facts, peer: &PeerId, holder: &Holder) -> String {
         format!("the IPFS daemon of {name} has lost content")
     } else if holder.has_failed {
         format!("pinning fails on {name}")
+    } else if let Some(twin) = member.twin(&facts.members)
+        && !holder.replica.is_lacking()
+    {
+        format!("{name} uses the same IPFS daemon as {}", twin.label())
     } else {
         format!("{name} is still fetching")
     }
@@ -422,6 +450,7 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
     }
 
     problems.extend(repair_problem(facts, replicas));
+    problems.extend(twin_problems(facts));
 
     if facts.n_moves > 0 {
         let subject = counted(facts.n_moves, "replica is", "replicas are");
@@ -437,6 +466,33 @@ fn cluster_problems(facts: &Facts, replicas: &Replicas) -> Vec<HealthProblem> {
         });
     }
     problems
+}
+
+/// Returns a problem for each IPFS daemon that several trusted members use. Several members on one
+/// lower cluster are no mistake, and matter only if a pin has too few replicas.
+fn twin_problems(facts: &Facts) -> Vec<HealthProblem> {
+    let mut users = BTreeMap::<PeerId, Vec<String>>::new();
+    for member in &facts.members {
+        let is_in_use = member.is_trusted && member.is_online && !member.is_drained();
+        if is_in_use
+            && !member.has_lower_cluster
+            && let Some(daemon) = member.daemon
+        {
+            users.entry(daemon).or_default().push(member.label());
+        }
+    }
+
+    let shared = users.into_iter().filter(|(_, names)| names.len() > 1);
+    let problems = shared.map(|(daemon, mut names)| {
+        names.sort();
+        let message = format!(
+            "The peers {} use the same IPFS daemon, {daemon}, so they have one replica between \
+             them. Give each a daemon with its own identity, or drain all but one.",
+            enumerate(&names)
+        );
+        problem(ProblemKind::Other, Severity::Warning, message, "peers ls")
+    });
+    problems.collect()
 }
 
 /// Returns a problem if repair is suspended, or is disabled although pins need it.
@@ -518,7 +574,7 @@ fn outage_problem(name: &str, member: &Member, pins: Option<u64>) -> Option<Heal
         return None;
     }
 
-    let is_drained = member.drain.is_some() && pins == Some(0);
+    let is_drained = member.is_drained() && pins == Some(0);
     let is_expected = member.is_in_maintenance || is_drained;
     let severity = if is_expected {
         Severity::Info
@@ -795,6 +851,19 @@ fn notes(facts: &Facts, members: &[&Member], replicas: &Replicas) -> Vec<String>
         notes.push(format!(
             "{unconfirmed} no confirmed replica, and the allocated peers are still looking for \
              the content."
+        ));
+    }
+
+    if replicas.n_maybe_offline > 0 {
+        let silent = facts
+            .members
+            .iter()
+            .filter(|member| member.may_hide_content());
+        let names: Vec<String> = silent.map(Member::label).collect();
+        notes.push(format!(
+            "{} no replica yet, and the content may be only on a peer that is offline: {}.",
+            counted(replicas.n_maybe_offline, "pin has", "pins have"),
+            enumerate(&names)
         ));
     }
 

@@ -178,6 +178,7 @@ impl Health {
     ) -> Result<T> {
         let membership = self.placement.membership();
         let conditions = self.placement.conditions();
+        let view = self.placement.view();
         let drains = self.placement.peers().drains();
         let (counts, counts_age) = self.counter.counts();
 
@@ -198,6 +199,8 @@ impl Health {
                 has_failed_daemon_check: !membership.is_online(&id) && !membership.is_missing(&id),
                 is_in_maintenance: conditions.is_in_maintenance(&id),
                 drain: drains.iter().find(|drain| drain.id == id).cloned(),
+                daemon: view.daemon_of(&id),
+                has_lower_cluster: view.has_lower_cluster(&id),
                 clock_skew: self.monitor.clock_skew(&id),
                 report,
             }

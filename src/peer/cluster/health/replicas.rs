@@ -3,13 +3,15 @@
 //!
 //! A member confirms all pins that are allocated to it except those that its report lists. A member
 //! without a complete report confirms nothing. A pin needs as many replicas as in `audit`, but a
-//! first download that is still running does not make it under-replicated.
+//! first download that is still running does not make it under-replicated. The release rule does
+//! the counting.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
-use cluster_types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Purpose, Replica};
+use cluster_types::{Cid, MAX_HEALTH_EXAMPLES, PeerId, Replica};
+use custody::{Intent, Need, Possession, Witness};
 
-use super::assess::Facts;
+use super::assess::{Facts, Member};
 use super::census::{Allocation, Group};
 
 /// Tells whether replicas on the given peers could be spread over more failure domains.
@@ -23,6 +25,8 @@ pub(super) struct Holder {
     pub(super) has_failed: bool,
     is_drained: bool,
     is_trusted: bool,
+    /// Identifies the storage behind the peer, if it has announced that.
+    daemon: Option<PeerId>,
 }
 
 impl Holder {
@@ -51,9 +55,11 @@ impl Affected {
         let has_lasting_replica = holders
             .iter()
             .any(|(_, holder)| holder.replica.counts() && !holder.is_drained);
-        for (peer, holder) in holders {
-            let is_cause =
-                holder.is_overdue() || (!has_lasting_replica && holder.replica.is_lacking());
+        for (at, (peer, holder)) in holders.iter().enumerate() {
+            let is_twin = |(_, other): &(PeerId, Holder)| other.daemon == holder.daemon;
+            let is_cause = holder.is_overdue()
+                || !has_lasting_replica && holder.replica.is_lacking()
+                || holder.daemon.is_some() && holders[..at].iter().any(is_twin);
             if is_cause {
                 self.peers.insert(*peer, *holder);
             }
@@ -79,6 +85,8 @@ pub(super) struct Replicas {
     /// Number of pins without a confirmed replica that are older than their peers' records, and are
     /// being fetched.
     pub(super) n_unconfirmed: u64,
+    /// Number of pins in `fetching` whose content may be only on a member that is offline.
+    pub(super) n_maybe_offline: u64,
     /// Number of pins that only untrusted peers confirm.
     pub(super) n_untrusted: u64,
     /// Number of pins that name each peer in their allocations.
@@ -92,6 +100,8 @@ enum Verdict {
     /// Nothing is known to be wrong. A note names the peers whose replicas are unknown.
     Sufficient,
     Fetching,
+    /// The pin is being fetched, and a member that may have its only copy is offline.
+    FetchingFromOffline,
     NeverStored,
     MaybeLost,
     Unconfirmed,
@@ -109,24 +119,46 @@ fn any(holders: &[(PeerId, Holder)], matches: fn(Holder) -> bool) -> bool {
     holders.iter().any(|(_, holder)| matches(*holder))
 }
 
-fn count(holders: &[(PeerId, Holder)], matches: fn(Holder) -> bool) -> usize {
-    holders
+/// Returns whether the release rule is satisfied, if the replicas that match are taken as pinned.
+fn suffices(need: &Need, holders: &[(PeerId, Holder)], matches: fn(Holder) -> bool) -> bool {
+    let witnesses: Vec<Witness> = holders
         .iter()
         .filter(|(_, holder)| matches(*holder))
-        .count()
+        .map(|(peer, holder)| Witness {
+            is_trusted: holder.is_trusted,
+            ..Witness::new(*peer, holder.daemon.or(Some(*peer)), Possession::Pinned)
+        })
+        .collect();
+    custody::may_release(Intent::Observe, need, &[], &witnesses).is_allowed()
 }
 
-/// Judges a pin by the replicas on its allocated peers.
-fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
+/// Judges a pin by the replicas on its allocated peers. `has_silent_member` says that a member is
+/// offline which may have content that is not allocated to it.
+fn judge(
+    allocation: &Allocation,
+    holders: &[(PeerId, Holder)],
+    has_silent_member: bool,
+) -> Verdict {
+    let daemons = holders
+        .iter()
+        .map(|(peer, holder)| holder.daemon.unwrap_or(*peer));
+    let n_daemons = daemons.collect::<HashSet<_>>().len();
     let n_needed = match allocation {
-        Allocation::Everywhere => holders.len(),
-        Allocation::Peers { min, max, .. } => Replica::n_needed(holders.len(), *min, *max),
+        Allocation::Everywhere => n_daemons,
+        Allocation::Peers { min, max, .. } => Replica::n_needed(n_daemons, *min, *max),
     };
-    let has_enough_peers = holders.len() >= n_needed;
-    let n_held = count(holders, |holder| holder.replica.counts());
-    let n_possible = n_held + count(holders, |holder| holder.replica == Replica::Unknown);
-    if n_possible == 0 {
-        return judge_without_replica(allocation, holders, has_enough_peers);
+    let need = Need::each(n_needed).with_trusted(0);
+    let has_enough_peers = suffices(&need, holders, |_| true);
+
+    // A note names the peers whose replicas are unknown, so those raise no problem here.
+    let is_possible =
+        |holder: Holder| holder.replica.counts() || holder.replica == Replica::Unknown;
+    if !any(holders, is_possible) {
+        return match judge_without_replica(allocation, holders, has_enough_peers) {
+            Verdict::Fetching if has_silent_member => Verdict::FetchingFromOffline,
+            Verdict::NeverStored if has_silent_member => Verdict::MaybeLost,
+            verdict => verdict,
+        };
     }
 
     // No drain replaces the replicas of a pin for every peer, so the members that stay must have
@@ -135,15 +167,14 @@ fn judge(allocation: &Allocation, holders: &[(PeerId, Holder)]) -> Verdict {
         && !any(holders, |holder| {
             !holder.is_drained && !holder.replica.is_lacking()
         });
-    let is_short = n_possible < n_needed && (any(holders, Holder::is_overdue) || !has_enough_peers);
+    let is_short = !suffices(&need, holders, is_possible)
+        && (any(holders, Holder::is_overdue) || !has_enough_peers);
     if is_short || is_stranded {
         return Verdict::UnderReplicated;
     }
 
-    let n_trusted = count(holders, |holder| {
-        holder.replica.counts() && holder.is_trusted
-    });
-    if n_held > 0 && !Purpose::Report.counts_untrusted(n_trusted) {
+    let is_held = |holder: Holder| holder.replica.counts();
+    if any(holders, is_held) && !suffices(&Need::each(1), holders, is_held) {
         Verdict::Untrusted
     } else {
         Verdict::Sufficient
@@ -194,6 +225,7 @@ struct DefaultHolders {
     /// Anybody can become an untrusted peer, so a pin for every peer needs replicas on the trusted
     /// ones only.
     trusted: Vec<PeerId>,
+    has_silent_member: bool,
 }
 
 impl DefaultHolders {
@@ -206,6 +238,7 @@ impl DefaultHolders {
                 has_failed: false,
                 is_drained: member.drain.is_some(),
                 is_trusted: member.is_trusted || facts.counts_untrusted,
+                daemon: member.daemon,
             };
             members.insert(member.id, holder);
             if member.is_trusted {
@@ -222,12 +255,14 @@ impl DefaultHolders {
             has_failed: false,
             is_drained: false,
             is_trusted: false,
+            daemon: None,
         };
 
         Self {
             members,
             stranger,
             trusted,
+            has_silent_member: facts.members.iter().any(Member::may_hide_content),
         }
     }
 
@@ -276,7 +311,9 @@ impl Replicas {
             if n_others > 0 {
                 let mut examples = group.examples.clone();
                 examples.retain(|cid| !exceptions.contains_key(cid));
-                replicas.record(allocation, &defaults.of(allocation), n_others, &examples);
+                let holders = defaults.of(allocation);
+                let verdict = judge(allocation, &holders, defaults.has_silent_member);
+                replicas.record(verdict, &holders, n_others, &examples);
             }
 
             replicas.record_allocation(group, could_spread);
@@ -297,14 +334,12 @@ impl Replicas {
             }
         }
 
-        let has_never_arrived = matches!(
-            judge(allocation, &holders),
-            Verdict::Fetching | Verdict::NeverStored
-        );
+        let verdict = judge(allocation, &holders, defaults.has_silent_member);
+        let has_never_arrived = matches!(verdict, Verdict::Fetching | Verdict::NeverStored);
         if has_never_arrived && !may_have_had(&holders) {
             self.first_downloads.push(cid);
         }
-        self.record(allocation, &holders, 1, &[cid]);
+        self.record(verdict, &holders, 1, &[cid]);
     }
 
     /// Counts the pins of a group for their peers, and notes if they share a failure domain.
@@ -324,12 +359,12 @@ impl Replicas {
 
     fn record(
         &mut self,
-        allocation: &Allocation,
+        verdict: Verdict,
         holders: &[(PeerId, Holder)],
         n_pins: u64,
         examples: &[Cid],
     ) {
-        let affected = match judge(allocation, holders) {
+        let affected = match verdict {
             Verdict::Sufficient => return,
             Verdict::Unconfirmed => {
                 self.n_unconfirmed += n_pins;
@@ -340,6 +375,10 @@ impl Replicas {
                 return;
             }
             Verdict::Fetching => &mut self.fetching,
+            Verdict::FetchingFromOffline => {
+                self.n_maybe_offline += n_pins;
+                &mut self.fetching
+            }
             Verdict::NeverStored => &mut self.never_stored,
             Verdict::MaybeLost => &mut self.maybe_lost,
             Verdict::UnderReplicated => &mut self.under_replicated,

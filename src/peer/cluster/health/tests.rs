@@ -53,6 +53,8 @@ fn facts(peers: &[PeerId], pins: &[Pin]) -> Facts {
         has_failed_daemon_check: false,
         is_in_maintenance: false,
         drain: None,
+        daemon: None,
+        has_lower_cluster: false,
         clock_skew: None,
         report: Ok(Arc::new(MemberReport {
             report: report_with_space(),

@@ -18,6 +18,8 @@ use net::monitor::Monitor;
 use net::rpc::{self, Call, Failure, Outcomes};
 use state::consensus::Consensus;
 use tokio::sync::Notify;
+use tracker::Tracker;
+use wire::custody::{Possessions, Query};
 
 use super::holders::{BlockReader, Location};
 use crate::cluster::handles::Handles;
@@ -85,6 +87,7 @@ pub(crate) struct Daemons {
     consensus: Arc<dyn Consensus>,
     monitor: Monitor,
     placement: Placement,
+    tracker: Tracker,
     tasks: Tasks,
     connect_daemons: Arc<Notify>,
     members: Arc<MemberClient>,
@@ -105,6 +108,7 @@ impl Daemons {
             consensus: Arc::clone(&handles.consensus),
             monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
+            tracker: handles.tracker.clone(),
             tasks: handles.tasks.clone(),
             connect_daemons: Arc::clone(&handles.connect_daemons),
             members: Arc::clone(members),
@@ -216,6 +220,10 @@ impl Daemons {
             });
         }
 
+        if let Some(query) = Query::parse(command) {
+            return self.serve_custody(query).await.map(json_output);
+        }
+
         // This is the only form of `files/stat` that is allowed, because others could read the
         // daemon's MFS.
         if let Some(cid) = wire::daemon::parse_size_query(command) {
@@ -252,6 +260,20 @@ impl Daemons {
             }) => Ok(DaemonResponse::Failure(body.trim_end().to_owned())),
             Err(cause) => Err(internal_error(cause)),
         }
+    }
+
+    /// Responds to a question about this peer's copies.
+    async fn serve_custody(&self, query: Query) -> Result<String> {
+        let json = match query {
+            Query::Possession(cids) => {
+                let possessions = Box::pin(self.tracker.possessions(&cids)).await;
+                serde_json::to_string(&Possessions::new(&possessions))
+            }
+            Query::Verify(cid) => {
+                serde_json::to_string(&Box::pin(self.tracker.verify_replica(&cid)).await)
+            }
+        };
+        json.map_err(internal_error)
     }
 
     /// Runs a command for another peer, and returns the replies of its `IPFSConnector.Query` call.

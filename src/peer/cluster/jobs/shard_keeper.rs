@@ -14,7 +14,8 @@ use std::time::Duration;
 use cluster_api::Result;
 use cluster_types::backoff::Policy;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Party, PartyKind, Pin, PinType, PinTypes, Purpose, Threshold};
+use cluster_types::{Cid, Party, PartyKind, Pin, PinType, PinTypes};
+use custody::Intent;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
@@ -232,7 +233,7 @@ impl ShardKeeper {
 
         let is_broken = !parts.is_empty()
             || has_root == Some(false)
-            || was_broken && !replicas.has(root, Threshold::One, Purpose::Report).await;
+            || was_broken && !replicas.is_stored(root).await;
         found.is_waiting |= has_root.is_none() || is_broken && has_root == Some(true);
         if is_broken {
             self.broken.lock().insert(root.cid);
@@ -360,7 +361,7 @@ impl ShardKeeper {
             && self
                 .writer
                 .replicas
-                .has(&root, Threshold::Minimum, Purpose::Release)
+                .suffice(&root, Intent::Supersede, None)
                 .await;
         Ok(is_stored.then_some(root.timestamp))
     }

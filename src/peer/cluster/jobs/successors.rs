@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use cluster_api::Result;
 use cluster_types::backoff::Policy;
-use cluster_types::{Cid, Party, PeerId, Pin, Purpose, REVIEW_KEY, REVIEW_SUCCESSOR, Threshold};
+use cluster_types::{Cid, Party, PeerId, Pin, REVIEW_KEY, REVIEW_SUCCESSOR};
+use custody::Intent;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use state::consensus::Consensus;
@@ -150,10 +151,7 @@ impl Successors {
             reader, replicas, ..
         } = &*self.writer;
         let change = if let Some(pin) = reader.get_submitted(&successor).await? {
-            if !replicas
-                .has(&pin, Threshold::Minimum, Purpose::Release)
-                .await
-            {
+            if !replicas.suffice(&pin, Intent::Supersede, None).await {
                 return Ok(());
             }
             Change::Succeed

@@ -98,6 +98,11 @@ impl MetricPublisher {
             peer_name: &self.config.peername,
             ipfs_id: ipfs_id.map(|id| id.to_string()).unwrap_or_default(),
             ipfs_addresses: ipfs_addresses.iter().map(Multiaddr::to_string).collect(),
+            lower_cluster: self
+                .placement
+                .lower_cluster()
+                .as_ref()
+                .map(PeerId::to_string),
         };
         let value = String::from_utf8(cluster_types::go::json::to_vec(&value)).unwrap_or_default();
         let ttl = self
@@ -252,6 +257,9 @@ struct PingValue<'a> {
     ipfs_id: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ipfs_addresses: Vec<String>,
+    /// Identifies the cluster whose proxy is the daemon. Go peers ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lower_cluster: Option<String>,
 }
 
 /// Whether an address of the IPFS daemon is announced to other peers. DNS names and global unicast

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api::{Error, Result};
+use cluster_api::{Error, Items, Result};
 use cluster_config as config;
-use cluster_types::{Cid, PeerId};
+use cluster_types::{Cid, PeerId, PinAtRisk};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
 use net::monitor::Monitor;
@@ -19,8 +19,7 @@ use wire::msgpack::Writer;
 
 use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use crate::cluster::handles::Handles;
-use crate::cluster::internal_error;
-use crate::cluster::reports::audit::Auditor;
+use crate::cluster::{internal_error, refuse_follower};
 use crate::placement::Placement;
 
 /// How long a removal waits for the count of last replicas, which then continues in the background.
@@ -36,15 +35,10 @@ pub(crate) struct PeerRemoval {
     placement: Placement,
     tasks: Tasks,
     members: Arc<MemberClient>,
-    auditor: Arc<Auditor>,
 }
 
 impl PeerRemoval {
-    pub(crate) fn new(
-        handles: &Handles,
-        members: &Arc<MemberClient>,
-        auditor: &Arc<Auditor>,
-    ) -> Arc<Self> {
+    pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -54,7 +48,6 @@ impl PeerRemoval {
             placement: handles.placement.clone(),
             tasks: handles.tasks.clone(),
             members: Arc::clone(members),
-            auditor: Arc::clone(auditor),
         })
     }
 
@@ -65,7 +58,7 @@ impl PeerRemoval {
             return self.remove_local(peer).await;
         }
 
-        self.warn_about_last_replicas(peer).await;
+        self.check_last_replicas(peer).await?;
         self.forget_member(&peer).await;
 
         // Notify all connected peers, not only the known members, because a member whose ping is
@@ -110,8 +103,8 @@ impl PeerRemoval {
             } else {
                 info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");
                 self.placement.peers().evacuate(peer).await;
-                self.refuse_last_replicas(peer).await?;
             }
+            self.check_last_replicas(peer).await?;
         } else if self.placement.membership().is_missing(&peer) {
             self.forget_member(&peer).await;
             return Ok(());
@@ -129,13 +122,51 @@ impl PeerRemoval {
         self.placement.peers().forget(*peer).await;
     }
 
-    /// Logs how many pins no other peer holds than an offline member that is about to be removed.
-    async fn warn_about_last_replicas(&self, peer: PeerId) {
-        let only_there = self
-            .auditor
-            .pins_at_risk(peer)
-            .try_filter(|pin| future::ready(pin.remaining == 0));
-        let counted = only_there.try_fold((0_u64, None), |(n_pins, example), pin| {
+    /// Lists the pins of which the member with this name or id may have the last whole copy, for a
+    /// client that is about to remove it.
+    pub(crate) fn last_replicas(self: &Arc<Self>, peer: String) -> Items<PinAtRisk> {
+        let this = Arc::clone(self);
+        let pins = async move {
+            refuse_follower(&this.config)?;
+            let peer = this.placement.peers().known_member(&peer).await?;
+            if !this.consensus.can_remove() && !this.placement.membership().is_missing(&peer) {
+                return Err(Error::internal(format!(
+                    "{peer} is running, so it cannot be removed in CRDT mode"
+                )));
+            }
+            Ok(this.placement.last_whole_replicas(peer))
+        };
+        stream::once(pins).try_flatten().boxed()
+    }
+
+    /// Applies the release rule to a member that is about to be removed. A member that works is
+    /// refused if it may have the last copy of a pin. Any other is removed with a warning, because
+    /// that is the operator's way to give it up.
+    async fn check_last_replicas(&self, peer: PeerId) -> Result<()> {
+        let membership = self.placement.membership();
+        if membership.members() == [peer] {
+            return Ok(());
+        }
+
+        let mut pins = self.placement.last_replicas(peer);
+        if !self.placement.has_working_daemon(peer).await {
+            self.warn_about(peer, pins).await;
+            return Ok(());
+        }
+
+        match pins.try_next().await? {
+            None => Ok(()),
+            Some(pin) => Err(Error::internal(format!(
+                "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain \
+                 {peer}` and remove the peer when no pin is left",
+                pin.cid
+            ))),
+        }
+    }
+
+    /// Logs how many `pins` may have their last replica on `peer`.
+    async fn warn_about(&self, peer: PeerId, pins: Items<PinAtRisk>) {
+        let counted = pins.try_fold((0_u64, None), |(n_pins, example), pin| {
             future::ok((n_pins + 1, example.or(Some(pin.cid))))
         });
 
@@ -146,27 +177,6 @@ impl PeerRemoval {
                 let _ = done.send(());
             });
         let _ = tokio::time::timeout(COUNT_TIMEOUT, finished).await;
-    }
-
-    /// Fails if an online member that is about to be removed still has the only replica of a pin.
-    async fn refuse_last_replicas(&self, peer: PeerId) -> Result<()> {
-        let membership = self.placement.membership();
-        if !membership.is_online(&peer) || membership.members() == [peer] {
-            return Ok(());
-        }
-
-        let mut only_there = self
-            .auditor
-            .pins_at_risk(peer)
-            .try_filter(|pin| future::ready(pin.remaining == 0));
-        match only_there.try_next().await? {
-            None => Ok(()),
-            Some(pin) => Err(Error::internal(format!(
-                "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain \
-                 {peer}` and remove the peer when no pin is left",
-                pin.cid
-            ))),
-        }
     }
 }
 

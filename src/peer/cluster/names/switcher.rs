@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::Result;
-use cluster_types::{
-    NameVersion, Party, PeerId, PublishedName, Purpose, Threshold, VersionClaim, VersionState,
-};
+use cluster_types::{NameVersion, Party, PeerId, PublishedName, VersionClaim, VersionState};
+use custody::Intent;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
@@ -253,11 +252,9 @@ impl Switcher {
             return Ok(false);
         };
 
-        let count = writer.replicas.count(&pin, Purpose::Release).await;
-        Ok(match u64::try_from(version.replication_factor_min) {
-            Ok(min @ 1..) => count.confirmed >= min,
-            _ => count.has(Threshold::Minimum),
-        })
+        let min = usize::try_from(version.replication_factor_min).ok();
+        let min = min.filter(|min| *min > 0);
+        Ok(writer.replicas.suffice(&pin, Intent::Supersede, min).await)
     }
 }
 

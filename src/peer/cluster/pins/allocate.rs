@@ -10,7 +10,7 @@ use cluster_types::{Choice, Cid, Metric, PeerId, Pin, PinOptions};
 use net::monitor::Monitor;
 
 use super::choices::ChoiceLog;
-use crate::allocator::{AllocateArgs, allocate};
+use crate::allocator::{AllocateArgs, allocate, candidates};
 use crate::cluster::handles::Handles;
 use crate::cluster::membership::PING;
 use crate::cluster::membership::publisher::MetricPublisher;
@@ -48,8 +48,7 @@ impl PinAllocator {
     }
 
     /// Chooses the peers for a pin that a user writes. A peer that may have the content stays
-    /// allocated until enough of the chosen peers report it as pinned. The placement controller
-    /// then removes that peer.
+    /// allocated until the release rule lets its copy go. The placement controller then removes it.
     pub(crate) async fn reallocate(
         &self,
         cid: &Cid,
@@ -77,7 +76,7 @@ impl PinAllocator {
             }
         }
 
-        let holders = Box::pin(self.placement.holders_among(cid, &current)).await;
+        let holders = Box::pin(self.placement.holders_among(existing, &current)).await;
         let chosen = if was_everywhere {
             self.choose_after_everywhere(cid, options, &holders.pinned)?
         } else {
@@ -92,7 +91,7 @@ impl PinAllocator {
             self.allocate(cid, &current, options, &counted)?
         };
 
-        Ok(holders.kept_after(chosen, was_everywhere))
+        Ok(Box::pin(holders.kept_after(existing, chosen)).await)
     }
 
     /// Chooses the peers for a pin that was allocated to every peer until now. Unless the user has
@@ -175,7 +174,7 @@ impl PinAllocator {
         }
 
         let preferred = options.user_allocations.as_deref().unwrap_or_default();
-        let chosen = allocate(&AllocateArgs {
+        let args = AllocateArgs {
             cid,
             min: options.replication_factor_min,
             max: options.replication_factor_max,
@@ -185,13 +184,40 @@ impl PinAllocator {
             preferred,
             metrics: &metrics,
             is_eligible: &|peer| self.placement.may_hold(peer),
-        })
-        .map_err(internal_error)?;
+        };
+        let chosen = allocate(&args).map_err(internal_error)?;
+        let chosen = self.spread_over_daemons(&args, chosen);
 
         if !chosen.is_empty() && *cid != Cid::default() {
             self.choices.record(*cid, Time::now(), metrics, preferred);
         }
         Ok(chosen)
+    }
+
+    /// Replaces new peers in `chosen` that use the same daemon as another one, as long as enough
+    /// other peers are available.
+    fn spread_over_daemons(&self, args: &AllocateArgs<'_>, mut chosen: Vec<PeerId>) -> Vec<PeerId> {
+        let view = self.placement.view();
+        let mut blacklist = args.blacklist.to_vec();
+
+        loop {
+            let is_new =
+                |peer: &PeerId| !args.current.contains(peer) && !args.preferred.contains(peer);
+            let Some(twin) = view.later_twins(&chosen).into_iter().find(is_new) else {
+                return chosen;
+            };
+            blacklist.push(twin);
+
+            let args = AllocateArgs {
+                blacklist: &blacklist,
+                ..*args
+            };
+            let has_spare = candidates(&args).iter().any(|peer| !chosen.contains(peer));
+            match has_spare.then(|| allocate(&args)) {
+                Some(Ok(others)) => chosen = others,
+                _ => return chosen,
+            }
+        }
     }
 
     /// Records the current metrics as the ones that were used to allocate an upload's CID. The

@@ -1,14 +1,11 @@
-//! Counts the replicas of a pin. Every decision on whether a pin is stored well enough comes from
-//! here.
-//!
-//! Callers choose only a threshold, and whether they will release other content on the answer.
+//! Counts the replicas of whole and of sharded pins, and asks the release rule whether a pin may
+//! take the place of other content.
 
 use std::sync::Arc;
 
 use cluster_api::Result;
-use cluster_types::{
-    Cid, GlobalPinInfo, MAX_COUNTED_PINS, Pin, PinType, Purpose, ReplicaCount, Threshold,
-};
+use cluster_types::{Cid, GlobalPinInfo, MAX_COUNTED_PINS, Pin, PinType, Purpose, ReplicaCount};
+use custody::Intent;
 use futures::future::{BoxFuture, FutureExt as _};
 
 use super::reader::PinReader;
@@ -54,9 +51,49 @@ impl ReplicaCounter {
         .boxed()
     }
 
-    /// Returns whether a pin has enough replicas.
-    pub(crate) async fn has(&self, pin: &Pin, threshold: Threshold, purpose: Purpose) -> bool {
-        self.count(pin, purpose).await.has(threshold)
+    /// Returns whether a pin has any replica.
+    pub(crate) async fn is_stored(&self, pin: &Pin) -> bool {
+        self.suffice(pin, Intent::Observe, Some(1)).await
+    }
+
+    /// Returns whether the release rule is satisfied with the replicas of a pin, or with those of
+    /// each of its shards. Without `n_replicas`, the pin needs its minimum.
+    pub(crate) fn suffice<'a>(
+        &'a self,
+        pin: &'a Pin,
+        intent: Intent,
+        n_replicas: Option<usize>,
+    ) -> BoxFuture<'a, bool> {
+        if pin.pin_type == PinType::Meta {
+            let judged = self.shards_suffice(pin, intent, n_replicas);
+            return judged.map(|suffice| suffice.unwrap_or(false)).boxed();
+        }
+
+        let pins = std::slice::from_ref(pin);
+        self.placement.replicas_suffice(pins, intent, n_replicas)
+    }
+
+    async fn shards_suffice(
+        &self,
+        root: &Pin,
+        intent: Intent,
+        n_replicas: Option<usize>,
+    ) -> Result<bool> {
+        let cids = self.shards.shards_of(root).await?;
+        let mut suffice = !cids.is_empty();
+
+        // All shards are asked about, so that their replicas are read at the same time.
+        for cids in cids.chunks(MAX_COUNTED_PINS) {
+            let shards = cids.iter().map(|cid| self.reader.get_local(cid));
+            let Some(shards) = shards.collect::<Result<Option<Vec<Pin>>>>()? else {
+                return Ok(false);
+            };
+            suffice &= self
+                .placement
+                .replicas_suffice(&shards, intent, n_replicas)
+                .await;
+        }
+        Ok(suffice && self.shards.contain_root(root).await?)
     }
 
     /// Like [`Self::count`] for a few dozen CIDs at most, with one request to each peer. CIDs

@@ -131,7 +131,7 @@ impl Audit {
     }
 
     /// Removes from a row the replicas that are reported as pinned but do not count. The statuses
-    /// alone would count the word of untrusted peers.
+    /// alone would count the word of untrusted peers, and a shared daemon twice.
     fn discount_unconfirmed(&self, row: &mut AuditRow, pin: &Pin, info: &GlobalPinInfo) {
         for peer in self.auditor.placement.count_listed(pin, info).lacking {
             if peer.status == TrackerStatus::PINNED {
@@ -314,13 +314,9 @@ impl Auditor {
         let pins = async move {
             refuse_follower(&auditor.config)?;
             let peer = auditor.placement.peers().known_member(&peer).await?;
-            Ok::<_, Error>(auditor.pins_at_risk(peer))
+            Ok::<_, Error>(auditor.placement.pins_at_risk(peer))
         };
         stream::once(pins).try_flatten().boxed()
-    }
-
-    pub(crate) fn pins_at_risk(self: &Arc<Self>, peer: PeerId) -> Items<PinAtRisk> {
-        self.placement.pins_at_risk(peer)
     }
 }
 

@@ -8,6 +8,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{
     Activity, Cid, Fetching, PeerId, Pin, PinType, Summary, TrackerStatus, Why, WhyPeer,
 };
+use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use net::monitor::Monitor;
 use net::rpc;
@@ -215,7 +216,10 @@ impl Diagnostics {
         let peers = responses.into_iter().map(|(peer, report)| {
             self.peer_row(peer, report, pin.as_ref(), members.contains(&peer))
         });
-        let peers = peers.collect();
+        let mut peers: Vec<WhyPeer> = peers.collect();
+        if let Some(pin) = pin.as_ref().filter(|pin| pin.pin_type != PinType::Meta) {
+            join_all(peers.iter_mut().map(|row| self.add_wait(pin, row))).await;
+        }
 
         let metrics = self
             .allocate_by
@@ -228,6 +232,21 @@ impl Diagnostics {
             choice,
             metrics: metrics.collect(),
         })
+    }
+
+    /// Adds to a peer's row why its copy of a pin cannot go yet, if it is meant to.
+    async fn add_wait(&self, pin: &Pin, row: &mut WhyPeer) {
+        let is_retained = row.retained.is_some() && pin.is_remote(&row.peer);
+        if self.is_follower || !is_retained && !self.placement.peers().is_drained(&row.peer) {
+            return;
+        }
+
+        let explained = Box::pin(self.placement.explain_wait(pin, row.peer, is_retained));
+        match explained.await {
+            Some(wait) if row.error.is_empty() => row.error = wait,
+            Some(wait) => row.error = format!("{}; {wait}", row.error),
+            None => {}
+        }
     }
 
     /// Returns the peers that a pin is allocated to and that may be missing from the list of

@@ -12,7 +12,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_api::rpc::lines::documents;
 use cluster_api::{Error, FetchLimits, FetchProgress, Items, Result};
-use cluster_types::{Cid, PeerId, Pin, Purpose, Threshold, TrackerStatus};
+use cluster_types::{Cid, PeerId, Pin, TrackerStatus};
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
 use kubo::IpfsPinStatus;
@@ -171,10 +171,7 @@ impl PinFetcher {
     async fn has_replica(&self, existing: Option<&Pin>, wanted: &Pin) -> bool {
         match existing {
             Some(pin) if pin.max_depth != 0 || pin.reference.is_some() || wanted.max_depth == 0 => {
-                self.writer
-                    .replicas
-                    .has(pin, Threshold::One, Purpose::Report)
-                    .await
+                self.writer.replicas.is_stored(pin).await
             }
             _ => false,
         }

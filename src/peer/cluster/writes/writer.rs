@@ -84,6 +84,12 @@ impl PinWriter {
 
         let cid = request.cid;
         let is_claim = request.wanted().is_some();
+        let may_bring_content = is_claim || matches!(request.change, Change::Restore(_));
+        let _acceptance = if may_bring_content {
+            Some(self.placement.accept_content().await)
+        } else {
+            None
+        };
         let mut guard = request
             .protection
             .take()
@@ -316,17 +322,28 @@ impl PinWriter {
                     (Err(_), None) => {}
                 }
             }
-            (Action::WriteCopy, Some(existing)) => {
-                let peers = self.allocator.possible_holders(existing);
-                let holders = Box::pin(self.placement.holders_among(&pin.cid, &peers)).await;
-                pin.allocations = pin
-                    .allocations
-                    .take()
-                    .map(|chosen| holders.kept_after(chosen, existing.is_pin_everywhere()));
+            (Action::Write | Action::WriteCopy, Some(existing)) => {
+                Box::pin(self.keep_holders(pin, existing)).await;
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// Appends the peers of `existing` whose copies may not go yet to the allocations that a request
+    /// has given.
+    async fn keep_holders(&self, pin: &mut Pin, existing: &Pin) {
+        let has_replicas = pin.pin_type != PinType::Meta && existing.pin_type != PinType::Meta;
+        let Some(chosen) = pin.allocations.clone().filter(|chosen| !chosen.is_empty()) else {
+            return;
+        };
+        let peers = self.allocator.possible_holders(existing);
+        if !has_replicas || peers.iter().all(|peer| chosen.contains(peer)) {
+            return;
+        }
+
+        let holders = self.placement.holders_among(existing, &peers).await;
+        pin.allocations = Some(holders.kept_after(existing, chosen).await);
     }
 
     /// Appends the members that had a removed pin to its new allocations, even if they are drained

@@ -7,6 +7,7 @@ use std::time::Duration;
 use cluster_types::Metric;
 use cluster_types::testing::chance::{Chance, histories};
 use cluster_types::testing::samples::pin;
+use custody::{Intent, Possession};
 
 use super::super::failure_detector::MassFailure;
 use super::super::view::PeerView;
@@ -37,6 +38,7 @@ impl World {
                 is_trusted: true,
                 is_eligible: true,
                 zone: vec![zone.into()],
+                daemon_id: Some(*peer),
                 ..PeerView::default()
             };
             view.peers.insert(*peer, peer_view);
@@ -88,7 +90,7 @@ impl World {
                 .collect::<Vec<_>>(),
         );
         let health = |peer: &PeerId| self.healths[self.number(peer)];
-        Situation {
+        let situation = Situation {
             pin: &pin,
             view: &self.view,
             health: &health,
@@ -96,9 +98,52 @@ impl World {
             repairs: self.repairs,
             is_retained: false,
             lost: &[],
+        };
+
+        let step = situation.plan();
+        if let Step::Release(after) = &step
+            && !self.permits(&situation, &step, after)
+        {
+            return Step::Blocked(Obstacle::Refused);
         }
-        .plan()
+        step
     }
+
+    /// Applies the release rule to a proposed release. Every replica can be read.
+    fn permits(&self, situation: &Situation<'_>, step: &Step, after: &[PeerId]) -> bool {
+        let witness = |peer: &PeerId| {
+            let possession = match self.healths[self.number(peer)] {
+                Pinned => Possession::Verified,
+                Unknown => Possession::Unknown,
+                Fetching | Failed => Possession::Nothing,
+            };
+            self.view.witness(peer, possession)
+        };
+
+        let before = situation.pin.allocations.as_deref().unwrap();
+        let leaving: Vec<_> = without(before, after).iter().map(witness).collect();
+        let staying: Vec<_> = after.iter().map(witness).collect();
+        let need = situation.need_for(step);
+        custody::may_release(Intent::Discard, &need, &leaving, &staying).is_allowed()
+    }
+}
+
+#[test]
+fn peer_that_shares_a_daemon_is_replaced_by_one_that_does_not() {
+    let mut w = World::new("aaaa");
+    for twin in [1, 2] {
+        w.peer(twin).daemon_id = Some(w.peers[0]);
+    }
+    w.view.has_twins = true;
+
+    assert_eq!(
+        w.plan((2, 2), &[(0, Pinned), (1, Pinned)]),
+        Step::Add(w.ids(&[0, 1, 3]))
+    );
+    assert_eq!(
+        w.plan((2, 2), &[(0, Pinned), (1, Pinned), (3, Pinned)]),
+        Step::Release(w.ids(&[0, 3]))
+    );
 }
 
 #[test]
@@ -118,10 +163,7 @@ fn offline_holders_stay_until_their_replacements_have_the_content() {
         Step::Wait
     );
     let no_source = [(3, Unknown), (4, Unknown), (0, Failed), (1, Failed)];
-    assert_eq!(
-        w.plan((2, 2), &no_source),
-        Step::Blocked(Obstacle::Unconfirmed)
-    );
+    assert_eq!(w.plan((2, 2), &no_source), Step::Blocked(Obstacle::Refused));
     assert_eq!(
         w.plan(
             (2, 2),
@@ -197,7 +239,7 @@ fn untrusted_replica_does_not_replace_a_trusted_one() {
     w.stop(1);
     assert_eq!(
         w.plan((1, 1), &[(2, Pinned), (0, Pinned)]),
-        Step::Blocked(Obstacle::Untrusted)
+        Step::Blocked(Obstacle::Refused)
     );
     w.peer(0).is_trusted = true;
     assert_eq!(

@@ -34,7 +34,7 @@ async fn only_pages_of_the_same_or_an_allowed_origin_can_write() {
     let Some(mut browser) = Browser::start() else {
         return;
     };
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let [rest, proxy, pinsvc] = [free_port(), free_port(), free_port()];
     let app = format!("http://app.test:{pinsvc}");
     let mut peer = Peer::init(&daemon, |config| {

@@ -25,7 +25,7 @@ fn ctl(peer: &Peer, env: &[(&str, &str)], args: &[&str]) -> (bool, String) {
 
 #[tokio::test]
 async fn ctl_reads_a_token_file_and_lists_who_created_each_token() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
     let secret = bearer(&peer, "name=ops&scope=admin")
@@ -97,7 +97,7 @@ async fn ctl_reads_a_token_file_and_lists_who_created_each_token() {
 
 #[tokio::test]
 async fn doctor_uses_the_token_file_of_the_environment() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
     std::fs::write(
@@ -126,7 +126,7 @@ async fn doctor_uses_the_token_file_of_the_environment() {
 
 #[tokio::test]
 async fn access_log_names_the_password_user_and_is_as_private_as_backups() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
         config["api"]["restapi"]["http_log_file"] = "access.log".into();
     });
@@ -169,7 +169,7 @@ async fn access_log_names_the_password_user_and_is_as_private_as_backups() {
 
 #[tokio::test]
 async fn api_auth_does_not_reach_the_daemon() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
     for command in ["cat", "swarm/peers"] {

@@ -10,7 +10,7 @@ use super::*;
 
 #[tokio::test]
 async fn embedded_node_api_token_is_enforced_by_the_proxy() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         embed(config);
         config["ipfs_connector"]["embedded"]["api_token"] = "sesame".into();
@@ -55,7 +55,7 @@ async fn behind_kubo(program: &Path, change: impl FnOnce(&mut Value)) -> (Kubo, 
         });
     });
     kubo.restart(program).await;
-    let mut peer = Peer::init(&FakeKubo::start().await.unwrap(), |config| {
+    let mut peer = Peer::init(&FakeKubo::start_distinct().await.unwrap(), |config| {
         config["api"]["ipfsproxy"]["node_multiaddress"] = api.as_str().into();
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = api.as_str().into();
         config["ipfs_connector"]["ipfshttp"]["api_auth"] = "bearer:sesame".into();
@@ -163,7 +163,7 @@ async fn kubo_cli_with_add_token_can_add_but_not_unpin_through_tls_proxy() {
 
 #[tokio::test]
 async fn exposed_api_without_credentials_logs_a_warning() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         let api = &mut config["api"];
         api["ipfsproxy"]["listen_multiaddress"] = "/ip4/0.0.0.0/tcp/0".into();

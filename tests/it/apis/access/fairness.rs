@@ -34,7 +34,7 @@ async fn paused_upload(peer: &Peer, authorization: &str) -> UnixStream {
 
 #[tokio::test]
 async fn paused_uploads_block_neither_other_tokens_nor_their_own() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
         config["cluster"]["memory_limit"] = "64MiB".into();
     });
@@ -118,7 +118,7 @@ async fn unread_relayed_downloads_leave_the_calls_between_peers_free() {
 
 #[tokio::test]
 async fn pages_of_large_pins_are_short_and_together_complete() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |_| {});
     start(&mut peer).await;
     for n in 0..5 {
@@ -170,7 +170,7 @@ async fn pages_of_large_pins_are_short_and_together_complete() {
 
 #[tokio::test]
 async fn token_above_its_limits_gets_429_on_every_api() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
         config["api"]["limits"] = json!({
             "max_concurrent_requests": 1,

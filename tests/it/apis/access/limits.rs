@@ -10,7 +10,7 @@ const TOO_LARGE: &str = "the limit is 1048576 bytes";
 
 #[tokio::test]
 async fn oversized_pin_is_rejected_by_every_api_and_by_import() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
         config["api"]["restapi"]["max_header_bytes"] = 100_000.into();
     });
@@ -70,7 +70,7 @@ async fn oversized_pin_is_rejected_by_every_api_and_by_import() {
 
 #[tokio::test]
 async fn stalled_list_readers_do_not_exhaust_the_memory_budget() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
         config["cluster"]["memory_limit"] = "64MiB".into();
     });

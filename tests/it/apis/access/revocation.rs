@@ -105,7 +105,7 @@ async fn revocation_on_another_peer_ends_held_request_bodies_on_every_api() {
 
 #[tokio::test]
 async fn expiry_ends_a_request_and_a_token_can_revoke_itself() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
     let brief = bearer(&peer, "name=brief&scope=add&expire-in=2s").await;
@@ -195,7 +195,7 @@ async fn revocation_aborts_silent_and_unread_responses_and_closes_upgraded_conne
         ConnOptions::default(),
         CancellationToken::new(),
     ));
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
         config["api"]["ipfsproxy"]["node_multiaddress"] = addr.into();
     });

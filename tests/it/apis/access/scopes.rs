@@ -61,7 +61,7 @@ fn only_health_checks_are_public_and_read_scope_cannot_write() {
 
 #[tokio::test]
 async fn every_route_admits_exactly_the_scopes_that_it_declares() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
     let mut callers = vec![(None, String::new()), (None, "Bearer ipfsc_0_0".to_owned())];
@@ -109,7 +109,7 @@ async fn every_route_admits_exactly_the_scopes_that_it_declares() {
 
 #[tokio::test]
 async fn add_token_always_succeeds_and_leaves_the_claim_of_the_users_alone() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, embed);
     start(&mut peer).await;
     let ci = bearer(&peer, "name=ci&scope=add").await;
@@ -230,7 +230,7 @@ async fn add_token_always_succeeds_and_leaves_the_claim_of_the_users_alone() {
 
 #[tokio::test]
 async fn secret_that_may_only_add_cannot_shorten_the_pin_of_the_users() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
         config["api"]["ipfsproxy"]["authorizations"] =
             json!({ "ci": { "AuthSecret": "bearer:s", "AllowedPaths": ["/api/v0/add"] } });
@@ -261,7 +261,7 @@ async fn secret_that_may_only_add_cannot_shorten_the_pin_of_the_users() {
 
 #[tokio::test]
 async fn secret_that_may_update_pins_replaces_only_its_own_claim() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
         config["api"]["ipfsproxy"]["authorizations"] = json!({
             "ci": { "AuthSecret": "bearer:s", "AllowedPaths": ["/api/v0/pin/add", "/api/v0/pin/update"] }
@@ -304,7 +304,7 @@ async fn secret_that_may_update_pins_replaces_only_its_own_claim() {
 
 #[tokio::test]
 async fn add_token_cannot_modify_a_pin_in_an_uncommitted_batch() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let batching = json!({ "max_batch_size": 100, "max_batch_age": "1h" });
     let mut peer = protected_peer(&daemon, |config| {
         config["consensus"]["crdt"]["batching"] = batching;
@@ -360,7 +360,7 @@ async fn add_token_cannot_modify_a_pin_in_an_uncommitted_batch() {
 
 #[tokio::test]
 async fn access_log_and_events_name_the_token_and_revocation_ends_subscriptions() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, |config| {
         config["api"]["restapi"]["http_log_file"] = "access.log".into();
     });
@@ -448,7 +448,7 @@ async fn access_log_and_events_name_the_token_and_revocation_ends_subscriptions(
 
 #[tokio::test]
 async fn ctl_manages_tokens_and_an_open_api_still_validates_them() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| ());
     peer.start().await;
     let ctl = |args: &[&str]| {

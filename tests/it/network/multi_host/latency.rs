@@ -106,8 +106,8 @@ async fn run_proxy(listener: TcpListener, port: u16, in_flight: Arc<watch::Sende
 async fn stream_window_grows_during_an_upload_to_a_distant_peer() {
     let in_flight = Arc::new(watch::Sender::new(InFlight::default()));
     let daemons = [
-        FakeKubo::start().await.unwrap(),
-        FakeKubo::start().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
+        FakeKubo::start_distinct().await.unwrap(),
     ];
     let mut proxies = JoinSet::new();
     let mut peers = Vec::new();

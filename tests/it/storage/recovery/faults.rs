@@ -43,7 +43,7 @@ fn pins_in_backup(peer: &Peer, backup: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let directory = tempfile::tempdir().unwrap();
     let library = fault_library(directory.path());
     for (mode, is_import) in MODES
@@ -103,7 +103,7 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
 
 #[tokio::test]
 async fn data_directory_may_be_a_symlink_with_a_trailing_slash() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let volume = tempfile::tempdir().unwrap();
     let peer = peer_of("raft", &daemon, |_| {});
     symlink(volume.path(), peer.path("linked")).unwrap();
@@ -148,7 +148,7 @@ async fn data_directory_may_be_a_mount_point() {
         unshare.args(["--map-root-user", "--mount", "sh", "-exc", script]);
         unshare
     };
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     for mode in MODES {
         let peer = peer_of(mode, &daemon, |_| {});
         let probe = in_namespace("mount -t tmpfs probe .")
@@ -169,7 +169,7 @@ async fn data_directory_may_be_a_mount_point() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unrecoverable_write_failure_stops_the_process() {
-    let daemon = FakeKubo::start().await.unwrap();
+    let daemon = FakeKubo::start_distinct().await.unwrap();
     let directory = tempfile::tempdir().unwrap();
     let library = fault_library(directory.path());
     let trigger = directory.path().join("trigger");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster_client as client;
 use cluster_types::text::one_line;
 use cluster_types::values::PeerError;
-use cluster_types::{Cid, PeerId, parse_peer_id};
+use cluster_types::{Cid, MAX_COUNTED_PINS, PeerId, Purpose, Threshold, parse_peer_id};
 use futures::TryStreamExt as _;
 
 use crate::cli::ctl::lookup::peer_names::{PeerResolver, Unresolved};
@@ -16,6 +16,9 @@ use crate::cli::ctl::request::Request;
 
 /// How long `peers rm` looks for last replicas before it removes the peer.
 const LAST_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum number of last replicas that are looked for again after the removal of a running peer.
+const MAX_RECHECKED: usize = 10_000;
 
 /// Runs the `id` command.
 pub(crate) async fn id(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -65,19 +68,18 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
         )),
     };
 
+    // The removal of a running peer may move its pins first, or be refused.
     let name = one_line(&text);
-    if let Some(example) = found.example {
-        let at_least = if failure.is_some() { "at least " } else { "" };
-        let pins = if found.n_pins == 1 { "pin" } else { "pins" };
-        output.note(&format!(
-            "Warning: {name} may have the last replica of {at_least}{} {pins}, for example \
-             {example}. Keep its IPFS repository until \"audit\" shows that other peers have the \
-             content.",
-            found.n_pins
-        ));
+    let is_offline = is_offline(request, peer).await;
+    if is_offline {
+        found.warn(&name, failure.is_some(), output);
+    }
+    request.client.peer_rm(peer).await?;
+    if !is_offline {
+        found.forget_replicated(request).await;
+        found.warn(&name, failure.is_some(), output);
     }
 
-    request.client.peer_rm(peer).await?;
     if let Some(cause) = failure {
         output.note(&format!(
             "Warning: {name} was removed without a complete check for last replicas: {}. Run \
@@ -115,33 +117,64 @@ async fn find_peer(
     }
 }
 
-/// The pins of an offline peer that no other peer holds.
+async fn is_offline(request: &Request<'_>, peer: PeerId) -> bool {
+    let offline = request.client.missing_peers().await.unwrap_or_default();
+    offline.iter().any(|missing| missing.id == peer)
+}
+
+/// The pins of which a peer may have the last replica.
 #[derive(Default)]
 struct LastReplicas {
-    n_pins: u64,
-    example: Option<Cid>,
+    n_pins: usize,
+    /// The first [`MAX_RECHECKED`] of them.
+    cids: Vec<Cid>,
 }
 
 impl LastReplicas {
-    /// Counts the pins if `peer` is offline. A running peer is removed only in Raft mode, which can
-    /// move its pins first.
     async fn count(&mut self, request: &Request<'_>, peer: PeerId) -> client::Result<()> {
-        let offline = match request.client.missing_peers().await {
-            // A Go peer lacks the route.
-            Err(error) if [404, 405].contains(&error.code) => return Ok(()),
-            offline => offline?,
-        };
-        if !offline.iter().any(|missing| missing.id == peer) {
-            return Ok(());
-        }
-
-        let mut pins = request.client.safe_to_stop(&peer.to_string());
-        while let Some(pin) = pins.try_next().await? {
-            if pin.remaining == 0 {
-                self.n_pins += 1;
-                self.example.get_or_insert(pin.cid);
+        let mut pins = request.client.last_replicas(&peer.to_string());
+        loop {
+            match pins.try_next().await {
+                Ok(Some(pin)) => {
+                    self.n_pins += 1;
+                    if self.cids.len() < MAX_RECHECKED {
+                        self.cids.push(pin.cid);
+                    }
+                }
+                Ok(None) => return Ok(()),
+                // The peer is not a member, or a Go peer lacks the route.
+                Err(error) if [400, 404, 405].contains(&error.code) => return Ok(()),
+                Err(error) => return Err(error),
             }
         }
-        Ok(())
+    }
+
+    /// Leaves out the pins that have got a replica on another peer since they were counted.
+    async fn forget_replicated(&mut self, request: &Request<'_>) {
+        for cids in self.cids.clone().chunks(MAX_COUNTED_PINS) {
+            let counts = request.client.replica_counts(cids, Purpose::Release).await;
+            let counts = counts.ok().flatten().unwrap_or_default();
+
+            for count in counts.iter().filter(|count| count.has(Threshold::One)) {
+                self.cids.retain(|cid| *cid != count.cid);
+                self.n_pins = self.n_pins.saturating_sub(1);
+            }
+        }
+    }
+
+    fn warn(&self, name: &str, is_incomplete: bool, output: &mut Output<'_>) {
+        if self.n_pins == 0 {
+            return;
+        }
+
+        let at_least = if is_incomplete { "at least " } else { "" };
+        let pins = if self.n_pins == 1 { "pin" } else { "pins" };
+        let example = self.cids.first().map(|cid| format!(", for example {cid}"));
+        output.note(&format!(
+            "Warning: {name} may have the last replica of {at_least}{} {pins}{}. Keep its IPFS \
+             repository until \"audit\" shows that other peers have the content.",
+            self.n_pins,
+            example.unwrap_or_default()
+        ));
     }
 }

@@ -18,9 +18,8 @@ use base::task::Tasks;
 use cluster_api::{Error, ErrorKind, MfsWrite, Result};
 use cluster_config as config;
 use cluster_types::backoff::Policy;
-use cluster_types::{
-    CLAIM_PREFIX, Cid, Claim, Party, PartyKind, Pin, PinOptions, PinQuery, Purpose, Threshold,
-};
+use cluster_types::{CLAIM_PREFIX, Cid, Claim, Party, PartyKind, Pin, PinOptions, PinQuery};
+use custody::Intent;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use store::{Kv, Table, meta};
@@ -34,7 +33,7 @@ use super::daemons::Daemons;
 use crate::cluster::handles::Handles;
 use crate::cluster::internal_error;
 use crate::cluster::writes::{Change, Options, PinWriter, Request, Source};
-use crate::placement::{Placement, read_mfs_root};
+use crate::placement::{MFS_GAPS_KEY, Placement, read_mfs_root};
 
 /// The root is pinned once there has been no write for this long, but at the latest after
 /// [`MAX_DEBOUNCE`].
@@ -60,9 +59,6 @@ const PRUNE_AFTER: Duration = Duration::from_secs(2);
 
 /// Maximum number of unavailable paths that are named.
 const MAX_NAMED_GAPS: usize = 3;
-
-/// The metadata key of a root that lacks unavailable entries. Its value names them.
-const GAPS_KEY: &str = "mfs-lacks";
 
 /// Keeps the MFS root pinned in the cluster.
 pub(crate) struct MfsReplicator {
@@ -99,6 +95,8 @@ struct Progress {
     gaps: String,
     /// The root of another history about which the log has warned.
     reported: Option<Cid>,
+    /// When a client's write last began or ended.
+    written_at: Option<Instant>,
 }
 
 impl Progress {
@@ -135,14 +133,16 @@ impl MfsReplicator {
         })
     }
 
-    /// Returns whether a pin has enough replicas. They are not read, because a root shares all but
-    /// its newest blocks with the one before, and each write would have the daemons read all of
-    /// MFS.
-    async fn has_replicas(&self, pin: &Pin, threshold: Threshold) -> bool {
+    /// Returns whether the release rule lets a root take the place of older ones.
+    async fn is_replicated(&self, pin: &Pin) -> bool {
         self.writer
             .replicas
-            .has(pin, threshold, Purpose::Report)
+            .suffice(pin, Intent::Advance, None)
             .await
+    }
+
+    async fn is_stored(&self, pin: &Pin) -> bool {
+        self.writer.replicas.is_stored(pin).await
     }
 
     /// Names the paths that are not replicated because no daemon has all of their blocks. Empty if
@@ -204,6 +204,11 @@ impl MfsReplicator {
         if !self.is_started.load(Ordering::Relaxed) {
             return;
         }
+
+        // A drain can end during a long write, so this is repeated after it.
+        let _acceptance = self.placement.accept_content().await;
+        self.progress.lock().written_at = Some(Instant::now());
+        self.placement.set_has_mfs(true).await;
 
         match write {
             MfsWrite::Starting if self.has_writes.load(Ordering::Relaxed) => {}
@@ -311,8 +316,8 @@ impl MfsReplicator {
             }
 
             // From now on, one complete replica is enough.
-            let has_replica = self.has_replicas(&pending, Threshold::One).await
-                || self.ipfs.has_pin(&pending.cid).await == Ok(true);
+            let has_replica =
+                self.is_stored(&pending).await || self.ipfs.has_pin(&pending.cid).await == Ok(true);
             if has_replica {
                 break;
             }
@@ -343,6 +348,7 @@ impl MfsReplicator {
         // These links were made before the root is read, so the root includes them.
         let links = self.claimed_by(&link_party).await?;
         let root = read_mfs_root(&self.ipfs).await?;
+        self.announce(root).await;
 
         let synced = async {
             let mut history = self
@@ -352,12 +358,12 @@ impl MfsReplicator {
             let (pending, is_complete) = self.replicate(&party, root, &mut history).await?;
 
             let is_covered = match &pending {
-                Some(pin) => !is_complete && self.has_replicas(pin, Threshold::Minimum).await,
+                Some(pin) => !is_complete && self.is_replicated(pin).await,
                 None => true,
             };
             if is_covered {
                 for link in &links {
-                    if is_complete || self.has_replicas(link, Threshold::One).await {
+                    if is_complete || self.is_stored(link).await {
                         self.apply(link.cid, &link_party, Change::Release).await?;
                     }
                 }
@@ -370,6 +376,16 @@ impl MfsReplicator {
             self.has_writes.store(true, Ordering::Relaxed);
         }
         synced
+    }
+
+    /// Tells the members whether this MFS has files. It stays announced for a while after a write,
+    /// which may not have taken effect yet.
+    async fn announce(&self, root: Option<Cid>) {
+        let written_at = self.progress.lock().written_at;
+        let is_being_written = written_at.is_some_and(|at| at.elapsed() < CHECK_EVERY);
+        self.placement
+            .set_has_mfs(root.is_some() || is_being_written)
+            .await;
     }
 
     /// Records the current root, and gives up the pinned roots if they may be newer.
@@ -452,7 +468,7 @@ impl MfsReplicator {
                 self.save(history).await?;
 
                 let options = PinOptions {
-                    metadata: Some([(GAPS_KEY.to_owned(), gaps)].into()),
+                    metadata: Some([(MFS_GAPS_KEY.to_owned(), gaps)].into()),
                     ..PinOptions::default()
                 };
                 let pin = self.pin(party, pruned, options, Source::LocalBlock).await?;
@@ -515,7 +531,7 @@ impl MfsReplicator {
         };
         let pin = self.pin(party, root, options, Source::Network).await?;
 
-        if self.has_replicas(&pin, Threshold::Minimum).await {
+        if self.is_replicated(&pin).await {
             return Ok(None);
         }
         Ok(Some(pin))
@@ -536,7 +552,7 @@ impl MfsReplicator {
         // The newest root with a replica may be only on this peer, so the newest replicated one is
         // kept too.
         for pin in older {
-            if self.has_replicas(pin, Threshold::Minimum).await {
+            if self.is_replicated(pin).await {
                 kept.push(pin.cid);
                 break;
             }
@@ -552,7 +568,7 @@ impl MfsReplicator {
     /// If a root has had no replica for a while because entries are unavailable, returns a root
     /// without them, and their paths.
     async fn prune(&self, root: &Pin, replicated: Option<&Pin>) -> Result<Option<(Cid, String)>> {
-        if self.has_replicas(root, Threshold::One).await {
+        if self.is_stored(root).await {
             let progress = &mut *self.progress.lock();
             progress.stalled_since = None;
             progress.gaps = String::new();
@@ -689,7 +705,7 @@ impl MfsReplicator {
     /// Returns the first of `pins` that some peer has pinned completely.
     async fn newest_with_replica<'a>(&self, pins: &'a [Pin]) -> Option<&'a Pin> {
         for pin in pins {
-            if self.has_replicas(pin, Threshold::One).await {
+            if self.is_stored(pin).await {
                 return Some(pin);
             }
         }

@@ -3,15 +3,16 @@
 //! Every Rust peer that may write moves its share of the pins. One of them, the coordinator, also
 //! counts what is left.
 
+mod count;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api as api;
 use cluster_types::backoff::Policy;
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Drain, PeerId, Pin, PinQuery};
+use cluster_types::{Cid, Drain, PeerId, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -19,16 +20,15 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use wire::directives::{Directive, DirectiveKind};
-use wire::replicas::{MAX_ASKED, Reason};
 
+use self::count::{Count, Counter};
 use super::closest::rank;
 use super::context::Context;
 use super::controller::{Controller, Lane, NO_SOURCE_DELAY, WINDOW};
-use super::coverage::{
-    Stranded, count_everywhere, stranded, unreplicated_mfs_root, verify_everywhere,
-};
-use super::plan::{Replication, without};
+use super::coverage::{self, is_on, pins_on};
+use super::plan::Replication;
 use super::reports::Share;
+use super::verification::POLL_BACKOFF;
 
 /// Maximum time between two attempts to move the remaining pins off a drained peer.
 const PASS_EVERY: Duration = Duration::from_secs(3600);
@@ -43,21 +43,9 @@ const FIRST_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 const MIN_COUNT_PAUSE: Duration = Duration::from_millis(250);
 /// After a count, the coordinator pauses for at least this multiple of the time that it took.
 const COUNT_IDLE_FACTOR: u32 = 10;
-/// The pauses between passes that verify the remaining replicas of the pins for every peer.
-const VERIFY_BACKOFF: Policy = Policy::new(MIN_COUNT_PAUSE, MAX_PASS_PAUSE);
 
 /// Maximum length of the reason in a share's report.
-const MAX_REASON_CHARS: usize = 400;
-
-/// Why the pins that need a drained peer could not be counted or verified.
-#[derive(Debug, thiserror::Error)]
-enum CountError {
-    /// This peer could not catch up with the pinset of the other members.
-    #[error("{}", .0.message)]
-    Behind(api::Error),
-    #[error("{0}")]
-    Pinset(#[from] state::Error),
-}
+const MAX_REASON_CHARS: usize = 700;
 
 /// This peer's part in a drain (moving all pins off a peer).
 #[derive(Default)]
@@ -66,9 +54,6 @@ struct ActiveDrain {
     progress: Mutex<Progress>,
     /// How many pins of this peer's share are stuck, and why.
     stuck: Mutex<(u64, String)>,
-    /// Number of pins for every peer of which no remaining replica has been verified. `None` until
-    /// they are counted.
-    n_unverified: Mutex<Option<u64>>,
     /// The other members that move a share of the pins.
     helpers: Mutex<Vec<PeerId>>,
     pass_due: Notify,
@@ -94,6 +79,29 @@ pub(super) struct Progress {
     stuck: u64,
     pub(super) everywhere: u64,
     reason: String,
+}
+
+impl Progress {
+    fn of(count: &Count) -> Self {
+        Self {
+            left: count.left(),
+            stuck: count.others.n_stuck,
+            everywhere: count.n_everywhere,
+            reason: count.others.reason.clone(),
+        }
+    }
+
+    /// Adds what the members say about their shares of the `n_allocated` pins that are to move.
+    fn add_shares(&mut self, shares: Vec<Share>, n_allocated: u64) {
+        let stuck = shares.iter().map(|share| share.stuck);
+        self.stuck += stuck.fold(0, u64::saturating_add).min(n_allocated);
+
+        for share in shares {
+            if share.stuck > 0 || self.reason.is_empty() {
+                self.reason = share.reason;
+            }
+        }
+    }
 }
 
 /// Lists the drains of the cluster, and does this peer's part in them.
@@ -171,10 +179,11 @@ impl Drains {
         let running = Arc::clone(&drain);
         self.tasks
             .spawn_until_stopped("draining a peer", async move {
+                let counter = Counter::new(Arc::clone(&drains.context), peer);
                 let work = future::join3(
                     drains.move_share(peer, &running),
-                    drains.coordinate(peer, &running),
-                    drains.verify(peer, &running),
+                    drains.coordinate(peer, &running, &counter),
+                    drains.verify(peer, &running, &counter),
                 );
                 running.stop.run_until_cancelled(work).await;
             });
@@ -197,15 +206,25 @@ impl Drains {
 
     /// Returns this peer's shares of the drains, for its report.
     pub(super) fn shares(&self) -> Vec<Share> {
-        let share = |(peer, drain): (&PeerId, &Arc<ActiveDrain>)| {
-            let (stuck, reason) = drain.stuck.lock().clone();
-            Share {
-                id: peer.to_string(),
-                stuck,
-                reason: reason.chars().take(MAX_REASON_CHARS).collect(),
-            }
+        let active = self.active.lock();
+        let shares = active.iter().map(|(peer, drain)| self.share(peer, drain));
+        shares.collect()
+    }
+
+    fn share(&self, peer: &PeerId, drain: &ActiveDrain) -> Share {
+        let (n_blocked, blocked_by) = drain.stuck.lock().clone();
+        let (n_stuck, waits_for) = self.controller.waits.of(peer);
+        let reason = if n_blocked > 0 {
+            blocked_by
+        } else {
+            waits_for.unwrap_or_default()
         };
-        self.active.lock().iter().map(share).collect()
+
+        Share {
+            id: peer.to_string(),
+            stuck: n_blocked + n_stuck,
+            reason: reason.chars().take(MAX_REASON_CHARS).collect(),
+        }
     }
 
     /// Tells the drains that a pin has been written. `None` means that any pin may have changed.
@@ -214,7 +233,8 @@ impl Drains {
             if pin.is_none_or(|pin| is_on(pin, peer)) {
                 drain.pass_due.notify_one();
             }
-            if pin.is_none_or(|pin| !pin.is_remote(peer)) {
+            // A peer that takes a write may have got content with it.
+            if *peer == self.context.peer || pin.is_none_or(|pin| !pin.is_remote(peer)) {
                 drain.count_due.notify_one();
             }
         }
@@ -228,26 +248,24 @@ impl Drains {
             .collect()
     }
 
-    /// Adds the drained peer's retained replicas to the drain's count of remaining pins. A replica
-    /// is retained until the newly allocated peers have the content, and the drained peer must not
-    /// be stopped before then.
+    /// Keeps a drain unfinished while the peer retains replicas, which it announces sooner than the
+    /// coordinator counts them.
     pub(super) fn with_retained(&self, mut drain: Drain) -> Drain {
         let n_retained = self.context.n_retained_by(&drain.id);
-        drain.left = drain.left.map(|left| left.saturating_add(n_retained));
+        drain.left = drain.left.map(|left| left.max(n_retained));
 
         if n_retained > 0 && drain.reason.is_empty() {
             let cid = self.context.any_retained_by(&drain.id);
             let example = cid.map_or_else(String::new, |cid| format!(", such as {cid},"));
             drain.reason = format!(
-                "it retains {n_retained} of them{example} until the allocated peers have the \
-                 content; see audit. If no peer has all blocks of a pin, add its content again \
-                 or unpin it"
+                "it retains {n_retained} of them{example} until the allocated peers have read \
+                 the content; \"why\" says what a pin waits for"
             );
         }
         drain
     }
 
-    /// Returns all drains, sorted by peer. The count of remaining pins excludes retained replicas.
+    /// Returns all drains, sorted by peer. The counts are those of the coordinators.
     pub(super) fn allocations_left(&self) -> Vec<Drain> {
         let directives = self.context.directives.active(DirectiveKind::Drain);
         let mut drains: Vec<Drain> = directives
@@ -283,7 +301,7 @@ impl Drains {
 
     /// Returns the last count of a drain's coordinator, which may be this peer.
     fn progress(&self, peer: &PeerId, coordinator: &PeerId) -> Option<Progress> {
-        if *coordinator == self.context.peer
+        if self.is_own_count_shown(peer, coordinator)
             && let Some(drain) = self.active.lock().get(peer)
         {
             return Some(drain.progress.lock().clone());
@@ -295,6 +313,26 @@ impl Drains {
             stuck: reported.stuck,
             everywhere: reported.everywhere,
             reason: reported.reason,
+        })
+    }
+
+    /// Returns whether this peer is the coordinator, or checks the zero of a coordinator that does
+    /// not apply the release rule.
+    fn is_own_count_shown(&self, peer: &PeerId, coordinator: &PeerId) -> bool {
+        let reports = &self.context.reports;
+        let reports_zero = || {
+            let reported = reports.drain(coordinator, peer);
+            reported.is_some_and(|drain| drain.left == Some(0))
+        };
+        *coordinator == self.context.peer || !reports.has_ledger(coordinator) && reports_zero()
+    }
+
+    /// Returns whether this peer counts what is left of the drain of `peer`. A drained peer always
+    /// does, because it issues its own clearance.
+    fn counts(&self, peer: &PeerId) -> bool {
+        let directive = self.context.directives.get(peer, DirectiveKind::Drain);
+        directive.is_some_and(|directive| {
+            *peer == self.context.peer || self.is_own_count_shown(peer, &self.mover(&directive))
         })
     }
 
@@ -366,8 +404,7 @@ impl Drains {
                     .collect::<Vec<_>>(),
             )
         };
-        let results = self
-            .pins_on(peer)
+        let results = pins_on(context, peer)
             .map_ok(select)
             .try_flatten()
             .map_ok(|cid| async move { Ok(self.submit(peer, cid).await) })
@@ -387,28 +424,27 @@ impl Drains {
     /// Passes one pin of the drained `peer` to the controller. Returns the reason if it is stuck.
     async fn submit(&self, peer: PeerId, cid: Cid) -> Option<String> {
         if self.context.view().is_in_maintenance(&peer) {
-            return Some("the peer is in maintenance".to_owned());
+            return Some(format!(
+                "{cid} stays while the peer is in maintenance (end it)"
+            ));
         }
 
         let blocked = self.controller.submit(cid, Lane::Drain).await;
         blocked.await.ok()
     }
 
-    /// Counts what is left, for as long as this peer is the coordinator. A finished drain is
+    /// Counts what is left, for as long as that is the job of this peer. A finished drain is
     /// counted again every ping interval, because the remaining peers can lose content.
-    async fn coordinate(&self, peer: PeerId, drain: &ActiveDrain) {
-        let context = &self.context;
-        let backoff = Policy::new(
-            MIN_COUNT_PAUSE,
-            context.config.monitor_ping_interval.to_std(),
-        );
+    async fn coordinate(&self, peer: PeerId, drain: &ActiveDrain, counter: &Counter) {
+        let ping_every = self.context.config.monitor_ping_interval.to_std();
+        let backoff = Policy::new(MIN_COUNT_PAUSE, ping_every);
         let mut n_unchanged: u32 = 0;
 
         loop {
             let started = Instant::now();
             let before = drain.progress.lock().clone();
-            let progress = if self.is_coordinator_of(&peer) {
-                self.count(peer, before.left != Some(0)).await
+            let progress = if self.counts(&peer) {
+                self.count(peer, drain, counter).await
             } else {
                 Progress::default()
             };
@@ -426,47 +462,68 @@ impl Drains {
                 MIN_COUNT_PAUSE
             };
             *drain.progress.lock() = progress;
+            if before.left == Some(0) && n_pins > 0 {
+                self.context.report_due.notify_one();
+            }
 
-            sleep((started.elapsed() * COUNT_IDLE_FACTOR).max(MIN_COUNT_PAUSE)).await;
+            // A count that has waited for a slow member must not delay the next one by minutes.
+            let mut idle_for = started.elapsed() * COUNT_IDLE_FACTOR;
+            if n_unchanged == 0 {
+                idle_for = idle_for.min(started.elapsed().max(ping_every));
+            }
+            sleep(idle_for.max(MIN_COUNT_PAUSE)).await;
             if timeout(pause, drain.count_due.notified()).await.is_ok() {
                 n_unchanged = 0;
             }
         }
     }
 
-    /// Returns whether `peer` is drained, and this peer coordinates the drain.
-    fn is_coordinator_of(&self, peer: &PeerId) -> bool {
-        let directive = self.context.directives.get(peer, DirectiveKind::Drain);
-        directive.is_some_and(|directive| self.mover(&directive) == self.context.peer)
+    /// Counts the pins that still need a drained peer, and finds the reason why one of them waits.
+    async fn count(&self, peer: PeerId, drain: &ActiveDrain, counter: &Counter) -> Progress {
+        let count = match counter.count_and_clear().await {
+            Ok(count) => count,
+            Err(cause) => {
+                return Progress {
+                    reason: cause.to_string(),
+                    ..Progress::default()
+                };
+            }
+        };
+
+        let mut progress = Progress::of(&count);
+        if count.n_allocated > 0 {
+            let others = self.context.reports.shares(&peer).into_iter();
+            let mut shares: Vec<Share> = others.map(|(_, share)| share).collect();
+            shares.push(self.share(&peer, drain));
+            progress.add_shares(shares, count.n_allocated);
+        } else if progress.left == Some(0) {
+            progress.reason = self.daemon_in_use(&peer);
+        }
+        progress
     }
 
-    /// Verifies a remaining replica of each pin for every peer, once this peer is the coordinator.
-    /// Content that a remaining peer fetches later is verified as it arrives.
-    async fn verify(&self, peer: PeerId, drain: &ActiveDrain) {
-        let context = &self.context;
-        let mut backoff = VERIFY_BACKOFF.start();
-        let mut left: Option<Vec<Pin>> = None;
-        loop {
-            if self.is_coordinator_of(&peer) {
-                let pass = async {
-                    if left.is_none() {
-                        context.sync.catch_up().await.map_err(CountError::Behind)?;
-                        let n_everywhere = count_everywhere(context).await?;
-                        *drain.n_unverified.lock() = Some(n_everywhere);
-                    }
+    /// Warns that the daemon of a drained peer has the replicas of a member that stays.
+    fn daemon_in_use(&self, peer: &PeerId) -> String {
+        let view = self.context.view();
+        let twins = view.twins_of(peer);
+        match twins.iter().find(|twin| !view.peer(twin).is_leaving) {
+            Some(twin) => {
+                let twin = self.context.membership.label_of(twin);
+                format!("keep its IPFS daemon, which {twin} uses too")
+            }
+            None => String::new(),
+        }
+    }
 
-                    // The count stays above zero until the pass has ended.
-                    let on_checked = |is_verified: bool| {
-                        let mut n_unverified = drain.n_unverified.lock();
-                        *n_unverified =
-                            n_unverified.map(|n| n.saturating_sub(u64::from(is_verified)).max(1));
-                    };
-                    verify_everywhere(context, peer, left.clone(), on_checked)
-                        .await
-                        .map_err(CountError::Pinset)
-                };
+    /// Verifies the replicas that replace the copies on the drained peer that do not move, once
+    /// this peer counts the drain.
+    async fn verify(&self, peer: PeerId, drain: &ActiveDrain, counter: &Counter) {
+        let mut backoff = POLL_BACKOFF.start();
+        let mut left: Option<Vec<Cid>> = None;
 
-                match pass.await {
+        while left.as_ref().is_none_or(|left| !left.is_empty()) {
+            if self.counts(&peer) && !self.context.statements.is_cleared(&peer) {
+                match counter.verify(left.as_deref()).await {
                     Ok(unverified) => left = unverified,
                     Err(cause) => {
                         warn!(
@@ -475,171 +532,34 @@ impl Drains {
                         );
                     }
                 }
-
-                if let Some(left) = &left {
-                    *drain.n_unverified.lock() = Some(left.len() as u64);
-                    drain.count_due.notify_one();
-                    if left.is_empty() {
-                        return;
-                    }
-                }
+                drain.count_due.notify_one();
             }
 
             sleep(backoff.next_delay()).await;
         }
     }
 
-    /// Counts the pins that still need a drained peer. With `is_cautious`, a result of zero must
-    /// hold for the latest pinset of the other members too.
-    async fn count(&self, peer: PeerId, is_cautious: bool) -> Progress {
-        let counted = async {
-            let progress = self.count_once(peer).await?;
-            if progress.left != Some(0) || !is_cautious {
-                return Ok(progress);
-            }
-
-            self.context
-                .sync
-                .catch_up()
-                .await
-                .map_err(CountError::Behind)?;
-            self.context.consensus.refresh().await;
-            self.count_once(peer).await.map_err(CountError::Pinset)
-        };
-        let progress = counted.await.unwrap_or_else(|cause| Progress {
-            reason: cause.to_string(),
-            ..Progress::default()
-        });
-
-        if progress.left != Some(0) {
-            return progress;
-        }
-
-        match unreplicated_mfs_root(&self.context, peer).await {
-            Ok(None) => progress,
-            Ok(Some(root)) => {
-                let reason = format!("no other peer has its MFS root {} yet", root.pin.cid);
-                Progress {
-                    left: Some(1),
-                    reason,
-                    ..progress
-                }
-            }
-            Err(cause) => Progress {
-                reason: cause.message,
-                ..Progress::default()
-            },
-        }
-    }
-
-    async fn count_once(&self, peer: PeerId) -> Result<Progress, state::Error> {
-        let n_allocated = self.count_allocated(peer).await?;
-        let Stranded {
-            n_everywhere,
-            n_left,
-            n_stuck,
-            mut reason,
-        } = stranded(&self.context, peer).await?;
-
-        let drain = self.active.lock().get(&peer).cloned();
-        let n_unverified = drain.as_ref().and_then(|drain| *drain.n_unverified.lock());
-        let n_unverified = n_unverified.unwrap_or(n_everywhere).min(n_everywhere);
-        if n_unverified > n_left && reason.is_empty() {
-            reason = format!(
-                "the remaining replicas of {n_unverified} pins for every peer are being verified"
-            );
-        }
-
-        let own = drain.map(|drain| drain.stuck.lock().clone());
-        let others = self
-            .context
-            .reports
-            .shares(&peer)
-            .into_iter()
-            .map(|(_, share)| (share.stuck, share.reason));
-        let mut n_blocked: u64 = 0;
-        for (n_pins, cause) in others
-            .chain(own)
-            .filter(|(n_pins, _)| *n_pins > 0 && n_allocated > 0)
-        {
-            n_blocked = n_blocked.saturating_add(n_pins);
-            reason = cause;
-        }
-
-        let mut stuck = n_blocked.min(n_allocated) + n_stuck;
-        if n_allocated > 0
-            && let Some(cause) = self.unobserved_target(peer).await?
-        {
-            stuck = stuck.max(1);
-            reason = cause;
-        }
-
-        Ok(Progress {
-            left: Some(n_allocated + n_left.max(n_unverified)),
-            stuck,
-            everywhere: n_everywhere,
-            reason,
-        })
-    }
-
-    /// Looks among the first pins of a drained peer for one that waits for a lower Go cluster, and
-    /// returns the reason. Such a pin neither arrives nor fails, so nothing else would report it.
-    async fn unobserved_target(&self, peer: PeerId) -> Result<Option<String>, state::Error> {
-        let mut pins = self
-            .pins_on(peer)
-            .try_filter(|page| future::ready(!page.is_empty()));
-
-        let targets = |pin: Pin| {
-            (
-                pin.cid,
-                without(pin.allocations.as_deref().unwrap_or_default(), &[peer]),
-            )
-        };
-        let asked: Vec<_> = pins
-            .try_next()
-            .await?
-            .into_iter()
-            .flatten()
-            .take(MAX_ASKED)
-            .map(targets)
-            .collect();
-
-        let mut replicas = self
-            .context
-            .replicas_among(&asked)
-            .await
-            .into_iter()
-            .flatten();
-        let unobserved = replicas.find(|(_, evidence)| evidence.reason == Reason::Unobserved);
-        Ok(unobserved.map(|(target, evidence)| format!("{target} reported: {}", evidence.error)))
-    }
-
     /// Counts the pins that need a peer which is about to be drained. If the members take long to
-    /// report on the pins for every peer, all of those count.
+    /// report, all pins for every peer count.
     pub(super) async fn first_count(&self, peer: PeerId) -> Result<Progress, state::Error> {
-        if let Ok(progress) = timeout(FIRST_COUNT_TIMEOUT, self.count(peer, true)).await {
-            return Ok(progress);
+        let context = &self.context;
+        let counter = Counter::new(Arc::clone(context), peer);
+        if let Ok(Ok(count)) = timeout(FIRST_COUNT_TIMEOUT, counter.first_count()).await {
+            return Ok(Progress::of(&count));
         }
 
-        let everywhere = count_everywhere(&self.context).await?;
-        let left = Some(self.count_allocated(peer).await? + everywhere).filter(|left| *left > 0);
+        let everywhere = coverage::count(coverage::everywhere(context)).await?;
+        let n_allocated = coverage::count(pins_on(context, peer)).await?;
         Ok(Progress {
-            left,
+            left: Some(n_allocated + everywhere).filter(|left| *left > 0),
             everywhere,
             ..Progress::default()
         })
     }
 
-    async fn count_allocated(&self, peer: PeerId) -> Result<u64, state::Error> {
-        self.pins_on(peer)
-            .try_fold(0, |n, page| future::ok(n + page.len() as u64))
-            .await
-    }
-
     /// Reconciles all pins of a peer, and waits until each has moved or is blocked.
     pub(super) async fn move_all(&self, peer: PeerId) -> Result<(), state::Error> {
-        let cids = self
-            .pins_on(peer)
+        let cids = pins_on(&self.context, peer)
             .map_ok(|page| stream::iter(page).map(|pin| Ok(pin.cid)))
             .try_flatten();
         cids.try_for_each_concurrent(WINDOW, |cid| async move {
@@ -649,22 +569,4 @@ impl Drains {
         })
         .await
     }
-
-    /// Streams the pins that are explicitly allocated to a peer and can therefore be moved off it.
-    fn pins_on(&self, peer: PeerId) -> stream::BoxStream<'static, Result<Vec<Pin>, state::Error>> {
-        let pages = self.context.consensus.pinset().pages_of(PinQuery {
-            peer: Some(peer),
-            ..PinQuery::default()
-        });
-        pages
-            .map_ok(move |mut page| {
-                page.retain(|pin| is_on(pin, &peer));
-                page
-            })
-            .boxed()
-    }
-}
-
-fn is_on(pin: &Pin, peer: &PeerId) -> bool {
-    Replication::of(pin).is_some_and(|replication| replication.peers.contains(peer))
 }

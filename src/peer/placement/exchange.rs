@@ -1,0 +1,134 @@
+//! Replicates the directives and the statements. A change is sent to all members that are online,
+//! and the others catch up by anti-entropy.
+
+use std::time::Duration;
+
+use cluster_types::PeerId;
+use cluster_types::go::time::Time;
+use futures::future::join_all;
+use net::monitor::PING;
+use net::rpc::Call;
+use tracing::error;
+use wire::directives::{self as messages, DirectiveKind, Exchange};
+
+use super::context::Context;
+
+/// Timeout for a member to respond to an exchange.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Merges the records of another member, and returns this peer's records.
+pub(super) async fn serve(context: &Context, theirs: Exchange) -> Result<Exchange, store::Error> {
+    merge(context, theirs).await?;
+    Ok(own(context))
+}
+
+/// Exchanges records with every peer that is sending pings. Returns the peers that can move pins.
+pub(super) async fn with_all(context: &Context) -> Vec<PeerId> {
+    context.membership.refresh().await;
+    let mut peers: Vec<PeerId> = context.fresh_view().peers.keys().copied().collect();
+    peers.retain(|peer| context.membership.detector().is_alive(peer));
+    with(context, peers).await
+}
+
+/// Anti-entropy: ends outdated clearances, and exchanges records with the members that announce a
+/// different hash of theirs.
+pub(super) async fn repair(context: &Context) {
+    for (peer, issuer) in context.statements.cleared() {
+        if peer != context.peer {
+            if runs_without_renewing(context, &peer, &issuer) {
+                context.statements.revoke(&peer).await;
+            }
+        } else if issuer != peer
+            || context
+                .directives
+                .get(&peer, DirectiveKind::Drain)
+                .is_none()
+        {
+            withdraw_clearance(context).await;
+        }
+    }
+
+    let directives = context.directives.digest();
+    let statements = context.statements.digest();
+    let differs = |theirs: &Option<String>, own: &str| theirs.as_ref().is_some_and(|t| t != own);
+    let differing = context.reports.senders(|report| {
+        differs(&report.digest, &directives) || differs(&report.statements, &statements)
+    });
+    with(context, differing).await;
+}
+
+/// Withdraws this peer's clearance, if it has one, and tells the members.
+pub(super) async fn withdraw_clearance(context: &Context) {
+    if context.statements.withdraw().await {
+        Box::pin(with_all(context)).await;
+    }
+}
+
+/// Records whether this peer's MFS may have files, and tells the members if that has changed.
+pub(super) async fn set_has_mfs(context: &Context, has_mfs: bool) {
+    if context.statements.set_has_mfs(has_mfs).await {
+        Box::pin(with_all(context)).await;
+    }
+}
+
+/// Returns whether a cleared peer can accept content without withdrawing its clearance: it has
+/// returned since another peer issued that, or it has been rolled back to an older release.
+fn runs_without_renewing(context: &Context, peer: &PeerId, issuer: &PeerId) -> bool {
+    let ping_every = context.config.monitor_ping_interval.0;
+    let has_just_pinged = context
+        .monitor
+        .latest_of(PING, peer)
+        .is_some_and(|ping| Time::now().unix_nanos().saturating_sub(ping.received_at) < ping_every);
+    if !has_just_pinged {
+        return false;
+    }
+
+    if issuer == peer {
+        !context.reports.has_ledger(peer)
+    } else {
+        context.membership.is_online(peer)
+    }
+}
+
+/// Exchanges records with `peers`. Returns those that responded and can move pins.
+async fn with(context: &Context, mut peers: Vec<PeerId>) -> Vec<PeerId> {
+    peers.retain(|peer| *peer != context.peer);
+    let exchanges = peers
+        .into_iter()
+        .map(|peer| async move { with_one(context, peer).await.then_some(peer) });
+    join_all(exchanges).await.into_iter().flatten().collect()
+}
+
+/// Sends all records to a member and, if the member is trusted, merges the records in its response.
+/// Returns whether the member can move pins.
+async fn with_one(context: &Context, peer: PeerId) -> bool {
+    let argument = messages::encode_exchange(&own(context));
+    let reply = context
+        .rpc
+        .call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT))
+        .await;
+
+    let theirs = match reply.map(|reply| messages::decode_exchange(&reply)) {
+        Ok(Ok(theirs)) if context.consensus.is_trusted(&peer) => theirs,
+        _ => return false,
+    };
+
+    let can_write = theirs.can_write;
+    if let Err(cause) = merge(context, theirs).await {
+        error!(target: "cluster", "storing the directives of {peer}: {cause}");
+    }
+    can_write
+}
+
+fn own(context: &Context) -> Exchange {
+    Exchange {
+        directives: context.directives.all(),
+        can_write: !context.config.follower_mode,
+        statements: context.statements.all(),
+    }
+}
+
+async fn merge(context: &Context, theirs: Exchange) -> Result<(), store::Error> {
+    context.statements.merge(theirs.statements).await;
+    context.directives.merge(theirs.directives).await
+}

@@ -1,0 +1,97 @@
+//! Applies the release rule for the tracker, to this peer's copies of pins that are allocated to
+//! other peers.
+
+use std::sync::Weak;
+
+use async_trait::async_trait;
+use cluster_types::{PeerId, Pin, Retention};
+use custody::{Intent, Need, Possession, Shortfall, Verdict};
+use tracing::debug;
+use tracker::{Handover, ReplicaCheck};
+
+use super::context::Context;
+use super::inquiry::{Inquiry, Question};
+
+/// The tracker's way to the release rule.
+pub(super) struct HandoverCheck(pub(super) Weak<Context>);
+
+#[async_trait]
+impl ReplicaCheck for HandoverCheck {
+    async fn judge(&self, pin: &Pin) -> Handover {
+        match self.0.upgrade() {
+            Some(context) => judge(&context, pin).await,
+            None => Handover::unconfirmed(pin),
+        }
+    }
+}
+
+/// Returns the question whether `holder` may give up its copy of a pin that is allocated to other
+/// peers.
+pub(super) fn question(pin: &Pin, holder: PeerId) -> Question {
+    let staying = pin.allocations.clone().unwrap_or_default();
+    // No further replica will come for a pin that has fewer allocations than its minimum.
+    let n_replicas = Need::minimum(pin).n_replicas().min(staying.len());
+
+    Question {
+        pin: pin.clone(),
+        intent: Intent::Discard,
+        need: Need::replicas(pin, n_replicas),
+        leaving: vec![holder],
+        staying,
+    }
+}
+
+async fn judge(context: &Context, pin: &Pin) -> Handover {
+    let Some(daemon) = context.tracker.daemon_id().await else {
+        return Handover::unconfirmed(pin);
+    };
+
+    let mut question = question(pin, context.peer);
+    let asked = [(pin.cid, question.staying.clone())];
+    let evidence = context.replicas_among(&asked).await.concat();
+    let view = context.view();
+
+    // A lower Rust cluster keeps a claim for each upper peer. Any other daemon has a single pin.
+    let is_shared = !context.ipfs.merges_pins()
+        && evidence
+            .iter()
+            .any(|(peer, evidence)| view.daemon_id_of(peer, evidence) == Some(daemon));
+    if is_shared {
+        // The daemon keeps its pin, so no replica has to be read.
+        question.intent = Intent::Stop;
+    }
+
+    let mut inquiry = Inquiry::new(view, question, &evidence);
+    inquiry.set_possession(&context.peer, Possession::Pinned);
+    inquiry.verify(context).await;
+
+    match inquiry.verdict() {
+        Verdict::Allowed(_) if is_shared => Handover::Share,
+        // This comes after the verification, because a peer pins its marker before it verifies.
+        Verdict::Allowed(permit) => match context.ipfs.is_shared_pin(pin).await {
+            Ok(false) => Handover::Release(permit),
+            Ok(true) => Handover::Share,
+            Err(cause) => {
+                debug!(target: "cluster", cid = %pin.cid, "looking for markers: {cause}");
+                Handover::unconfirmed(pin)
+            }
+        },
+        Verdict::Needed(shortfall) | Verdict::Unknown(shortfall) => {
+            Handover::Retain(retention(&shortfall))
+        }
+    }
+}
+
+/// Describes a refusal in the status of a retained replica. A replica that is still being read is
+/// shown as unconfirmed.
+fn retention(shortfall: &Shortfall) -> Retention {
+    let lacking = shortfall.tally.flaws.iter().map(|(peer, _)| *peer);
+    let reading = shortfall.unverified.first().copied();
+    let n_confirmed = shortfall.tally.counted.len().min(shortfall.n_needed - 1);
+
+    Retention {
+        needed: shortfall.n_needed as u64,
+        confirmed: n_confirmed as u64,
+        waiting_for: lacking.chain(reading).collect(),
+    }
+}

@@ -1,0 +1,171 @@
+//! Puts a refusal of the release rule into words that name a CID, a peer and a way out.
+
+use cluster_types::{PeerId, Replica, TrackerStatus};
+use custody::{Flaw, Possession, Shortfall};
+use wire::custody::Verification;
+use wire::replicas::{Evidence, Reason};
+
+use super::Inquiry;
+use crate::placement::membership::Membership;
+
+/// Why a copy cannot go yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::placement) struct Explanation {
+    pub(in crate::placement) text: String,
+    /// Whether the wait will not end by itself.
+    pub(in crate::placement) is_stuck: bool,
+}
+
+impl Explanation {
+    const fn wait(text: String) -> Self {
+        Self {
+            text,
+            is_stuck: false,
+        }
+    }
+
+    pub(in crate::placement) const fn stuck(text: String) -> Self {
+        Self {
+            text,
+            is_stuck: true,
+        }
+    }
+}
+
+impl Inquiry {
+    /// Explains the refusal, or returns `None` if the rule allows the release.
+    pub(in crate::placement) fn explain(&self, members: &Membership) -> Option<Explanation> {
+        let verdict = self.verdict();
+        let shortfall = verdict.shortfall()?;
+
+        let Explanation { text, is_stuck } = self.obstacle(shortfall, members);
+        let mut text = format!("{} waits because {text}", self.pin.cid);
+        if let Some(stake) = self.stake(shortfall, members) {
+            text = format!("{text}; {stake}");
+        }
+        Some(Explanation { text, is_stuck })
+    }
+
+    /// Describes what the staying peers lack. An obstacle that needs the operator comes first.
+    fn obstacle(&self, shortfall: &Shortfall, members: &Membership) -> Explanation {
+        if let Some((peer, verification)) = &self.unverified {
+            return describe_verification(&members.label_of(peer), verification);
+        }
+        if let Some(peer) = shortfall.unverified.first() {
+            return describe_verification(&members.label_of(peer), &Verification::StillReading);
+        }
+
+        let obstacles: Vec<Explanation> = shortfall
+            .tally
+            .flaws
+            .iter()
+            .map(|(peer, flaw)| self.describe_flaw(peer, *flaw, members))
+            .collect();
+        let n_coming = obstacles.iter().filter(|found| !found.is_stuck).count();
+        let will_end = shortfall.tally.counted.len() + n_coming >= shortfall.n_needed;
+
+        let found = obstacles
+            .into_iter()
+            .find(|obstacle| obstacle.is_stuck != will_end);
+        found.unwrap_or_else(|| self.describe_lack_of_peers(shortfall))
+    }
+
+    fn describe_lack_of_peers(&self, shortfall: &Shortfall) -> Explanation {
+        Explanation::stuck(if self.pin.is_pin_everywhere() {
+            "every other member is offline, drained or in maintenance (start or add a peer)"
+                .to_owned()
+        } else {
+            format!(
+                "it is allocated to fewer than {} other peers (pin it again, add a peer, or lower \
+                 its replication factors)",
+                shortfall.n_needed
+            )
+        })
+    }
+
+    fn describe_flaw(&self, peer: &PeerId, flaw: Flaw, members: &Membership) -> Explanation {
+        let name = members.label_of(peer);
+        match flaw {
+            Flaw::Departing if self.view.is_in_maintenance(peer) => {
+                Explanation::stuck(format!("{name} is in maintenance (end it)"))
+            }
+            Flaw::Departing => Explanation::wait(format!(
+                "{name} is being drained too (wait for that drain, or undrain it)"
+            )),
+            Flaw::Unallocated => Explanation::wait(format!("{name} has not received the pin yet")),
+            Flaw::Untrusted => Explanation::stuck(format!(
+                "{name} is not trusted (add a trusted peer, or set \
+                 cluster.repair.count_untrusted_replicas)"
+            )),
+            Flaw::UnknownDaemon => {
+                Explanation::wait(format!("{name} has not announced its IPFS daemon yet"))
+            }
+            Flaw::SharedWith(other) => Explanation::stuck(format!(
+                "{name} uses the same IPFS daemon as {} (give it a daemon of its own, or drain it)",
+                members.label_of(&other)
+            )),
+            Flaw::Silent | Flaw::Lacking => match self.evidence.get(peer) {
+                Some(evidence) => describe_evidence(&name, evidence),
+                None => Explanation::wait(format!("{name} has not received the pin yet")),
+            },
+        }
+    }
+
+    /// Describes the copy that would be lost, if no replica stays.
+    fn stake(&self, shortfall: &Shortfall, members: &Membership) -> Option<String> {
+        let holder = self
+            .leaving
+            .iter()
+            .find(|witness| Some(witness.peer) == shortfall.holder)?;
+        let name = members.label_of(&holder.peer);
+
+        let is_silent = holder.possession == Possession::Unknown;
+        if is_silent && !members.is_online(&holder.peer) {
+            return Some(format!(
+                "{name} or its IPFS daemon is offline and may have a copy (start it, or give it up \
+                 with \"peers rm\")"
+            ));
+        }
+        if !shortfall.tally.counted.is_empty() {
+            return None;
+        }
+
+        Some(format!(
+            "{name} may have the only copy (if no peer has all of its blocks, add the content \
+             again or unpin it)"
+        ))
+    }
+}
+
+fn describe_verification(name: &str, verification: &Verification) -> Explanation {
+    match verification {
+        Verification::Whole | Verification::StillReading => {
+            Explanation::wait(format!("{name} is still reading its replica"))
+        }
+        Verification::NotStored => {
+            Explanation::wait(format!("{name} could not confirm its replica"))
+        }
+        Verification::Waiting(cause) => Explanation::wait(format!("{name} reported: {cause}")),
+        Verification::Failed(cause) => {
+            Explanation::stuck(format!("{name} cannot verify its replica: {cause}"))
+        }
+    }
+}
+
+fn describe_evidence(name: &str, evidence: &Evidence) -> Explanation {
+    let error = &evidence.error;
+    if evidence.reason == Reason::Unobserved {
+        return Explanation::stuck(format!("{name} reported: {error}"));
+    }
+    if evidence.replica == Replica::Unknown {
+        return Explanation::stuck(format!(
+            "{name} does not respond: {error} (start it, or replace it)"
+        ));
+    }
+
+    if evidence.status == TrackerStatus::PIN_ERROR {
+        Explanation::stuck(format!("{name} cannot fetch the content: {error}"))
+    } else {
+        Explanation::wait(format!("{name} is still fetching it"))
+    }
+}

@@ -1,0 +1,151 @@
+//! The queries with which a Rust peer asks another what it possesses, and has it verify a replica.
+//!
+//! They are commands of `IPFSConnector.Query` with JSON responses. Older peers refuse them.
+
+use ::custody::Possession;
+use cluster_types::{Cid, parse_cid};
+use serde::{Deserialize, Serialize};
+
+use super::replicas::MAX_ASKED;
+
+const POSSESSION_PREFIX: &str = "custody/possession?arg=";
+const VERIFY_PREFIX: &str = "custody/verify?arg=";
+const NEXT_ARGUMENT: &str = "&arg=";
+
+/// Maximum number of characters of a message that are sent.
+const MAX_MESSAGE_CHARS: usize = 512;
+
+/// The possessions by their names on the wire.
+const POSSESSIONS: [(Possession, &str); 5] = [
+    (Possession::Verified, "verified"),
+    (Possession::Pinned, "pinned"),
+    (Possession::Blocks, "blocks"),
+    (Possession::Nothing, "nothing"),
+    (Possession::Unknown, "unknown"),
+];
+
+/// A question about a peer's copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Query {
+    /// What the peer possesses of up to [`MAX_ASKED`] CIDs.
+    Possession(Vec<Cid>),
+    /// Whether the peer can read all blocks of its replica.
+    Verify(Cid),
+}
+
+impl Query {
+    /// Returns the command that asks this question.
+    pub fn to_command(&self) -> String {
+        match self {
+            Self::Possession(cids) => {
+                let cids: Vec<String> = cids.iter().map(Cid::to_string).collect();
+                format!("{POSSESSION_PREFIX}{}", cids.join(NEXT_ARGUMENT))
+            }
+            Self::Verify(cid) => format!("{VERIFY_PREFIX}{cid}"),
+        }
+    }
+
+    /// Reads a command. Returns `None` if it is not one that [`Query::to_command`] can make.
+    pub fn parse(command: &str) -> Option<Self> {
+        if let Some(cid) = command.strip_prefix(VERIFY_PREFIX) {
+            return parse_cid(cid).ok().map(Self::Verify);
+        }
+
+        let arguments = command.strip_prefix(POSSESSION_PREFIX)?;
+        let cids = arguments.split(NEXT_ARGUMENT).take(MAX_ASKED + 1);
+        let cids: Vec<Cid> = cids.map(|cid| parse_cid(cid).ok()).collect::<Option<_>>()?;
+        (cids.len() <= MAX_ASKED).then_some(Self::Possession(cids))
+    }
+}
+
+/// The response to [`Query::Possession`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Possessions {
+    possessions: Vec<String>,
+}
+
+impl Possessions {
+    pub fn new(possessions: &[Possession]) -> Self {
+        let names = possessions.iter().flat_map(|possession| {
+            let found = POSSESSIONS.iter().find(|(known, _)| known == possession);
+            found.map(|(_, name)| (*name).to_owned())
+        });
+        Self {
+            possessions: names.collect(),
+        }
+    }
+
+    /// Returns one entry for each of the `n_asked` CIDs. Whatever cannot be understood is unknown.
+    pub fn to_vec(&self, n_asked: usize) -> Vec<Possession> {
+        if self.possessions.len() != n_asked {
+            return vec![Possession::Unknown; n_asked];
+        }
+
+        let parse = |name: &String| {
+            let found = POSSESSIONS.iter().find(|(_, known)| known == name);
+            found.map_or(Possession::Unknown, |(possession, _)| *possession)
+        };
+        self.possessions.iter().map(parse).collect()
+    }
+}
+
+/// The response to [`Query::Verify`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", content = "message", rename_all = "snake_case")]
+pub enum Verification {
+    /// The daemon has read all blocks, as far as it can.
+    Whole,
+    /// The daemon is still reading. The result is kept until it is asked for.
+    StillReading,
+    /// The peer has no confirmed replica, or has just found it damaged.
+    NotStored,
+    /// The peer's lower cluster is not ready to vouch for the replica.
+    Waiting(String),
+    /// The check could not run, or the peer did not respond.
+    Failed(String),
+}
+
+impl Verification {
+    pub fn waiting(cause: impl ToString) -> Self {
+        Self::Waiting(shortened(&cause.to_string()))
+    }
+
+    pub fn failed(cause: impl ToString) -> Self {
+        Self::Failed(shortened(&cause.to_string()))
+    }
+}
+
+fn shortened(message: &str) -> String {
+    message.chars().take(MAX_MESSAGE_CHARS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::crdt_pb::node_cid;
+
+    #[test]
+    fn queries_survive_a_round_trip_and_admit_no_other_command() {
+        let cid = node_cid(b"a");
+        for query in [Query::Verify(cid), Query::Possession(vec![cid; MAX_ASKED])] {
+            assert_eq!(Query::parse(&query.to_command()), Some(query));
+        }
+
+        let too_many = Query::Possession(vec![cid; MAX_ASKED + 1]).to_command();
+        let with_option = format!("{VERIFY_PREFIX}{cid}&offline=false");
+        for command in [&too_many, &with_option, POSSESSION_PREFIX, "pin/ls"] {
+            assert_eq!(Query::parse(command), None, "{command}");
+        }
+    }
+
+    #[test]
+    fn response_that_cannot_be_understood_means_unknown() {
+        let all = POSSESSIONS.map(|(possession, _)| possession);
+        assert_eq!(Possessions::new(&all).to_vec(all.len()), all);
+        assert_eq!(Possessions::new(&all).to_vec(1), [Possession::Unknown]);
+
+        let newer: Possessions = serde_json::from_str(r#"{"possessions":["lent"]}"#).unwrap();
+        assert_eq!(newer.to_vec(1), [Possession::Unknown]);
+    }
+}
